@@ -13,8 +13,12 @@ from textual.widgets import Static
 
 AGAIN_S: Final = 5.0
 """So long the second press counts."""
+YES: Final = "y"
+"""The second step of what has no key of its own."""
 _LETTERS: Final = {
     "A": (" ███ ", "█   █", "█████", "█   █", "█   █"),
+    "C": (" ████", "█    ", "█    ", "█    ", " ████"),
+    "D": ("████ ", "█   █", "█   █", "█   █", "████ "),
     "E": ("█████", "█    ", "████ ", "█    ", "█████"),
     "H": ("█   █", "█   █", "█████", "█   █", "█   █"),
     "L": ("█    ", "█    ", "█    ", "█    ", "█████"),
@@ -34,8 +38,9 @@ class AgainScreen(ModalScreen[None]):
         """state: what the second press makes of trading; word: in large letters; `does`: what the key does."""
         super().__init__()
         self.state = state
+        self._key = key
         self._page = Text("\n".join("  ".join(row) for row in zip(*(_LETTERS[c] for c in word), strict=True)))
-        self._page.append(f"\n\n{key} again within {AGAIN_S:g} s: {does}\nany other key: nothing changes")
+        self._page.append(f"\n\n{key} within {AGAIN_S:g} s: {does}\nany other key: nothing changes")
 
     def compose(self) -> ComposeResult:
         with Vertical(classes=f"-{self.state}"):
@@ -50,6 +55,8 @@ class AgainScreen(ModalScreen[None]):
 
     def on_key(self, event: events.Key) -> None:
         event.stop()
+        if self.is_current and event.key == self._key == YES:
+            self.app.call_later(self.app.run_action, f"trading('{self.state}')")
         self._close()
 
     def on_click(self) -> None:

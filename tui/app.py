@@ -321,7 +321,9 @@ class MonitorApp(
             yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
         for state, title in (("halted", "Kill switch"), ("reducing", "Only reduce positions"), ("active", "Resume")):
             text = "no order leaves, open ones are cancelled" if state == "halted" else f"trading is {state}"
-            yield SystemCommand(title, text, lambda state=state: self.action_trading(state))
+            yield SystemCommand(
+                title, f"{text}; asks first", lambda state=state: self.action_twice(state, by_key=False)
+            )
         if self._client.may_stop:
             yield SystemCommand("Stop the swarm", "end all its processes; asks first", self.action_leave)
         frozen = self._frozen is not None

@@ -7,11 +7,12 @@ from typing import Final
 from textual import work
 
 from core.state.signed_changes import TradingState
-from tui.again_screen import AgainScreen
+from tui.again_screen import YES, AgainScreen
 from tui.monitor_base import MonitorBase, said_of
 
 _SAID: Final = {
     "halted": ("HALT?", "K", "no further order leaves, and open ones are cancelled"),
+    "reducing": ("REDUCE?", YES, "only orders that reduce a position leave"),
     "active": ("RESUME?", "R", "the swarm sends orders again"),
 }
 """By trading state: in large letters, the key, and what the second press does."""
@@ -20,8 +21,8 @@ _SAID: Final = {
 class TradingActions(MonitorBase):
     """Each change is sent, answered, and told."""
 
-    def action_twice(self, state: str) -> None:
-        """The first press says what the second one does."""
+    def action_twice(self, state: str, by_key: bool = True) -> None:
+        """The first step, a key or a command of the palette, says what the second one does."""
         asking = self.screen
         if isinstance(asking, AgainScreen):
             asking.dismiss()
@@ -32,7 +33,7 @@ class TradingActions(MonitorBase):
         else:
             word, key, does = _SAID[state]
             key = self.own_keys.get(f"app.twice('{state}')", key)
-            self.push_screen(AgainScreen(state, word, key, does))
+            self.push_screen(AgainScreen(state, word, f"{key} again" if by_key else key, does))
 
     def action_trading(self, state: str) -> None:
         """At once."""

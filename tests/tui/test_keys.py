@@ -115,3 +115,22 @@ def test_escape_closes_messages_first():
         assert not app.screen.has_cursor
 
     drive(SIZES[1], body)
+
+
+def test_the_palette_changes_trading_only_with_a_second_step():
+    async def body(app, client, pilot):
+        commands = {command.title: command.callback for command in app.get_system_commands(app.screen)}
+        for title, key, state in (
+            ("Kill switch", "K", "halted"),
+            ("Only reduce positions", "y", "reducing"),
+            ("Resume", "R", "active"),
+        ):
+            for answer, expected in (("enter", client.session.trading), (key, state)):
+                commands[title]()
+                assert f"{key} within 5 s" in await settle(app, pilot)
+                await pilot.press(answer)
+                await settle(app, pilot)
+                assert client.session.trading == expected
+                app.clear_notifications()
+
+    drive(SIZES[0], body)
