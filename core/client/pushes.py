@@ -100,6 +100,7 @@ class SwarmNews:
         self._gateway: GatewayReport | None = None
         self._orders: OrderedDict[str, OrderRow] = OrderedDict()
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
+        self._events_by_time: tuple[EventRow, ...] = ()
         self.connected: set[int] = set()
         """Who is linked now."""
         self.cycles: deque[CycleRecord] = deque(maxlen=keep_cycles)
@@ -115,7 +116,10 @@ class SwarmNews:
         self.phase = ""
 
     def add_events(self, events: Iterable[EventRow]) -> None:
-        self._events.extend(events)
+        """Each process tells its whole past at once. Sorted here, as events are rare and snapshots are not."""
+        if fresh := tuple(events):
+            self._events.extend(fresh)
+            self._events_by_time = tuple(sorted(self._events, key=attrgetter("time_ns")))
 
     def hear(self, sender: int, kind: int, body: bytes) -> NodeReport | None:
         """Take a push of `sender`; returns the report where it was a node's status. Raises ValueError for garbage."""
@@ -153,8 +157,8 @@ class SwarmNews:
         self.cycles.insert(place, record)
 
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
-        self._events.extend(events)
         if events:
+            self.add_events(events)
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:
@@ -227,7 +231,7 @@ class SwarmNews:
             cash=newest.cash if newest else 0.0,
             equity=newest.equity if newest else 0.0,
             results=newest.results if newest else None,
-            events=tuple(self._events),
+            events=self._events_by_time,
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
             trading=gateway.trading if known and gateway else newest.trading if newest else "active",

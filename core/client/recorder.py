@@ -55,7 +55,7 @@ class Recorder:
         """Up to here a cycle is in the file or had to go."""
         if len(self._cycles) == CYCLES_KEPT:
             self._past_cycle = max(self._past_cycle, min(self._cycles))
-        self._last_event: EventRow | None = None
+        self._events: frozenset[EventRow] = frozenset()
         self._orders: dict[str, OrderRow] = {}
         self._moments: list[Moment] = []
 
@@ -108,15 +108,9 @@ class Recorder:
         return [record for record in cycles if record.cycle > self._past_cycle and record.cycle not in self._cycles]
 
     def _new_events(self, events: tuple[EventRow, ...]) -> list[EventRow]:
-        """Those behind the last one seen that are not in the file: whoever attaches is told of the past again."""
-        fresh: list[EventRow] = []
-        for event in reversed(events):
-            if event is self._last_event:
-                break
-            fresh.append(event)
-        if events:
-            self._last_event = events[-1]
-        fresh.reverse()
+        """Those neither seen last time nor in the file: whoever attaches is told of the past again."""
+        fresh = [event for event in events if event not in self._events]
+        self._events = frozenset(events)
         if not fresh:
             return fresh
         times = [event.time_ns for event in fresh]

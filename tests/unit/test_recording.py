@@ -446,3 +446,12 @@ def test_a_quiet_swarm_writes_no_cycle_twice(tmp_path):
     snapshot = recording.snapshot(session.now_ns + 3 * 10**9, 100, 100, 100)
     assert len(snapshot.cycles) == 20
     assert len(snapshot.events) == len(session.events)
+
+
+def test_an_event_that_is_told_behind_later_ones_is_recorded(tmp_path):
+    recording = SessionRecording(tmp_path / "recording.duckdb")
+    recorder, snapshot = Recorder(recording, 10**9), FakeSession(cycles=1).snapshot()
+    written(recorder, replace(snapshot, events=snapshot.events[1:]))
+    written(recorder, snapshot)
+    assert recording.events_between(0, snapshot.taken_ns) == set(snapshot.events)
+    recording.close()

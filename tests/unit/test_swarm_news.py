@@ -10,7 +10,7 @@ import pytest
 from core.client.alerts import alerts, voters
 from core.client.pushes import STALE_AFTER_S, OrderChanges, SwarmNews
 from core.model.messages import GatewayReport, NodeReport, Telemetry, cycle_to_dict, pack, report_message
-from core.model.records import Fault, InControl, LogEnd, OrderRow
+from core.model.records import EventRow, Fault, InControl, LogEnd, OrderRow, Severity
 from core.runtime.session import GATEWAY_ID
 from tests.tui.fixtures import FakeSession
 
@@ -238,3 +238,12 @@ def test_changed_orders_that_nobody_takes_in_time_are_counted() -> None:
 
 def gateway_report(orders: list[OrderRow]) -> bytes:
     return report_message(GatewayReport(1, "connected", len(orders), 0, 0, tuple(orders))).body
+
+
+def test_events_are_in_order_of_time_whoever_tells_first() -> None:
+    news = SwarmNews()
+    for node, times in ((0, (2, 5)), (1, (1, 4))):
+        events = tuple(EventRow(at, Severity.INFO, f"node {node}", "leads") for at in times)
+        news.hear(node, Telemetry.STATUS, report(node, events=events))
+    news.add_events([EventRow(3, Severity.INFO, "supervisor", "started")])
+    assert [event.time_ns for event in news.snapshot().events] == [1, 2, 3, 4, 5]
