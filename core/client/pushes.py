@@ -321,7 +321,10 @@ class LogEnds:
             self._told.setdefault(report.status.node, deque(maxlen=PUSHES_KEPT)).append((report.told_ns, end))
 
     def beside_leader(self, report: NodeReport, leader: int | None) -> NodeStatus:
-        """The status told, with the log that the leader told of at the time nearest to it."""
+        """The status told, with the log that the leader told of at the time nearest to it; of a node that is
+        unreachable with the leader's latest, or it would seem to keep up."""
         told = self._told.get(leader, ()) if leader is not None else ()
+        if told and not report.status.reachable:
+            return replace(report.status, leader_log=told[-1][1])
         nearest = min(told, key=lambda each: abs(each[0] - report.told_ns), default=None)
         return replace(report.status, leader_log=nearest[1] if nearest is not None else None)

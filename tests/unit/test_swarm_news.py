@@ -247,3 +247,13 @@ def test_events_are_in_order_of_time_whoever_tells_first() -> None:
         news.hear(node, Telemetry.STATUS, report(node, events=events))
     news.add_events([EventRow(3, Severity.INFO, "supervisor", "started")])
     assert [event.time_ns for event in news.snapshot().events] == [1, 2, 3, 4, 5]
+
+
+def test_a_node_that_fell_silent_falls_behind(heard: tuple[SwarmNews, Clock]) -> None:
+    """As the recorder hears it: once a second."""
+    news, clock = heard
+    news.hear(1, Telemetry.STATUS, log(1, 10, 100))
+    for second in range(1, 6):
+        clock.now += 1.0
+        news.hear(2, Telemetry.STATUS, log(2, 10 * second, 100 * second))
+    assert news.snapshot().nodes[1].lag_entries == 400
