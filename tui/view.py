@@ -99,6 +99,8 @@ class View:
     """Consensus messages a second that each node sends and receives."""
     node_seconds: tuple[dict[int, NodeSecond], ...] = ()
     """What each node did in the last seconds, oldest first."""
+    strategies_silent: bool = False
+    """All of the user's own failed at each of the leader's latest steps."""
     trace: SwarmTrace | None = None
     """What the nodes did when, as of the last answer; asked for only while a screen shows it."""
     trace_note: str = ""
@@ -215,7 +217,7 @@ def _end_ns(record: CycleRecord) -> int:
 
 
 class _Rates:
-    """What is known only from one second to the next: messages a second by node."""
+    """What is known only from one second to the next: messages a second by node, and silent strategies."""
 
     def __init__(self) -> None:
         self._at_ns = 0
@@ -223,6 +225,8 @@ class _Rates:
         self._seconds: deque[dict[int, NodeSecond]] = deque(maxlen=NODE_HISTORY_S)
         self.seconds: tuple[dict[int, NodeSecond], ...] = ()
         self.messages: dict[int, float] = {}
+        self._asked = self._answered = 0
+        self.strategies_silent = False
 
     def update(self, snapshot: SwarmSnapshot) -> None:
         elapsed_s = (snapshot.taken_ns - self._at_ns) / 1e9
@@ -251,6 +255,11 @@ class _Rates:
             }
         )
         self.seconds = tuple(self._seconds)
+        told = next((node.strategies for node in snapshot.nodes if node.node == snapshot.leader), ())
+        asked, answered = min((each.steps for each in told), default=0), sum(each.steps - each.silent for each in told)
+        if asked != self._asked:
+            self.strategies_silent = asked > 0 and answered in (0, self._answered)
+            self._asked, self._answered = asked, answered
 
 
 class ViewBuilder:
@@ -346,6 +355,7 @@ class ViewBuilder:
             results=tuple(each for each in experiments if not each.running),
             message_rates=self._rates.messages,
             node_seconds=self._rates.seconds,
+            strategies_silent=self._rates.strategies_silent,
             trace=trace,
             trace_note=trace_note,
             profile=profile,

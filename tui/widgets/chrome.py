@@ -117,7 +117,9 @@ def _trading(view: View) -> str:
         return view.snapshot.trading
     if view.snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
         return "paused"
-    return "trading" if view.cycles_per_s > 0.0 else "no cycles"
+    if not view.cycles_per_s:
+        return "no cycles"
+    return "strategy silent" if view.strategies_silent else "trading"
 
 
 class Banner(Panel):

@@ -1,0 +1,29 @@
+"""What the first line says of the swarm."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from core.model.records import StrategyStatus
+from tests.tui.fixtures import FakeSession
+from tui.view import ViewBuilder
+from tui.widgets.chrome import StatusLine
+
+
+def test_a_swarm_does_not_trade_while_every_strategy_is_silent():
+    session, builder = FakeSession(cycles=5), ViewBuilder()
+
+    def word(steps, *silent):
+        session.now_ns += 1_000_000_000
+        session.advance(1)
+        told = tuple(StrategyStatus("mine.py", "", steps, each, "ValueError", 0) for each in silent)
+        snapshot = session.snapshot()
+        snapshot = replace(snapshot, nodes=tuple(replace(node, strategies=told) for node in snapshot.nodes))
+        return StatusLine().rows(builder.build(snapshot, session.now_ns), 80, 1)[0][-1].text.strip()
+
+    assert word(10, 10, 10) == "strategy silent"
+    assert word(20, 20, 15) == "trading"
+    assert word(20, 20, 15) == "trading", "a step may take longer than a second"
+    assert word(30, 30, 25) == "strategy silent"
+    assert word(30, 30, 25) == "strategy silent"
+    assert word(3, 0, 0) == "trading", "the node was started again"
