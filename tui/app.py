@@ -216,6 +216,9 @@ class MonitorApp(
             return
         frozen = self._frozen
         position = len(self._history) if frozen is None else self._history.position_of(frozen.now_ns)
+        if position + steps <= 0 < position:
+            further = f"What came before:\ntradetui replay {self._live.snapshot.session}"
+            self.notify(further, title="this monitor opened here", timeout=10, markup=False)
         position = max(0, position + steps)
         self._frozen = self._history.at(position) if position < len(self._history) else None
         self.tick()

@@ -62,7 +62,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("← →", "look back",
             "look back over what this monitor has seen, second by second, or in longer steps after hours; with shift"
             " ten steps at a time; ctrl+home and ctrl+end go to the start and to the present, and so do home and end"
-            " while no row has the cursor",
+            " while no row has the cursor. `tradetui replay` shows what came before this monitor opened",
             "earlier later much_earlier much_later start present"),
         Key("?", "help", "this help, for the screen that is shown; / searches it", "help"),
         Key("^p", "all commands", "search all commands, colour themes among them", ""),

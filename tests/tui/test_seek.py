@@ -8,7 +8,7 @@ import pytest
 
 from core.model.records import SwarmSnapshot
 from tests.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
-from tests.tui.test_monitor import SIZES, settle
+from tests.tui.test_monitor import SIZES, drive, settle
 from tui.app import SEEK_NS, MonitorApp
 
 
@@ -72,3 +72,13 @@ def test_the_arrows_step_from_the_frozen_picture():
             assert client.now_ns == START_NS + 19 * SEEK_NS
 
     asyncio.run(session())
+
+
+def test_looking_back_says_where_it_ends_and_what_goes_further():
+    async def body(app, client, pilot):
+        await pilot.press("home")
+        assert "this monitor opened here" in await settle(app, pilot)
+        await pilot.press("left", "left")
+        assert (await settle(app, pilot)).count("tradetui replay 20251115-143000") == 1
+
+    drive(SIZES[0], body)
