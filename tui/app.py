@@ -23,7 +23,7 @@ from tui.fault_actions import FaultActions
 from tui.help import HelpScreen
 from tui.help_texts import KEY_GROUPS
 from tui.history import ViewHistory
-from tui.keys import BINDINGS, KeyHints, explained, shown_keys
+from tui.keys import BINDINGS, KeyHints, explained, parse_keys, remembered_keys, shown_keys
 from tui.messages import DetailsWanted
 from tui.panel_screen import PanelScreen
 from tui.profile_actions import PROFILE_S, ProfileActions
@@ -70,11 +70,12 @@ class MonitorApp(
         theme_file: Path | None = None,
         table_directory: Path | None = None,
         keymap: Mapping[str, str] = MappingProxyType({}),
+        keys_file: Path | None = None,
     ) -> None:
         """`config_file` is what the settings screen writes; `tour`: explain the screen once it has figures;
         `theme_file` has the theme that was chosen last, and the folder `themes` beside it those of one's own;
         `table_directory` gets saved tables, by default the folder of profiles; `keymap`: keys of one's own
-        (`tui.keys.parse_keys`);
+        (`tui.keys.parse_keys`); `keys_file` keeps those that are bound here for the next monitor;
         `experiments`: those that the session has kept (`core.analysis.experiment_log.to_dict`).
         `tick_s` 0 leaves drawing to calls of `tick`, for tests and screenshots.
         """
@@ -94,6 +95,7 @@ class MonitorApp(
             self._table_directory = table_directory
         self._tick_s = tick_s
         self._config_file = config_file
+        self._keys_file = keys_file
         self._tour = tour
         self._drawn_ns = 0
         self._builder = ViewBuilder()
@@ -260,8 +262,16 @@ class MonitorApp(
         if self._client.read_only:
             self._say("no settings are written here: this monitor changes nothing")
         elif not isinstance(self.screen, SettingsScreen):
-            screen = SettingsScreen(self._config_file, self._client.snapshot().settings, name)
+            keys = remembered_keys(self._keys_file)
+            screen = SettingsScreen(self._config_file, self._client.snapshot().settings, name, keys, self._bind_own)
             self.push_screen(screen, self._settings_written)
+
+    def _bind_own(self, keys: str) -> None:
+        keymap = parse_keys(keys)
+        self.set_keymap(keymap)
+        self.own_keys = shown_keys(keymap)
+        if self._keys_file is not None:
+            remember(self._keys_file, keys)
 
     def _settings_written(self, sentence: str | None) -> None:
         if sentence:

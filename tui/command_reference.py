@@ -82,8 +82,9 @@ _SETTINGS = (
     " first, then the environment, then the file."
 )
 _OWN_KEYS = (
-    'The setting `keys` gives an action other keys than usual: `keys = "inject_fault=F,next_row=down n"` in the'
-    f" configuration file, or `{ENVIRONMENT_PREFIX}KEYS` for all monitors that you open. Screens and help show them."
+    "The setting `keys` gives an action other keys than usual: `inject_fault=F,next_row=down n`. Written with `S`,"
+    " they hold at once and in the monitors that you open later. Screens and help show them."
+    f" `{ENVIRONMENT_PREFIX}KEYS` and the file of `--config` come first."
 )
 _HELP: dict[str, str] = {}
 

@@ -17,6 +17,7 @@ from textual.binding import Binding
 from textual.keys import Keys, format_key, key_to_character
 
 from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
+from core.runtime.session import sessions_root
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, read_toml
 from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
@@ -99,12 +100,30 @@ def parse_keys(text: str) -> dict[str, str]:
     return found
 
 
+def keys_file() -> Path:
+    """Has the keys that were bound last in a monitor: they are a person's, as the theme is, and not a swarm's."""
+    return sessions_root().parent / "keys.txt"
+
+
+def remembered_keys(file: Path | None) -> str:
+    """As the setting has them; empty where there are none."""
+    try:
+        return file.read_text(encoding="utf-8").strip() if file else ""
+    except (OSError, UnicodeDecodeError):
+        return ""
+
+
 def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
     """Of whoever looks at a swarm that another may have started: what the environment says, else the file `config`,
-    else `otherwise`. Raises ConfigError."""
+    else `keys_file`, else `otherwise`. Raises ConfigError."""
     text = os.environ.get(f"{ENVIRONMENT_PREFIX}KEYS")
     if text is None and config is not None:
         text = read_toml(config).get("keys")
+    if not text and (kept := remembered_keys(keys_file())):
+        try:
+            return parse_keys(kept)
+        except ConfigError as error:
+            raise ConfigError(f"{keys_file()}: {error}") from None
     return parse_keys(otherwise if text is None else str(text))
 
 

@@ -144,7 +144,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         notice = _unused_settings(arguments, session)
     else:
         settings = settings_of(arguments)
-        keymap = parse_keys(settings.keys)
+        keymap = parse_keys(settings.keys) or own_keys()
         check_strategies(settings)
 
         def say(text: str) -> None:
@@ -232,6 +232,7 @@ async def _show(
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, sessions_root
     from tui.app import MonitorApp
+    from tui.keys import keys_file
     from tui.textual_mends import leave_terminal
 
     give_way()
@@ -248,6 +249,7 @@ async def _show(
         client,
         config_file=config or Path("tradetui.toml"),
         keymap=keymap,
+        keys_file=keys_file(),
         tour=tour,
         experiments=kept,
         theme_file=sessions_root().parent / "theme",

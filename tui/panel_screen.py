@@ -162,7 +162,7 @@ class PanelScreen(Screen[None]):
             self.set_focus(first, scroll_visible=False)
         self.set_class(not live.started, "-starting")
         self._status.mode = self._keys.mode = mode
-        if mode.own_keys:
+        if mode.own_keys is not self._keys.own_keys:
             for panel in self._panels:
                 panel.own_keys = mode.own_keys
         for place, panel in enumerate(self._panels):

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import ClassVar
 
@@ -34,13 +33,21 @@ class SettingsScreen(ModalScreen[str]):
         Binding("slash", "search", "search", priority=True),
     ]
 
-    def __init__(self, path: Path, running: Mapping[str, object], first: str = "") -> None:
+    def __init__(
+        self,
+        path: Path,
+        running: Mapping[str, object],
+        first: str = "",
+        keys: str = "",
+        bind: Callable[[str], None] = lambda keys: None,
+    ) -> None:
         """`running` are the values that the swarm on the screen runs under; empty where they are not known. `first` is
-        the setting to begin at."""
+        the setting to begin at. `keys` hold where the file names none; `bind` is given new ones."""
         super().__init__()
         self._path = path
         self._runs_with = running
         self._first = first
+        self._bind = bind
         self._problem = ""
         self._searching = False
         """What is typed is part of a name, no value."""
@@ -49,7 +56,7 @@ class SettingsScreen(ModalScreen[str]):
         except ConfigError as error:
             self._before = Settings.model_construct()
             self._problem = f"the file is not valid, defaults are shown: {error}"
-        self._settings = self._before
+        self._settings = self._before = self._before.model_copy(update={"keys": self._before.keys or keys})
 
     def compose(self) -> ComposeResult:
         with Vertical() as box:
@@ -73,7 +80,7 @@ class SettingsScreen(ModalScreen[str]):
         line.append(f"{name:<{NAME_CELLS}} ")
         line.append(_shown(value), "bold" if value != before else "")
         running = self._runs_with.get(name, value)
-        if _shown(running) != _shown(value):
+        if name != "keys" and _shown(running) != _shown(value):
             line.append(f"   runs with {_shown(running)}", "dim")
         return line
 
@@ -176,7 +183,9 @@ class SettingsScreen(ModalScreen[str]):
         but = f", but for what the environment says otherwise: {', '.join(variables)}" if variables else ""
         said = f"{', '.join(changes)} written; a swarm started with --config {self._path} runs under it{but}"
         if "keys" in changes:
-            said += f". For every monitor that you open: export TRADETUI_KEYS={shlex.quote(self._settings.keys)}"
+            self._bind(self._settings.keys)
+            bound = "your keys hold now, and in the monitors that you open later"
+            said = f"{said}; {bound}" if len(changes) > 1 else f"{bound}{but}"
         self.dismiss(said)
 
 

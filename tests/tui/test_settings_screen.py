@@ -14,6 +14,7 @@ from core.runtime.settings import Settings, load_settings
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, screen_text, settle
 from tui.app import MonitorApp
+from tui.keys import keys_file, own_keys
 from tui.settings_screen import SettingsScreen
 from tui.tour import TourScreen, is_first_start
 
@@ -80,7 +81,7 @@ def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_a
             await pilot.pause()
             assert "there is no key" in screen_text(app), "no monitor would start with it"
             await pilot.press("backspace", "enter", "ctrl+s")
-            assert "export TRADETUI_KEYS=freeze=F9" in " ".join((await settle(app, pilot)).split())
+            assert " f9  freeze" in await settle(app, pilot)
 
     asyncio.run(session())
     assert load_settings(path).keys == "freeze=F9"
@@ -221,3 +222,23 @@ def test_the_first_start_is_the_first_one_only(tmp_path):
     mark = tmp_path / "state" / "seen"
     assert is_first_start(mark)
     assert not is_first_start(mark)
+
+
+def test_a_key_of_ones_own_acts_at_once_and_in_the_next_monitor_until_it_is_taken_back(tmp_path, monkeypatch):
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+
+    async def bind(name, typed, key):
+        client = FakeClient(FakeSession(cycles=5))
+        app = MonitorApp(client, tick_s=0.0, config_file=tmp_path / name, keymap=own_keys(), keys_file=keys_file())
+        async with app.run_test(size=SIZES[0]) as pilot:
+            app.action_settings("keys")
+            await pilot.pause()
+            await pilot.press("enter", "ctrl+u", *typed, "ctrl+s")
+            assert f" {key}  freeze" in await settle(app, pilot)
+            await pilot.press(key)
+            assert "FROZEN" in await settle(app, pilot)
+
+    asyncio.run(bind("here.toml", "freeze=F", "F"))
+    assert own_keys() == {"freeze": "F"}
+    asyncio.run(bind("elsewhere.toml", "", "space"))
+    assert own_keys() == {}
