@@ -47,6 +47,10 @@ def show_performance(session: Session, console: Console) -> None:
         " the quote at decision time",
         highlight=False,
     )
+    if found.turnover:
+        console.print(
+            f"what is held is valued at the close of step {found.step:,}, the last with an order", highlight=False
+        )
     for paid in commissions:
         rate = f"{paid.quanta / paid.turnover:.3%} of {paid.turnover * quantum:,.2f}"
         amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else f"{paid.amount:,.2f}"

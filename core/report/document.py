@@ -343,8 +343,10 @@ def _earned(earned: EquityCurve) -> Section:
         ("turnover / fees", f"{found['turnover']:,.2f} / {found['fees']:,.2f}"),
     )
     text = (
-        f"Over {found['steps']:,.0f} market steps of {earned.market}, at their closes, after fees and slippage. Whether"
-        " another strategy or setting earns more: `tradetui compare A B --by profit`."
+        f"Over {found['steps']:,.0f} market steps of {earned.market}, at their closes, after fees and slippage. What is"
+        f" still held is valued at the close of step {earned.steps[-1]:,}, which shows what the last decisions brought;"
+        " `tradetui pnl` values it at the last step with an order, so its profit differs."
+        " Whether another strategy or setting earns more: `tradetui compare A B --by profit`."
     )
     return Section(
         "What it earned",

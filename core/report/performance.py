@@ -100,6 +100,8 @@ class Performance:
     """Fees and the turnover that they were paid for, in quanta: as taker, as maker."""
     closes: tuple[MarketClose, ...] = ()
     """Of every step up to the one after the last that was traded, where `performance` was given `EveryStep`."""
+    step: int = 0
+    """Whose close is the last one: the last step that the events name."""
 
     @property
     def hit_rate(self) -> float:
@@ -180,13 +182,14 @@ class _Replay:
         self._decided_at: dict[int, float] = {}
         self._closes: tuple[int, ...] = (0,) * instruments
         self._closed: list[ClosedTrade] = []
+        self._step = 0
         self._high = cash
         self._drawdown, self._drawdown_of = 0, 1
 
     def take(self, event: VenueEvent, owner: int) -> None:
         if isinstance(event, StepAdvanced):
             self._mark()
-            self._closes = event.closes
+            self._step, self._closes = event.step, event.closes
             self._mark()
             self._follow(event.step)
         elif isinstance(event, OrderAccepted) and event.owner == owner:
@@ -255,6 +258,7 @@ class _Replay:
             drawdown_fraction=self._drawdown / self._drawdown_of,
             closed_trades=len(self._closed),
             winning_trades=sum(trade.profit > 0 for trade in self._closed),
+            step=self._step,
             closes=tuple(self._marks),
             paid=((self._paid[0][0], self._paid[0][1]), (self._paid[1][0], self._paid[1][1])),
         )

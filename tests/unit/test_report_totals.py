@@ -1,0 +1,32 @@
+"""Each total of a report says what it counts."""
+
+from __future__ import annotations
+
+import tarfile
+
+from rich.console import Console
+
+from core.client.recorder import recording_file
+from core.client.recording import SessionRecording
+from core.commands.pnl import show_performance
+from core.report.document import document_of
+from core.report.evidence import read_evidence
+from core.report.layout import to_markdown
+from core.report.profit import equity_curve
+from core.report.report import make_report
+from core.runtime.session import Session
+from tests.recorded_session import recorded_session
+from tests.unit.test_released_sessions import RELEASED
+
+
+def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):
+    with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
+        archive.extractall(tmp_path / "traded", filter="data")
+    session = Session(tmp_path / "traded")
+    SessionRecording(recording_file(session)).close()
+    earned = equity_curve(session)
+    text = to_markdown(document_of(make_report(read_evidence(recorded_session(tmp_path / "timed")), {}, earned)))
+    assert f"valued at the close of step {earned.steps[-1]:,}" in text
+    # Without a recorded cycle the curve ends at the last order, too.
+    show_performance(session, Console(width=200))
+    assert f"valued at the close of step {earned.steps[-1]:,}" in capsys.readouterr().out
