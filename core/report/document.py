@@ -6,6 +6,7 @@ from core.model.spans import NAMES, ROOT
 from core.report.in_short import experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.optimisations import Optimisation
+from core.report.profile import summary_of_all
 from core.report.profit import EquityCurve
 from core.report.report import Report, earned_figures, under_what
 from core.runtime.session import GATEWAY_ID
@@ -55,8 +56,11 @@ def _summary(report: Report) -> Section:
         f"Half of all trading cycles take less than {s.cycle_ms_p50:.2f} ms, and 99 of 100 less than"
         f" {s.cycle_ms_p99:.2f} ms: enough for {s.cycles_per_s:.1f} cycles a second. The largest parts are {named}."
     )
+    s = summary_of_all(report.evidence)
+    which = "all" if s.cycles == report.evidence.cycles_recorded else "the last"
     orders = (
-        f"The nodes decided {s.decisions:,} proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were"
+        f"In {which} {s.cycles:,} recorded cycles, under whatever toggles,"
+        f" the nodes decided {s.decisions:,} proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were"
         f" sent, {s.orders_filled:,} filled, {s.orders_rejected:,} unfilled."
     )
     if s.orders_denied:
@@ -66,9 +70,8 @@ def _summary(report: Report) -> Section:
         for toggles, each in zip(report.evidence.by_toggles, report.profile.settings, strict=True)
     )
     blocks: list[Block] = [
-        Paragraph(time),
         Paragraph(orders),
-        Paragraph(f"Measured over {_footing(report)}."),
+        Paragraph(f"{time} Measured over {_footing(report)}."),
         Figure("cycles", f"Each cycle's wall time, and how it is distributed. {_footing(report)}."),
     ]
     if len(settings) > 1:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -52,6 +52,8 @@ class Evidence:
     """Of the orders that `cycles` decided, by their last state."""
     experiments_damaged: int = 0
     """Lines of their file that a full disk or a killed process cut short."""
+    all_orders_ended: dict[str, int] = field(default_factory=dict)
+    """As `orders_ended`, of every cycle that was read."""
 
     def in_words(self, toggles: Toggles) -> str:
         """`toggles`, with the switches of the user's own strategy by the names that it gives them."""
@@ -102,6 +104,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         )
     history = CaptionHistory(np.array(times, np.int64), captions)
     steps = {record.step for record in cycles}
+    all_steps = {record.step for record in end.cycles}
     return Evidence(
         session=session.directory.name,
         settings=session.settings(),
@@ -118,6 +121,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         experiments=tuple(experiments),
         orders_ended=dict(Counter(state for step, state in ends if step in steps)),
         experiments_damaged=damaged,
+        all_orders_ended=dict(Counter(state for step, state in ends if step in all_steps)),
     )
 
 

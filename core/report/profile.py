@@ -174,7 +174,7 @@ def make_profile(evidence: Evidence) -> Profile:
     cycles = evidence.cycles
     table = span_table(cycles)
     return Profile(
-        summary=_summary(evidence),
+        summary=_summary(evidence.cycles, evidence.orders_ended),
         ranking=_ranking(cycles, table),
         steps=_steps(cycles),
         quic=_quic(evidence, table),
@@ -184,8 +184,12 @@ def make_profile(evidence: Evidence) -> Profile:
     )
 
 
-def _summary(evidence: Evidence) -> Summary:
-    cycles, ended = evidence.cycles, evidence.orders_ended
+def summary_of_all(evidence: Evidence) -> Summary:
+    """Of every cycle that was read, under whatever toggles, warm-up too."""
+    return _summary(evidence.end.cycles, evidence.all_orders_ended)
+
+
+def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
     denied = ended.get(OrderState.DENIED, 0)
     wall = np.array([record.wall_ms for record in cycles])
     low, high = median_interval(wall, SEED)

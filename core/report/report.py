@@ -11,7 +11,7 @@ from core.model.spans import NAMES, ROOT
 from core.report.evidence import Evidence
 from core.report.in_short import experiments, headline
 from core.report.optimisations import MeasuredContrast, Optimisation, measured_contrasts, optimisations
-from core.report.profile import Profile, Verdict, make_profile, verdict_of
+from core.report.profile import Profile, Verdict, make_profile, summary_of_all, verdict_of
 from core.report.profit import EquityCurve
 from core.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, recommendations
 from core.report.reference import ReferenceProfile, known_flaws, reference_profile
@@ -154,6 +154,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "confidence": 0.95,
         "in_short": {"headline": headline(evidence), "experiments": list(experiments(evidence))},
         "summary": asdict(profile.summary),
+        "summary_of_all_toggles": asdict(summary_of_all(evidence)),
         "ranking": [asdict(row) for row in profile.ranking],
         "steps": [asdict(step) for step in profile.steps],
         "quic": asdict(profile.quic),

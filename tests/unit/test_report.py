@@ -285,7 +285,7 @@ def test_an_order_that_the_gateway_denied_was_never_sent(session):
     evidence = read_evidence(session, BASELINE)
     cycles = tuple(replace(record, orders_sent=1) for record in evidence.cycles)
     ended = {"filled": len(cycles) - 9, "expired": 2, "denied": 7}
-    report = make_report(replace(evidence, cycles=cycles, orders_ended=ended), {})
+    report = make_report(replace(evidence, cycles=cycles, orders_ended=ended, all_orders_ended=ended), {})
     summary = report.profile.summary
     assert (summary.orders_rejected, summary.orders_denied) == (2, 7)
     assert summary.orders_sent == summary.orders_filled + summary.orders_rejected

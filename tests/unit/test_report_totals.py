@@ -9,6 +9,7 @@ from rich.console import Console
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.commands.pnl import show_performance
+from core.model.toggles import BASELINE
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
@@ -30,3 +31,11 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, cap
     # Without a recorded cycle the curve ends at the last order, too.
     show_performance(session, Console(width=200))
     assert f"valued at the close of step {earned.steps[-1]:,}" in capsys.readouterr().out
+
+
+def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"), BASELINE)
+    text, cycles = to_markdown(document_of(make_report(evidence, {}))), evidence.end.cycles
+    assert f"decided {sum(each.decisions_committed for each in cycles):,} proposals" in text
+    assert f"{sum(each.orders_sent for each in cycles):,} orders were sent" in text
+    assert f"In all {len(cycles)} recorded cycles" in text
