@@ -17,6 +17,7 @@ from core.model.records import own_switches
 from core.model.toggles import FIELD_OF_KEY, name_of, word_of
 from tui.asking import Asking
 from tui.details import open_details
+from tui.details_denied import DeniedScreen
 from tui.experiment_actions import ExperimentActions
 from tui.experiments import Experiments
 from tui.fault_actions import FaultActions
@@ -284,7 +285,8 @@ class MonitorApp(
             self._say("there is nothing more to tell of this row")
 
     def action_denied(self) -> None:
-        open_details(self, "denied")
+        if not isinstance(self.screen, DeniedScreen):
+            self.push_screen(DeniedScreen(self))
 
     def action_report(self) -> None:
         session = self._live.snapshot.session
@@ -355,6 +357,7 @@ class MonitorApp(
             ("Interleaved experiment", "experiment", "a", "compare toggles"),
             ("Control", "control", "C", "take control of the swarm, or give it up"),
             ("Inject a fault", "fault", "f", "kill, pause, cut, slow, or turn a node"),
+            ("Denied decisions", "denied", "D", "which, why, and which node voted no"),
             ("Settings", "settings", "S", "change the configuration file"),
             ("Help", "help", "?", "the screen, keys and spans in plain words"),
             ("Export a profile snapshot", "export", "e", "profile the leader, write a folder"),
@@ -367,6 +370,5 @@ class MonitorApp(
         yield SystemCommand("Write a report", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
-        yield SystemCommand("Denied decisions", "which, why, and which node voted no", self.action_denied)
         yield SystemCommand("Tour", "the screen in one page", self.action_tour)
         yield SystemCommand("Theme", "colours of the screen", self.action_change_theme)

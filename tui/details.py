@@ -16,7 +16,6 @@ from textual.content import Content
 from textual.geometry import Size
 from textual.screen import ModalScreen
 
-from tui.details_denied import DeniedPage
 from tui.details_node import NodePage
 from tui.details_order import OrderPage
 from tui.details_span import span_rows, toggle_to_measure
@@ -127,11 +126,11 @@ class DetailsScreen(ModalScreen[None]):
         self.query_one(VerticalScroll).scroll_relative(y=lines, animate=False)
 
 
-def open_details(monitor: MonitorBase, kind: str, key: str | int = "") -> bool:
+def open_details(monitor: MonitorBase, kind: str, key: str | int) -> bool:
     """Show all that is known of a row of a table, over the screen; False where there is nothing to show.
 
     `kind` is `span` (`key`: its name), `order` (its client order id), `node` (its number), `event` (its time, source
-    and text), or `denied`, which needs no key. Escape or Enter closes it.
+    and text). Escape or Enter closes it.
     """
     order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), None)
     if kind == "span":
@@ -142,9 +141,6 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int = "") -> bool:
     elif kind == "node":
         node = NodePage(int(key), monitor.swarm.process_use)
         screen = DetailsScreen(monitor, f"Node {key}", node, node.follow)
-    elif kind == "denied":
-        denied = DeniedPage(monitor.swarm.denied_decisions)
-        screen = DetailsScreen(monitor, "Denied decisions, the latest first", denied, denied.follow)
     elif kind == "order" and order is not None:
         way = OrderPage(order, monitor.swarm.order_history)
         screen = DetailsScreen(monitor, "Order", way, way.follow)

@@ -2,39 +2,98 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from textual import work
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.screen import ModalScreen
 
 from core.model.order_history import DeniedDecision
 from core.model.toggles import listed
 from tui.figures import decimal_places, plain, quantity
 from tui.help_texts import REFUSALS
+from tui.monitor_base import MonitorBase
 from tui.view import View
+from tui.widgets.filter_line import FilterLine
 from tui.widgets.panel import Part, Row, fold
+from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table_panel import TablePanel
 
-_INDENT = 8
+_INDENT = 13
+ASK_AGAIN_S = 1.0
 
 
-class DeniedPage:
+class DeniedPanel(TablePanel):
+    """Two lines or more for each."""
+
+    can_focus = True
+    denied: Sequence[DeniedDecision] = ()
+    note = "asking the leader…"
+    """Why there are none."""
+
+    def new_table(self) -> Table[DeniedDecision]:
+        return Table(
+            lambda each: RowKey("denied-decision", f"{each.step} {each.instrument} {each.veto}"),
+            (
+                Column("step", lambda each: each.step),
+                Column("instrument", lambda each: each.instrument),
+                Column("side", lambda each: each.side),
+                Column("quantity", lambda each: each.quantity),
+                Column("price", lambda each: each.limit_price),
+                Column("reason", lambda each: each.veto),
+                Column("refused by", lambda each: ", ".join(_against(each))),
+            ),
+        )
+
+    def heading(self, view: View) -> str:
+        return f"Denied decisions, the latest {len(self.denied)}" if self.denied else "Denied decisions"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        if not self.denied:
+            return fold((Part(plain(self.note), "muted"),), width)
+        shown = self.table.show(self.denied, 0, height, lambda each: len(list(_rows(each, width))))
+        return [row for each in shown for row in _rows(each, width)]
+
+
+class DeniedScreen(ModalScreen[None]):
     """Asks for as long as it is shown."""
 
-    def __init__(self, ask: Callable[[], Awaitable[list[DeniedDecision]]]) -> None:
-        self._ask = ask
-        self._denied: list[DeniedDecision] = []
-        self._note = "asking the leader…"
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q", "dismiss", "close")]
 
-    async def follow(self) -> bool:
-        try:
-            self._denied = await self._ask()
-        except Exception as error:  # as with a key: told, and the monitor goes on
-            self._note = str(error)
-            return False
-        self._note = "none since this node started"
-        return True
+    def __init__(self, monitor: MonitorBase) -> None:
+        super().__init__()
+        self._monitor = monitor
+        self._panel = DeniedPanel()
 
-    def __call__(self, view: View, width: int) -> list[Row]:
-        if not self._denied:
-            return fold((Part(plain(self._note), "muted"),), width)
-        return [row for each in self._denied for row in _rows(each, width)]
+    def compose(self) -> ComposeResult:
+        self._panel.border_subtitle = "↑ ↓ rows · / filter · < > sort · Y save as CSV · esc back"
+        yield self._panel
+        yield FilterLine()
+
+    def on_mount(self) -> None:
+        self._panel.draw(self._monitor.shown())
+        self._ask()
+
+    @work(exit_on_error=False)
+    async def _ask(self) -> None:
+        while True:
+            try:
+                self._panel.denied = await self._monitor.swarm.denied_decisions()
+                self._panel.note = "none since this node started"
+            except Exception as error:  # as with a key: told, and the monitor goes on
+                self._panel.note = str(error)
+            self._panel.draw_again()
+            await asyncio.sleep(ASK_AGAIN_S)
+
+    def action_search(self) -> None:
+        self.query_one(FilterLine).open(self._panel)
+
+
+def _against(denied: DeniedDecision) -> list[str]:
+    return [f"node {each.node}" for each in denied.decision.opinions if each.veto]
 
 
 def _rows(denied: DeniedDecision, width: int) -> Iterable[Row]:
@@ -43,7 +102,7 @@ def _rows(denied: DeniedDecision, width: int) -> Iterable[Row]:
     meaning = f": {REFUSALS[denied.veto]}" if denied.veto in REFUSALS else ""
     yield from fold(
         (
-            Part(f"{denied.step:>{_INDENT - 2},}  ", "muted"),
+            Part(f"step {denied.step:<7,} ", "muted"),
             Part(what, "strong"),
             Part(f"  {plain(denied.veto)}", "warning"),
             Part(meaning, "muted"),
@@ -51,9 +110,8 @@ def _rows(denied: DeniedDecision, width: int) -> Iterable[Row]:
         width,
         _INDENT,
     )
-    opinions = denied.decision.opinions
-    against = [f"node {each.node}" for each in opinions if each.veto]
-    others = [f"node {each.node}" for each in opinions if not each.veto]
+    against = _against(denied)
+    others = [f"node {each.node}" for each in denied.decision.opinions if not each.veto]
     said = [Part(f"refused by {listed(against)}", "error") if against else Part("refused by the rules of the swarm")]
     if others:
         said.append(Part(f", not by {listed(others)}", "muted"))

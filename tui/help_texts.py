@@ -57,6 +57,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "one_before next_one"),
         Key("- +", "chart steps", "orders: show twice as many market steps on the chart, or half as many",
             "more_steps fewer_steps"),
+        Key("D", "denied decisions", "the latest decisions that the nodes denied, why, and who voted no", "denied"),
         Key("space", "freeze",
             "freeze the figures, or continue; the swarm trades on, and toggles and warnings stay live", "freeze"),
         Key("← →", "look back",
@@ -166,8 +167,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "sold mark our fills, ┄ is the average price of what is held. Under it is the equity of the whole account, "
          "from the lowest to the highest value shown. On a new lap of a recording prices begin anew."),
         ("Life cycle", "The latest orders by state, with the reasons; those that the gateway denied were never sent. "
-         "Below are decisions that became no orders, as the nodes denied them. A click on “which?” or enter in this "
-         "panel lists the latest with what each node thought of them."),
+         "Below are decisions that became no orders, as the nodes denied them. D, on any screen, "
+         "lists the latest with what each node thought of them."),
         ("Orders", "The latest 200; the totals are of the whole session. Unfilled are those that the venue rejected, "
          "and those that ended before they were filled."),
         ("Profit", "Since the session began; drawdown is the largest fall from an earlier high."),

@@ -38,6 +38,7 @@ BINDINGS: Final = (
     ),
     Binding("a", "experiment", "interleaved experiment", show=False, id="experiment"),
     Binding("C", "control", "take control, or give it up", show=False, id="control"),
+    Binding("D", "denied", "denied decisions", show=False, id="denied"),
     Binding("S", "settings", "settings", show=False, id="settings"),
     Binding("f", "fault", "fault on purpose", show=False, id="inject_fault"),
     Binding("space", "freeze", "freeze or continue", show=False, id="freeze"),
@@ -89,6 +90,9 @@ def parse_keys(text: str) -> dict[str, str]:
             raise ConfigError(f"keys = {text!r}: {name} has no key; want NAME=KEY, with blanks between several keys")
         found[name] = ",".join(_key(key, text) for key in keys.split())
     taken = {key: name for name, keys in found.items() for key in keys.split(",")}
+    if "D" in taken:  # stored settings may have it for something else, and must still open
+        found.setdefault("denied", "ctrl+d")
+        taken.setdefault("ctrl+d", "denied")
     for name, keys in found.items():
         for key in keys.split(","):
             other = next((each for each in known if each.key == key and each.id not in found), None)

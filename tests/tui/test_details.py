@@ -126,20 +126,33 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
     drive(size, body)
 
 
-def test_denied_decisions_name_who_refused_them():
+def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     async def body(app, client, pilot):
-        assert "none since this node started" in await opened(app, pilot, "denied")
+        app._table_directory = tmp_path
+        await pilot.press("4")
+        assert " D  decisions that the nodes denied" in await settle(app, pilot)
+        await pilot.press("D")
+        assert "none since this node started" in await settle(app, pilot)
         await pilot.press("escape")
         refused, limits = HISTORY.decision, replace(HISTORY.decision, opinions=HISTORY.decision.opinions[:1])
         client.denied = [
             DeniedDecision(3_447, "AAPL", "buy", 40.0, 125.67, "price band", refused),
             DeniedDecision(3_446, "PEPE[b]", "buy", 1e6, 0.00001234, "exposure limit", limits),
         ]
-        text = await opened(app, pilot, "denied")
-        assert "3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last one" in text
+        await pilot.press("D")
+        text = " ".join((await settle(app, pilot)).split())
+        assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last one" in text
         assert "refused by node 3, not by node 0 and node 1" in text
         assert "buy 1,000,000 PEPE[b] at 0.00001234 exposure limit" in text
         assert "refused by the rules of the swarm, not by node 0" in text
+        await pilot.press("slash", *"band", "enter", "Y")
+        assert "1 of 2" in await settle(app, pilot)
+        for saving in [each for each in app.workers if each.group == "tables"]:
+            await saving.wait()
+        (saved,) = tmp_path.glob("*.csv")
+        assert saved.read_text(encoding="utf-8").splitlines()[1].startswith("3447,AAPL,buy,40")
+        await pilot.press("escape", "escape", "escape")
+        assert app.screen is app.front
 
     drive(SIZES[1], body)
 

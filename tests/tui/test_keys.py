@@ -22,6 +22,7 @@ def test_keys_of_ones_own_are_parsed_and_none_has_two_meanings(tmp_path, monkeyp
         "inject_fault": "F", "next_row": "down,n", "help": "f5", "leave": "ctrl+x",
     }  # fmt: skip
     assert parse_keys("filter=?,help=/") == {"filter": "question_mark", "help": "slash"}, "two may change places"
+    assert parse_keys("help=D") == {"help": "D", "denied": "ctrl+d"}
     for text, said in (
         ("fault=F", "no action is called 'fault'; did you mean halt or inject_fault"),
         ("help=", "help has no key"),

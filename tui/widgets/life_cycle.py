@@ -46,7 +46,9 @@ class LifeCyclePanel(Panel):
         for reason, count in reasons(s.orders).most_common():
             out.append((Part(f"{count:>4} ", "warning"), Part(reason, "muted")))
         if s.denials:
-            out.append((Part("decisions that the nodes denied: ", "muted"), Part("which?", "accent", "app.denied")))
+            out.append(
+                (Part(" D ", "key", "app.denied"), Part(" decisions that the nodes denied", "muted", "app.denied"))
+            )
         for reason, count in s.denials:
             meaning = f": {REFUSALS[reason]}" if reason in REFUSALS else ""
             out += fold((Part(f"{count:>7,} ", "warning"), Part(plain(reason)), Part(meaning, "muted")), width, 8)
