@@ -290,9 +290,7 @@ class MonitorApp(
 
     def action_report(self) -> None:
         session = self._live.snapshot.session
-        self.notify(
-            f"tradetui report {session}", title="in a shell, once the swarm has stopped", timeout=15, markup=False
-        )
+        self.notify(f"tradetui report {session}", title="in a shell", timeout=15, markup=False)
 
     def action_tour(self) -> None:
         self.push_screen(TourScreen())
@@ -366,7 +364,7 @@ class MonitorApp(
             yield SystemCommand(title, f"{self._key(action, key)}: {text}", getattr(self, f"action_{action}"))
         save = f"{self._key('save', 'Y')}: the one where the keys of tables act"
         yield SystemCommand("Save the table as CSV", save, self.action_save_table)
-        report = "the command that writes one, once the swarm has stopped"
+        report = "the command that writes one"
         yield SystemCommand("Write a report", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))

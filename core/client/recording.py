@@ -19,6 +19,7 @@ import msgpack
 import msgspec
 import numpy as np
 
+from core.client.recording_copy import connect_to_read
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
 from core.model.records import (
@@ -101,12 +102,12 @@ class SessionRecording:
                 self._remove_half()
                 self._make_tables()
             self._db.execute("SELECT cycle, toggles FROM cycles LIMIT 1")
-        except duckdb.IOException as error:
+        except (duckdb.IOException, OSError) as error:
             text = " ".join(str(error).split())
             if "version number" in text:
                 text = "a later DuckDB wrote it than the one installed here; pip install --upgrade duckdb"
-            elif "lock" in text:
-                text = f"a running session still writes it; `tradetui stop` ends that: {text}"
+            elif "set lock" in text:
+                text = "a running session still writes it; `tradetui stop` ends that"
             raise RecordingError(f"{path} cannot be opened: {text}") from None
         except duckdb.Error as error:
             raise RecordingError(f"{path} is not a recording: {error}") from None
@@ -114,7 +115,7 @@ class SessionRecording:
     def _connect(self, *, read_only: bool = False) -> duckdb.DuckDBPyConnection:
         """Without a limit DuckDB keeps in memory what it ever wrote, up to most of the machine's."""
         if read_only:
-            return duckdb.connect(str(self.path), read_only=True)
+            return connect_to_read(self.path, self._beside(WAL))
         return duckdb.connect(str(self.path), config={"memory_limit": f"{WRITER_MEMORY_MB} MB"} | STORED_FOR_ALL)
 
     def _make_tables(self) -> None:

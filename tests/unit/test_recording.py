@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -455,3 +457,18 @@ def test_an_event_that_is_told_behind_later_ones_is_recorded(tmp_path):
     written(recorder, snapshot)
     assert recording.events_between(0, snapshot.taken_ns) == set(snapshot.events)
     recording.close()
+
+
+def test_a_recording_is_read_while_another_process_writes_it(tmp_path):
+    path = tmp_path / "recording.duckdb"
+    record(path, ticks=2)
+    code = (
+        "import duckdb, sys; db = duckdb.connect(sys.argv[1]); db.execute('INSERT INTO dropped VALUES (7)');"
+        "print(flush=True); sys.stdin.read()"
+    )
+    with subprocess.Popen([sys.executable, "-c", code, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
+        writer.stdout.readline()
+        recording = SessionRecording(path, read_only=True)
+        assert recording.cycle_count() == 18
+        assert recording.newest_dropped_cycle() == 7, "which is only in the writer's log so far"
+        recording.close()
