@@ -291,3 +291,25 @@ def test_the_last_batch_is_written_again_and_synced_before_anybody_reads_it(
     with DurableLog(path) as log:
         assert log.read_all() == [*RECORDS, b"last", b"batch"]
         assert done == [("write", before, path.stat().st_size), ("sync", 0, 0)]
+
+
+def test_zeros_are_written_ahead_once_and_never_over_a_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    zeroed: list[int] = []
+    real_write = os.pwrite
+
+    def pwrite(descriptor: int, data: bytes, offset: int) -> int:
+        if not any(data):
+            zeroed.append(offset)
+        return real_write(descriptor, data, offset)
+
+    monkeypatch.setattr(os, "pwrite", pwrite)
+    monkeypatch.setattr(os, "fdatasync", lambda descriptor: None)
+    # Small and large ones, beyond the first room.
+    records = [b"\1" * size for size in (1, 4_055, 4_080, 30_000, 300_000) * 14]
+    with DurableLog(tmp_path / "zeroed") as log:
+        for record in records:
+            log.append(record)
+            log.sync()
+        assert log.read_all() == records
+    assert zeroed[0] == 4_096
+    assert zeroed == sorted(set(zeroed))
