@@ -24,6 +24,7 @@ from kernels import (
     indicator_table,
     loss_tail,
     monte_carlo,
+    nearest,
     risk,
     timeline,
 )
@@ -47,6 +48,7 @@ KERNELS: Final[tuple[Kernel, ...]] = (
     Kernel("timeline", lambda: timeline.exclusive_time(_TIMES, _TIMES + 1, _TIMES, _TIMES)),
     Kernel("indicators", lambda: indicator_table.start_indicators(np.ones((1, 64)))),
     Kernel("risk", lambda: risk.portfolio_var_es(np.zeros((2, 1)), np.ones(1), 0.95)),
+    Kernel("nearest", lambda: (nearest.nearest(_SHORT, 1), nearest.VectorStore(1, 8).most_similar(_SHORT, 1, 1))),
     Kernel("dtw_topk", lambda: dtw_topk.library_topk(_ROWS, dtw_topk.pack_library(_ROWS, 1), 1, 1)),
     Kernel("dtw_topk_short", lambda: dtw_topk.library_topk(_SHORT, dtw_topk.pack_library(_SHORT, 1), 1, 1)),
     Kernel("dtw_sliding", lambda: dtw_sliding.slide(dtw_sliding.start_sliding(np.ones((2, 8)), 1), np.ones(2))),

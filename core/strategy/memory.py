@@ -17,13 +17,9 @@ from numpy.typing import NDArray
 
 from core.state.portfolio import ClosedTrade
 from core.strategy.memory_file import LessonFile, Row
+from kernels.nearest import VectorStore
 
-_GROUP: Final = 32
-"""Rows per group of the search. A group takes rows far apart, so that the maxima of all groups are one wide pass."""
-
-_QUERIES_AT_ONCE: Final = 64
-"""The similarities of more of them to all lessons do not fit the processor's cache."""
-
+_CAPACITY_MIN: Final = 32
 _VICTIMS: Final = 256
 
 
@@ -40,9 +36,9 @@ class BankConfig:
 
     def __post_init__(self) -> None:
         """Raises ValueError for a size or scale that is not positive."""
-        if self.capacity < _GROUP or self.observed_steps < 1 or self.typical_profit_bps <= 0:
+        if self.capacity < _CAPACITY_MIN or self.observed_steps < 1 or self.typical_profit_bps <= 0:
             raise ValueError(
-                f"{self}: capacity must be at least {_GROUP}, observed_steps and typical_profit_bps positive"
+                f"{self}: capacity must be at least {_CAPACITY_MIN}, observed_steps and typical_profit_bps positive"
             )
 
 
@@ -66,8 +62,8 @@ class ReasoningBank:
         self.config = config or BankConfig()
         self.dimensions = dimensions
         self.agents = agents
-        capacity = -(-self.config.capacity // _GROUP) * _GROUP  # whole groups; the padding rows stay zero
-        self._situations = np.zeros((capacity, dimensions), np.float32)
+        capacity = self.config.capacity
+        self._situations = VectorStore(capacity, dimensions)
         self._votes = np.zeros((capacity, agents), np.float32)
         self._side = np.zeros(capacity, np.int8)
         self._outcome = np.zeros(capacity, np.float32)
@@ -118,34 +114,17 @@ class ReasoningBank:
         """The k most similar lessons of each situation: (indices int64[n, k], cosine float32[n, k]), best first. Exact.
 
         `situations` float32[n, d] rows of length 1. Where there are fewer than k lessons, index -1 and similarity 0.
-        Cosines of all rows come from one matrix product; the k best rows of a query must lie in the k groups with the
-        best maxima, so only those are looked at closely. Raises ValueError for k beyond 64 or below 1.
+        Raises ValueError for k beyond 64 or below 1.
         """
         if not 1 <= k <= 64:
             raise ValueError(f"vector_search: k = {k}; must be 1 to 64")
-        queries = len(situations)
-        if queries > _QUERIES_AT_ONCE:
-            starts = range(0, queries, _QUERIES_AT_ONCE)
-            parts = [self.vector_search(situations[at : at + _QUERIES_AT_ONCE], k) for at in starts]
-            return np.concatenate([each[0] for each in parts]), np.concatenate([each[1] for each in parts])
-        groups = -(-self._count // _GROUP)
-        rows = groups * _GROUP
-        indices = np.full((queries, k), -1, np.int64)
-        similarity = np.zeros((queries, k), np.float32)
-        if rows == 0:
-            return indices, similarity
-        cosine = situations @ self._situations[:rows].T
-        cosine[:, self._count :] = -2.0
-        grouped = cosine.reshape(queries, _GROUP, groups)
-        near = min(k, groups)
-        best = np.argpartition(-grouped.max(axis=1), near - 1, axis=1)[:, :near]
-        candidates = np.take_along_axis(grouped, best[:, None, :], axis=2).reshape(queries, _GROUP * near)
-        found = min(k, self._count)
-        query = np.arange(queries)[:, None]
-        top = np.argpartition(-candidates, found - 1, axis=1)[:, :found]
-        top = top[query, np.argsort(-candidates[query, top], axis=1, kind="stable")]
-        indices[:, :found] = top // near * groups + best[query, top % near]
-        similarity[:, :found] = candidates[query, top]
+        queries, found = np.asarray(situations, np.float32), min(k, self._count)
+        if found == k:
+            return self._situations.most_similar(queries, self._count, k)
+        indices = np.full((len(queries), k), -1, np.int64)
+        similarity = np.zeros((len(queries), k), np.float32)
+        if found:
+            indices[:, :found], similarity[:, :found] = self._situations.most_similar(queries, self._count, found)
         return indices, similarity
 
     def trajectory_lookup(self, indices: NDArray[np.int64], similarity: NDArray[np.float32]) -> Trajectories:

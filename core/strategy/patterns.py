@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.runtime.settings import Settings
+from kernels.nearest import nearest
 
 PATTERNS: Final = 1_000
 
@@ -225,12 +226,6 @@ def forecast_from_distances(
         raise ValueError(f"distances {distances.shape} do not fit {len(forward_return)} patterns")
     indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))
     return forecast_from_neighbours(indices, least, forward_return, chosen)
-
-
-def nearest(distances: NDArray[np.float32], k: int) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-    """The k nearest patterns in any order, 1 <= k <= patterns: indices int64[n, k] and distances float32[n, k]."""
-    indices = np.argpartition(distances, k - 1, axis=1)[:, :k]
-    return indices, np.take_along_axis(distances, indices, axis=1)
 
 
 def forecast_from_neighbours(

@@ -44,7 +44,6 @@ from core.strategy.patterns import (
     forecast_from_neighbours,
     hindsight,
     library_of,
-    nearest,
 )
 from core.strategy.sizing import Sizing, exposure_checks, position_sizing, var_calculation, within_value_at_risk
 from core.tracing.tracer import CycleTracer
@@ -53,6 +52,7 @@ from kernels.dtw_batch import library_distances_batch
 from kernels.dtw_sliding import SlidingWindows, slide, start_sliding
 from kernels.dtw_topk import library_topk, pack_library
 from kernels.indicator_table import IndicatorStream, start_indicators, step_indicators
+from kernels.nearest import nearest
 from kernels.readiness import is_compiled, postponed
 
 PYTHON_CHUNK = 50

@@ -59,7 +59,7 @@ def filled_bank(path: Path, trades: int, config: BankConfig | None = None, seed:
 @pytest.mark.parametrize("trades", [1, 5, 33, 700])
 def test_search_equals_brute_force(tmp_path: Path, trades: int) -> None:
     bank = filled_bank(tmp_path / "m.sqlite", trades)
-    stored = bank._situations[:trades]
+    stored = np.array(list(bank._situations))[:trades]
     queries = unit(np.random.default_rng(9), 70)
     k = 6
     indices, similarity = bank.vector_search(queries, k)
@@ -131,10 +131,10 @@ def test_capacity_holds_in_memory_and_in_the_file_and_the_dull_go_first(tmp_path
     assert serials[-1] == 999
     assert len(np.unique(serials)) == 128
     assert len(bank._keys) == 128
-    situations, votes = bank._situations.copy(), bank._votes.copy()
+    situations, votes = np.array(list(bank._situations)), bank._votes.copy()
     bank.close()
     again = ReasoningBank(path, INSTRUMENTS, DIMENSIONS, config=config)
-    np.testing.assert_array_equal(again._situations, situations)
+    np.testing.assert_array_equal(list(again._situations), situations)
     np.testing.assert_array_equal(again._votes, votes)
     again.close()
 

@@ -1,0 +1,114 @@
+"""The k best of many, exact and in one pass: by distances that are given, or by dot products that are never stored.
+
+Nearly all candidates are worse than the k found so far, and a whole vector of them is passed over at once.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kernels.checks import shaped
+from kernels.compiled import njit
+from kernels.readiness import is_compiled
+from kernels.simd import LANES, load, maximum, multiply_add, smallest_lane, splat, store, subtract
+
+Found = tuple[NDArray[np.int64], NDArray[np.float32]]
+
+
+def nearest(distances: NDArray[np.float32], k: int) -> Found:
+    """The k smallest of each row of float32 [n, m], the smallest first: columns int64 [n, k], values float32 [n, k].
+
+    NaN counts as the largest. Raises ValueError on another rank, and unless 1 <= k <= m.
+    """
+    distances = shaped("distances", distances, distances.dtype.type, 2)
+    indices, values = _room(len(distances), k, distances.shape[1])
+    if distances.dtype != np.float32 or not is_compiled("nearest"):
+        rows = np.arange(len(distances))[:, None]
+        indices = np.argpartition(distances, k - 1, axis=1)[:, :k]
+        indices = indices[rows, np.argsort(distances[rows, indices], axis=1)]
+        return indices, distances[rows, indices]
+    _nearest(distances, indices, values)
+    return indices, values
+
+
+class VectorStore:
+    """Room for `capacity` vectors of float32 [dimensions], laid out for `most_similar`; all are 0 at first."""
+
+    def __init__(self, capacity: int, dimensions: int) -> None:
+        self._blocks = np.zeros((-(-capacity // LANES), dimensions, LANES), np.float32)
+
+    def __getitem__(self, index: int) -> NDArray[np.float32]:
+        return self._blocks[index // LANES, :, index % LANES]
+
+    def __setitem__(self, index: int, vector: NDArray[np.float32]) -> None:
+        self[index][:] = vector
+
+    def most_similar(self, queries: NDArray[np.float32], count: int, k: int) -> Found:
+        """Of the first `count` vectors, the k with the largest dot product with each query of float32 [n, dimensions],
+        the largest first: indices int64 [n, k] and products float32 [n, k].
+
+        Raises ValueError on wrong dtype or shape, and unless 1 <= k <= count <= capacity.
+        """
+        opposite = -shaped("queries", queries, np.float32, 2)
+        blocks, dimensions, _ = self._blocks.shape
+        if opposite.shape[1] != dimensions or not 0 <= count <= blocks * LANES:
+            raise ValueError(f"{count} vectors of {opposite.shape[1]} do not fit {blocks * LANES} of {dimensions}")
+        if is_compiled("nearest"):
+            indices, values = _room(len(opposite), k, count)
+            _smallest_products(opposite, self._blocks.reshape(-1), count, indices, values)
+        else:
+            indices, values = nearest(opposite @ self._blocks.swapaxes(0, 1).reshape(dimensions, -1)[:, :count], k)
+        return indices, -values
+
+
+def _room(rows: int, k: int, candidates: int) -> Found:
+    if not 1 <= k <= candidates:
+        raise ValueError(f"k must be 1 to {candidates}, got {k}")
+    return np.empty((rows, k), np.int64), np.empty((rows, k), np.float32)
+
+
+@njit(inline="always")
+def _all_above(vector: Any, bound: Any) -> Any:
+    return smallest_lane(maximum(subtract(vector, splat(bound)), splat(np.float32(0.0)))) > 0.0
+
+
+@njit(inline="always")
+def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> None:
+    """Sort `candidates`, which are numbered from `first` on, into the smallest of all that came before them."""
+    k = values.size
+    for lane in range(candidates.size):
+        value, place = candidates[lane], min(first + lane, k)
+        while place > 0 and not (value >= values[place - 1] or value != value):
+            if place < k:
+                indices[place], values[place] = indices[place - 1], values[place - 1]
+            place -= 1
+        if place < k:
+            indices[place], values[place] = first + lane, value
+
+
+@njit(cache=True, nogil=True)
+def _nearest(distances: Any, indices: Any, values: Any) -> None:
+    rows, k = values.shape
+    for n in range(rows):
+        row = distances[n]
+        for first in range(0, row.size, LANES):
+            if first < k or first + LANES > row.size or not _all_above(load(row, first), values[n, k - 1]):
+                _keep_smallest(row[first : first + LANES], first, indices[n], values[n])
+
+
+@njit(cache=True, nogil=True)
+def _smallest_products(queries: Any, blocks: Any, count: int, indices: Any, values: Any) -> None:
+    """blocks: those of `VectorStore`, flat. Each is read from memory once, for all queries."""
+    (rows, dimensions), k = queries.shape, values.shape[1]
+    products = np.empty(LANES, np.float32)
+    for first in range(0, count, LANES):
+        for n in range(rows):
+            total = splat(np.float32(0.0))
+            for d in range(dimensions):
+                total = multiply_add(splat(queries[n, d]), load(blocks, first * dimensions + d * LANES), total)
+            if first < k or not _all_above(total, values[n, k - 1]):
+                store(products, 0, total)
+                _keep_smallest(products[: count - first], first, indices[n], values[n])
