@@ -8,10 +8,12 @@ from textual import work
 
 from core.client.quote_reading import QuoteReader
 from core.model.price_chart import STEPS_MAX
+from core.model.records import OrderRow, PositionRow
 from core.model.spans import NAMES
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
 from tui.screens import OrdersScreen, ProfileScreen
+from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
 BOOK_INTERVAL_NS = 1_000_000_000
@@ -126,6 +128,13 @@ class Asking(MonitorBase):
         self._book = LadderTaken(instrument, None)
         self._ask_anew()
         self.action_show(OrdersScreen.MODE)
+
+    def on_table_panel_chosen(self, message: TablePanel.Chosen) -> None:
+        """Chart and book follow the cursor."""
+        row = message.item
+        if isinstance(row, OrderRow | PositionRow) and row.instrument != self._book.instrument:
+            self._book = LadderTaken(row.instrument, None)
+            self._ask_anew()
 
     def action_choose(self, steps: int) -> None:
         """Go on to another of what this screen shows one of."""

@@ -169,7 +169,8 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Life cycle", "The latest orders by state, with the reasons; those that the gateway denied were never sent. "
          "Below are decisions that became no orders, as the nodes denied them. D, on any screen, "
          "lists the latest with what each node thought of them."),
-        ("Orders", "The latest 200; the totals are of the whole session. Unfilled are those that the venue rejected, "
+        ("Orders", "The latest 200; chart and book follow the chosen one. "
+         "The totals are of the whole session. Unfilled are those that the venue rejected, "
          "and those that ended before they were filled."),
         ("Profit", "Since the session began; drawdown is the largest fall from an earlier high."),
         ("Book", "The venue's, read once a second; ● marks our own part of a level."),

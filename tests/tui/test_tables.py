@@ -260,3 +260,17 @@ def test_every_table_is_sorted_by_every_column():
                     assert values == sorted(values, key=str.casefold if texts else None, reverse=not texts)
 
     drive(SIZES[2], body)
+
+
+def test_chart_and_book_follow_the_chosen_order():
+    async def body(app, client, pilot):
+        await pilot.press("4")
+        await settle(app, pilot)
+        await pilot.press("slash", *"XOM", "enter")
+        await settle(app, pilot)
+        assert app.shown().chart.instrument == app.shown().ladder.instrument == "XOM"
+        await pilot.press("left_square_bracket")
+        await settle(app, pilot)
+        assert app.shown().instrument == "WMT"
+
+    drive(SIZES[1], body)

@@ -45,6 +45,13 @@ class TablePanel(Panel):
             super().__init__()
             self.row = row
 
+    class Chosen(Message):
+        """A person has put the cursor on a row."""
+
+        def __init__(self, item: object) -> None:
+            super().__init__()
+            self.item = item
+
     class Saved(Message):
         """A person wants the table as a file."""
 
@@ -87,6 +94,7 @@ class TablePanel(Panel):
     def action_move(self, steps: int) -> None:
         self.table.move(steps)
         self.draw_again()
+        self.post_message(self.Chosen(self.table.chosen()))
 
     def action_page(self, pages: int) -> None:
         self.action_move(pages * self.table.page())
@@ -125,6 +133,7 @@ class TablePanel(Panel):
             self.action_open()
         self.table.cursor = row
         self.draw_again()
+        self.post_message(self.Chosen(self.table.chosen()))
 
     def on_mouse_scroll_down(self, event: events.MouseScrollDown) -> None:
         event.stop()
