@@ -31,6 +31,7 @@ from core.model.records import (
     LogEnd,
     NodeStatus,
     OrderRow,
+    Severity,
     SwarmSnapshot,
     VenueState,
 )
@@ -97,6 +98,7 @@ class SwarmNews:
         self._heard: dict[int, float] = {}
         self._awaited: dict[int, float] = {}
         self._heard_ns = 0
+        self._since_ns = time.time_ns()
         self._gateway: GatewayReport | None = None
         self._orders: OrderedDict[str, OrderRow] = OrderedDict()
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
@@ -145,6 +147,8 @@ class SwarmNews:
         """Each node tells of the cycles that it led: those of a former leader may come behind its successor's."""
         self._heard_cycle[sender] = max(record.cycle, self._heard_cycle.get(sender, 0))
         if not self.cycles or record.cycle > self.cycles[-1].cycle:
+            if self.cycles and record.leader != self.cycles[-1].leader:
+                self._tell_takeover(self.cycles[-1], record)
             self.cycles.append(record)
             return
         place = bisect_left(self.cycles, record.cycle, key=attrgetter("cycle"))
@@ -155,6 +159,13 @@ class SwarmNews:
             self.cycles.popleft()
             place -= 1
         self.cycles.insert(place, record)
+
+    def _tell_takeover(self, last: CycleRecord, first: CycleRecord) -> None:
+        """Not of the past: there the cycles of a leader that has died are missing, which would look like a pause."""
+        if last.started_ns >= self._since_ns:
+            pause_s = max(0.0, (first.started_ns - last.started_ns) / 1e9 - last.wall_ms / 1e3)
+            text = f"node {first.leader} took over {pause_s:.2f} s after the last cycle heard of node {last.leader}"
+            self.add_events([EventRow(first.started_ns, Severity.INFO, "monitor", text)])
 
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
         if events:

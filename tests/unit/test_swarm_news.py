@@ -257,3 +257,14 @@ def test_a_node_that_fell_silent_falls_behind(heard: tuple[SwarmNews, Clock]) ->
         clock.now += 1.0
         news.hear(2, Telemetry.STATUS, log(2, 10 * second, 100 * second))
     assert news.snapshot().nodes[1].lag_entries == 400
+
+
+def test_a_takeover_that_was_watched_is_told_with_the_time_it_took(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.client.pushes.time.time_ns", lambda: 3 * 10**9)
+    news = SwarmNews()
+    for cycle, leader in enumerate((3, 0, 0, 1, 1)):
+        record = replace(SESSION.cycles[cycle], leader=leader, started_ns=2 * cycle * 10**9, wall_ms=750.0)
+        news.hear(leader, Telemetry.CYCLES, pack([cycle_to_dict(record)]))
+    assert [each.text for each in news.snapshot().events] == [
+        "node 1 took over 1.25 s after the last cycle heard of node 0"
+    ]
