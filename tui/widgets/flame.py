@@ -37,9 +37,9 @@ class FlamePanel(Panel):
 
 
 def _cut(root: FlameFrame) -> FlameFrame:
-    """Without the outermost frames that hold everything: the loop that runs the loop says nothing."""
+    """Without the outermost frames that hold nearly everything: the loop that runs the loop says nothing."""
     frame = root
-    while len(frame.below) == 1 and frame.below[0].total_us >= 0.98 * frame.total_us:
+    while frame.below and frame.below[0].total_us >= 0.95 * root.total_us:
         frame = frame.below[0]
     return frame
 
