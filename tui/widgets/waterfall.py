@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from core.analysis.statistics import OWN_PARENT
-from core.model.spans import DEPTH, INDEX, NAMES, ROOT
+from core.model.spans import DEPTH, INDEX, NAMES, PARENT, ROOT
 from core.tracing.cycle_trace import STAGE_NAMES, WORK_NAMES, CycleTrace, Stage, SwarmTrace, Work
 from tui.figures import milliseconds, shortened
 from tui.view import View
@@ -101,7 +101,16 @@ def _spans(cycle: CycleTrace) -> list[Lane]:
             by_span.setdefault((DEPTH[span], NAMES[span]), []).append((start, end))
     for name, start, end in cycle.own:
         by_span.setdefault((DEPTH[INDEX[OWN_PARENT]] + 1 + name.count("/"), name), []).append((start, end))
-    order = sorted(by_span, key=lambda span: (min(by_span[span])[0], span[0]))
+    began = {name: min(intervals)[0] for (_, name), intervals in by_span.items()}
+
+    def place(name: str) -> list[tuple[int, str]]:
+        """Under its parent, as its indent says, and there by when it began."""
+        if name == ROOT:
+            return []
+        above = place(PARENT.get(name) or name.rpartition("/")[0] or OWN_PARENT)
+        return [*above, (began[name], name)] if name in began else above
+
+    order = sorted(by_span, key=lambda span: place(span[1]))
     return [
         Lane(
             RowKey("span", name),
