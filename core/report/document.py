@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.model.spans import NAMES, ROOT
-from core.report.in_short import experiments, headline
+from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.optimisations import Optimisation
 from core.report.profile import summary_of_all
@@ -37,8 +37,10 @@ def document_of(report: Report) -> Document:
 
 
 def _in_short(report: Report) -> Section:
-    said = experiments(report.evidence)
-    return Section("In short", (Headline(headline(report.evidence)), *((Items(said),) if said else ())))
+    first, said = headline(report.evidence), experiments(report.evidence)
+    if first == ALL_NOT_MEASURED and said:
+        first, said = said[-1], (*said[:-1], first)
+    return Section("In short", (Headline(first), *((Items(said),) if said else ())))
 
 
 def _footing(report: Report) -> str:

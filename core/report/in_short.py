@@ -25,6 +25,10 @@ from core.model.toggles import (
 )
 from core.report.evidence import CYCLES_MIN, Evidence
 
+ALL_NOT_MEASURED = (
+    "What all optimisations bring together was not measured in this session: `tradetui experiment 9 --attach` does"
+    " it while the swarm runs."
+)
 CYCLES_TOLD_MIN = 5
 """A first sitting has few cycles with all off: they are slow, and the key that ends them is tried early."""
 
@@ -67,10 +71,7 @@ def _one_after_another(evidence: Evidence) -> str:
                 f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. One ran after the other{few}: how sure"
                 " that is, `tradetui experiment 9 --attach` says."
             )
-    return (
-        "What all optimisations bring together was not measured in this session: `tradetui experiment 9 --attach` does"
-        " it while the swarm runs."
-    )
+    return ALL_NOT_MEASURED
 
 
 def experiments(evidence: Evidence) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from rich.console import Console
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.commands.pnl import show_performance
-from core.model.toggles import BASELINE
+from core.model.toggles import BASELINE, pressed
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
@@ -17,7 +17,9 @@ from core.report.profit import equity_curve
 from core.report.report import make_report
 from core.runtime.session import Session
 from tests.recorded_session import recorded_session
+from tests.tui.recorded import load
 from tests.unit.test_released_sessions import RELEASED
+from tests.unit.test_report import experiment
 
 
 def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):
@@ -39,3 +41,11 @@ def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
     assert f"decided {sum(each.decisions_committed for each in cycles):,} proposals" in text
     assert f"{sum(each.orders_sent for each in cycles):,} orders were sent" in text
     assert f"In all {len(cycles)} recorded cycles" in text
+
+
+def test_a_report_begins_with_what_was_measured(tmp_path):
+    cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
+    batching = experiment(BASELINE, pressed(BASELINE, "b"), 4.0, {"quic_consensus": (80.0, 20.0)})
+    evidence = read_evidence(recorded_session(tmp_path / "session", cycles, [batching]))
+    text = to_markdown(document_of(make_report(evidence, {})))
+    assert text.index("**Batching on") < text.index("together was not measured")
