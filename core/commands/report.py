@@ -55,15 +55,15 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
         earned = None
     report = make_report(evidence, parse_days(arguments.days), earned)
     document = document_of(report)
+    if arguments.md is not None:
+        arguments.md.write_text(to_markdown(document), encoding="utf-8")
+    if arguments.json is not None:
+        write_json(arguments.json, to_dict(report))
     if arguments.html is not None:
         try:
             arguments.html.write_text(to_html(document, draw(report)), encoding="utf-8")
         except PlotLibraryError as error:
             raise SessionError(str(error)) from None
-    if arguments.md is not None:
-        arguments.md.write_text(to_markdown(document), encoding="utf-8")
-    if arguments.json is not None:
-        write_json(arguments.json, to_dict(report))
     written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
     if written:
         said = f"{', '.join(written)}: {len(evidence.cycles):,} cycles of {evidence.session}"

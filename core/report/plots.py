@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import io
 import logging
+import shlex
+import sys
 from collections.abc import Callable
+from importlib.util import find_spec
 from typing import Any
 
 import numpy as np
@@ -52,7 +55,10 @@ def draw(report: Report) -> dict[str, str]:
         import matplotlib as mpl
         from matplotlib.figure import Figure
     except ImportError:
-        raise PlotLibraryError("the plots of an HTML report need matplotlib: pip install 'tradetui[report]'") from None
+        python = shlex.quote(sys.executable)
+        # An environment that uv made has no pip.
+        install = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
+        raise PlotLibraryError(f"the plots of an HTML report need matplotlib: {install} matplotlib") from None
     plots: dict[str, Callable[[Any, Report], None]] = {"cycles": _cycles, "ranking": _ranking, "trace": _trace}
     if report.optimisations:
         plots["projections"] = _projections

@@ -1,9 +1,11 @@
-"""Each total of a report says what it counts."""
+"""What a reader of a report meets first: its headline, its totals, its files."""
 
 from __future__ import annotations
 
+import sys
 import tarfile
 
+import pytest
 from rich.console import Console
 
 from core.client.recorder import recording_file
@@ -15,11 +17,12 @@ from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
 from core.report.profit import equity_curve
 from core.report.report import make_report
-from core.runtime.session import Session
+from core.runtime.session import Session, SessionError
 from tests.recorded_session import recorded_session
 from tests.tui.recorded import load
 from tests.unit.test_released_sessions import RELEASED
 from tests.unit.test_report import experiment
+from tui.commands import build_parser
 
 
 def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):
@@ -49,3 +52,13 @@ def test_a_report_begins_with_what_was_measured(tmp_path):
     evidence = read_evidence(recorded_session(tmp_path / "session", cycles, [batching]))
     text = to_markdown(document_of(make_report(evidence, {})))
     assert text.index("**Batching on") < text.index("together was not measured")
+
+
+def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
+    session, text = recorded_session(tmp_path / "session"), tmp_path / "report.md"
+    words = ["report", str(session.directory), "--html", str(tmp_path / "report.html"), "--md", str(text)]
+    arguments = build_parser().parse_args(words)
+    with pytest.raises(SessionError, match=r"need matplotlib: .*python.* matplotlib"):
+        arguments.run(arguments, Console())
+    assert text.exists()
