@@ -32,7 +32,7 @@ class ViewHistory:
 
     def add(self, view: View) -> None:
         """Keep `view`, if a second has passed since the last one: of its cycles the last, of its orders a page."""
-        if not view.started or (self._times_ns and view.now_ns - self._times_ns[-1] < INTERVAL_NS):
+        if not view.snapshot.cycles or (self._times_ns and view.now_ns - self._times_ns[-1] < INTERVAL_NS):
             return
         shown = view.snapshot
         snapshot = replace(shown, cycles=shown.cycles[-1:], orders=shown.orders[:ORDERS_KEPT])

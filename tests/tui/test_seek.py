@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
@@ -10,6 +11,8 @@ from core.model.records import SwarmSnapshot
 from tests.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
 from tests.tui.test_monitor import SIZES, drive, settle
 from tui.app import SEEK_NS, MonitorApp
+from tui.history import ViewHistory
+from tui.view import ViewBuilder
 
 
 class Recorded(FakeClient):
@@ -82,3 +85,10 @@ def test_looking_back_says_where_it_ends_and_what_goes_further():
         assert (await settle(app, pilot)).count("tradetui replay 20251115-143000") == 1
 
     drive(SIZES[0], body)
+
+
+def test_looking_back_does_not_end_at_the_empty_picture_of_a_monitor_that_attaches():
+    history, snapshot = ViewHistory(), FakeSession(cycles=5).snapshot()
+    for heard in (replace(snapshot, cycles=()), snapshot):
+        history.add(ViewBuilder().build(heard, snapshot.taken_ns))
+    assert history.at(0).snapshot.cycles
