@@ -41,8 +41,11 @@ class TradingActions(MonitorBase):
 
     @work(group="trading", exit_on_error=False)
     async def _send_trading(self, state: TradingState) -> None:
+        self.clear_notifications()  # those of the change before would contradict this one
+        # The gateway resumes only once the swarm has: until then it would answer that it is halted.
+        on_gateway = None if state is TradingState.ACTIVE else self._tell_trading
         try:
-            answer = await self._client.change_trading(state, "from the monitor", self._tell_trading)
+            answer = await self._client.change_trading(state, "from the monitor", on_gateway)
         except Exception as error:  # as with a key: told, and the monitor goes on
             self.notify(said_of(error), title=f"{state}: not sent", severity="error", timeout=15, markup=False)
         else:

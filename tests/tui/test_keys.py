@@ -135,3 +135,13 @@ def test_the_palette_changes_trading_only_with_a_second_step():
                 app.clear_notifications()
 
     drive(SIZES[0], body)
+
+
+def test_after_a_resume_no_message_says_halted():
+    async def body(app, client, pilot):
+        for key in "KR":
+            await pilot.press(key, key)
+            await settle(app, pilot)
+        assert [each.message for each in app._notifications] == ["committed: trading is active"]
+
+    drive(SIZES[0], body)
