@@ -101,7 +101,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "row_before next_row"),
         Key("pgup pgdn", "pages", "a page up or down", "page_up page_down"),
         Key("home end", "first row, last", "the first row, and the last", "first_row last_row"),
-        Key("enter", "details", "all there is to tell of the row; so does a second click", "details"),
+        Key("enter", "details", "all there is to tell of the row; so does a double click", "details"),
         Key("/", "filter", "show only rows that have the words you type, and no !word; esc shows all again", "filter"),
         Key("< >", "sort",
             "sort by the column before or after, with the cursor on the first row; so does a click on its head",

@@ -274,3 +274,14 @@ def test_chart_and_book_follow_the_chosen_order():
         assert app.shown().instrument == "WMT"
 
     drive(SIZES[1], body)
+
+
+def test_a_click_on_a_key_of_tables_in_the_last_line_acts():
+    async def body(app, client, pilot):
+        await pilot.press("down")
+        last = (await settle(app, pilot)).split("\n")[-1]
+        await pilot.click("KeyBar", offset=(last.index("details"), 0))
+        await settle(app, pilot)
+        assert app.screen is not app.front
+
+    drive(SIZES[1], body)

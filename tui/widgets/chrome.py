@@ -175,8 +175,9 @@ class KeyBar(Panel):
         frozen = mode.frozen_at_ns is not None
         keys: list[tuple[str, str, str]] = []
         if mode.choosing:
-            keys += [("enter", "details", ""), ("/", "filter", ""), ("< >", "sort", ""), ("y", "copy", "")]
-            keys += [("Z", "zoom", ""), ("esc", "back", "")]
+            keys += [("enter", "details", "focused.open"), ("/", "filter", "screen.search")]
+            keys += [("< >", "sort", "focused.sort_next(1)"), ("y", "copy", "focused.copy_row")]
+            keys += [("Z", "zoom", "screen.zoom"), ("esc", "back", "focused.leave")]
         else:
             keys.append((self._screen_keys(), "screens" if width >= 100 else "", "app.next_screen"))
         if mode.next_tab:
