@@ -57,6 +57,8 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None) -> t
     if snapshot.phase.startswith("stopped"):
         # every other alarm would tell of the same
         return (Alert(Severity.WARNING, "the swarm was stopped: every figure here is its last one"),)
+    if snapshot.phase.startswith("stopping"):
+        return (*found, Alert(Severity.WARNING, "the swarm is being stopped"))
     silent_s = (now_ns - snapshot.taken_ns) / 1e9
     if silent_s > STALE_AFTER_S:
         text = f"no news from the swarm for {age(silent_s)}: every figure here is that old"

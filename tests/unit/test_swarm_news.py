@@ -268,3 +268,8 @@ def test_a_takeover_that_was_watched_is_told_with_the_time_it_took(monkeypatch: 
     assert [each.text for each in news.snapshot().events] == [
         "node 1 took over 1.25 s after the last cycle heard of node 0"
     ]
+
+
+def test_processes_that_leave_a_stopping_swarm_raise_no_alarm() -> None:
+    last = replace(SESSION.snapshot(), phase="stopping", leader=None, gateway_connected=False)
+    assert [each.severity for each in alerts(last, last.taken_ns)] == [Severity.WARNING]
