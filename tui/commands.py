@@ -408,19 +408,22 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.speed < 0:
         raise ConfigError(f"--speed {arguments.speed:g}: must be 0 or more")
-    client = Replay(SessionRecording(recording_to_open(arguments.session, console), read_only=True), arguments.speed)
+    file = recording_to_open(arguments.session, console)
+    client = Replay(SessionRecording(file, read_only=True), arguments.speed)
     if arguments.csv is not None:
         write_csv(client, arguments.cycle, arguments.csv)
         remarks(console).print(f"{arguments.csv}: written", style="dim", highlight=False)
         return 0
-    from core.runtime.session import sessions_root
+    from core.analysis.experiment_log import read_experiments
+    from core.runtime.session import Session, sessions_root
     from tui.app import MonitorApp
     from tui.keys import own_keys
 
     if arguments.cycle is not None:
         client.seek_to_cycle(arguments.cycle)
     theme = sessions_root().parent / "theme"
-    MonitorApp(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), theme_file=theme).run()
+    kept, _ = read_experiments(Session(file.parent).experiments_file)
+    MonitorApp(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), theme_file=theme, experiments=kept).run()
     return 0
 
 

@@ -6,11 +6,14 @@ import asyncio
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 
 from core.model.records import SwarmSnapshot
+from tests.recorded_session import recorded_session
 from tests.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
 from tests.tui.test_monitor import SIZES, drive, settle
 from tui.app import SEEK_NS, MonitorApp
+from tui.commands import build_parser
 from tui.history import ViewHistory
 from tui.view import ViewBuilder
 
@@ -92,3 +95,13 @@ def test_looking_back_does_not_end_at_the_empty_picture_of_a_monitor_that_attach
     for heard in (replace(snapshot, cycles=()), snapshot):
         history.add(ViewBuilder().build(heard, snapshot.taken_ns))
     assert history.at(0).snapshot.cycles
+
+
+def test_a_replay_has_the_experiments_of_its_session(tmp_path, monkeypatch):
+    given = {}
+    monkeypatch.setattr(MonitorApp, "__init__", lambda app, client, **options: given.update(options))
+    monkeypatch.setattr(MonitorApp, "run", lambda app: None)
+    session = recorded_session(tmp_path / "session", experiments=[{"label": "batching"}])
+    arguments = build_parser().parse_args(["replay", str(session.directory)])
+    arguments.run(arguments, Console())
+    assert given["experiments"] == [{"label": "batching"}]
