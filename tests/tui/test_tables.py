@@ -285,3 +285,11 @@ def test_a_click_on_a_key_of_tables_in_the_last_line_acts():
         assert app.screen is not app.front
 
     drive(SIZES[1], body)
+
+
+def test_in_a_narrow_window_the_names_of_spans_give_way_to_their_times():
+    async def body(app, client, pilot):
+        row = next(line for line in (await settle(app, pilot)).split("\n") if "quic_" in line)
+        assert "%" in row[:28]
+
+    drive((60, 16), body)

@@ -146,7 +146,7 @@ class _Columns:
 
 
 def _columns(width: int) -> _Columns:
-    name = 27 if width < 60 else 34
+    name = max(12, min(27, width - 12)) if width < 60 else 34
     p50 = 6 if width < 60 else 7
     left = width - name - p50 - 6
     p99 = left >= 22
