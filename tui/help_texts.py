@@ -151,15 +151,16 @@ SCREENS: Final[dict[str, Rows]] = {
          "experiments. The p99 is compared from the twelfth replicate on."),
         ("Several toggles", "They make a factorial design with main effects and interactions. From four toggles on "
          "only a fraction of the combinations runs, and interactions joined by “=” share one figure."),
-        ("Spans", "“Alone” is how many times as fast the cycle would be if only that span had changed (Amdahl); of 30 "
-         "intervals, one or two miss by chance."),
+        ("Spans", "“Alone” is how many times as fast the cycle would be if only that span's own time had changed "
+         "(Amdahl); of 30 intervals, one or two miss by chance."),
     ),
     "swarm": (
         ("Nodes", "A bar shows where a node's log ends. ● leads, ○ follows, × is unreachable, ! was caught lying."),
         ("The last minutes", "Where there is room: messages a second, and how far each node was behind the leader, a "
          "column a second. A gap is a second in which the node could not be reached."),
         ("Links", "Round trips in ms, as the node in the row sees them; z means that the connection was resumed by "
-         "0-RTT. Below are messages that were dropped under load, and connections that were refused, with the reason."),
+         "0-RTT. They are the connection's own: an injected fault holds back messages, and does not show in them. "
+         "Below are messages that were dropped under load, and connections that were refused, with the reason."),
         ("Faults", "What nodes hold against one another, with proof or on suspicion."),
     ),
     "orders": (
