@@ -30,6 +30,8 @@ STANDS_LOOKS: Final = 3
 """A node that is killed is back within a second or two: what is over by the third look calls nobody."""
 AT_ONCE: Final = frozenset({FAILED, HALTED})
 REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
+AS_ORDERED: Final = ("trading is halted", "trading is reducing")
+"""Reasons that have an alert of their own. Told for each order again, they would crowd out all others."""
 ORDERS_KNOWN: Final = 8_192
 """Twice what a gateway tells anew when its link is back."""
 MINUTE_S: Final = 60.0
@@ -65,7 +67,11 @@ class AlertWatch:
         ]
 
     def _look_at_orders(self, changed: Sequence[OrderRow]) -> list[Alert]:
-        refused = {order.client_order_id: order for order in changed if order.state in REFUSED}
+        refused = {
+            order.client_order_id: order
+            for order in changed
+            if order.state in REFUSED and not order.reason.startswith(AS_ORDERED)
+        }
         if self._refused is None:  # of the time before
             self._refused = dict.fromkeys(refused)
             return []

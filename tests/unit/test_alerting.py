@@ -212,3 +212,10 @@ def test_what_can_call_nobody_is_refused(tmp_path: Path, monkeypatch: pytest.Mon
             load_settings(on_alert=bad)
     with pytest.raises(ConfigError, match="recording_mb_max above 0"):
         load_settings(on_alert="tell", recording_mb_max=0)
+
+
+def test_orders_that_a_halt_denies_call_nobody_again() -> None:
+    session, watch = FakeSession(seed=3, cycles=5), AlertWatch()
+    assert len(told(watch, session, trading=TradingState.HALTED)) == 1
+    orders = [replace(order, state=OrderState.DENIED, reason="trading is halted") for order in session.orders]
+    assert watch.look(replace(session.snapshot(), trading=TradingState.HALTED), orders, session.now_ns) == []
