@@ -13,6 +13,8 @@ from core.runtime.plain_text import age, plain
 from core.state.signed_changes import TradingState
 
 STALE_AFTER_S = 3.0
+UNHEARD_S = 10.0
+"""Twenty rounds of gossip."""
 FAILED, HALTED = "failed", "halted"
 
 
@@ -189,6 +191,10 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
     if snapshot.nodes and snapshot.leader is None:
         text = "no leader: trading is paused until the nodes have elected one"
         found.append(Alert(Severity.ERROR, text, "no leader"))
+    for news in next((each.news for each in snapshot.nodes if each.node == snapshot.leader), ()):
+        if news.age_s > UNHEARD_S and news.node in voting and str(news.node) not in away:
+            text = f"node {news.node} runs, but the leader has not heard of it for {age(news.age_s)}"
+            found.append(Alert(Severity.WARNING, text, f"node {news.node} unheard"))
     if away:
         subject = f"node {away[0]} is" if len(away) == 1 else f"nodes {', '.join(away)} are"
         reachable = {each.node for each in snapshot.nodes if each.reachable}

@@ -273,3 +273,11 @@ def test_a_takeover_that_was_watched_is_told_with_the_time_it_took(monkeypatch: 
 def test_processes_that_leave_a_stopping_swarm_raise_no_alarm() -> None:
     last = replace(SESSION.snapshot(), phase="stopping", leader=None, gateway_connected=False)
     assert [each.severity for each in alerts(last, last.taken_ns)] == [Severity.WARNING]
+
+
+def test_a_node_that_only_monitors_hear_is_named() -> None:
+    snapshot = SESSION.snapshot()
+    nodes = list(snapshot.nodes)
+    nodes[2] = replace(nodes[2], news=(replace(nodes[2].news[0], age_s=25.0),))
+    (alert,) = alerts(replace(snapshot, nodes=tuple(nodes)), snapshot.taken_ns)
+    assert alert.text.startswith("node 0 runs, but the leader has not heard of it for 25")
