@@ -38,6 +38,8 @@ CYCLES_MIN: Final = 3
 """The window is as long as so many of the latest cycles took, that slow ones have a rate too."""
 SKEW_NS_MAX: Final = 5_000_000_000
 """Between the clocks of two leaders."""
+MENDED_STEPS: Final = 20
+"""After so many without a failure, a strategy needs nobody any more."""
 _CONSENSUS = INDEX["quic_consensus"]
 
 
@@ -225,8 +227,8 @@ class _Rates:
         self._seconds: deque[dict[int, NodeSecond]] = deque(maxlen=NODE_HISTORY_S)
         self.seconds: tuple[dict[int, NodeSecond], ...] = ()
         self.messages: dict[int, float] = {}
-        self._asked = self._answered = 0
-        self.strategies_silent = False
+        self._asked = self._answered = self._failures = self._failed_at = 0
+        self.strategies_silent = self.strategies_mended = False
 
     def update(self, snapshot: SwarmSnapshot) -> None:
         elapsed_s = (snapshot.taken_ns - self._at_ns) / 1e9
@@ -260,6 +262,10 @@ class _Rates:
         if asked != self._asked:
             self.strategies_silent = asked > 0 and answered in (0, self._answered)
             self._asked, self._answered = asked, answered
+        failures = sum(each.silent for node in snapshot.nodes for each in node.strategies)
+        if failures != self._failures or asked < self._failed_at:
+            self._failures, self._failed_at = failures, asked
+        self.strategies_mended = failures > 0 and asked - self._failed_at >= MENDED_STEPS
 
 
 class ViewBuilder:
@@ -348,7 +354,7 @@ class ViewBuilder:
             orders_per_cycle=_mean([record.orders_sent for record in recent]),
             seconds=self._history.update(fresh, snapshot.taken_ns) if self._last_cycle else (),
             change=self._change(snapshot, is_own or self._is_experiment_elsewhere),
-            alerts=alerts(snapshot, now_ns, self._drift.update(snapshot.cycles)),
+            alerts=alerts(snapshot, now_ns, self._drift.update(snapshot.cycles), self._rates.strategies_mended),
             asked=asked,
             experiment=experiments[-1] if experiments else None,
             is_experiment_elsewhere=self._is_experiment_elsewhere,

@@ -43,8 +43,8 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
     return tuple(each.node for each in snapshot.nodes)
 
 
-def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None) -> tuple[Alert, ...]:
-    """The worst first. `drift` is the latest look.
+def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
+    """The worst first. `drift` is the latest look; `mended`: strategies that were silent answer again.
 
     A swarm that has run no cycle yet is starting, which is no alarm unless it failed.
     """
@@ -79,7 +79,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None) -> t
     found += _disagreements(snapshot)
     found += _nodes(snapshot)
     found += _prices(snapshot)
-    faults = enumerate(strategy_faults(snapshot.nodes))
+    faults = enumerate(each for each in strategy_faults(snapshot.nodes) if not (mended and each.startswith("silent")))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
     found += _accusations(snapshot)  # these stay, and must not hide what is wrong now
     if snapshot.venue is VenueState.RECONCILING:

@@ -27,3 +27,12 @@ def test_a_swarm_does_not_trade_while_every_strategy_is_silent():
     assert word(30, 30, 25) == "strategy silent"
     assert word(30, 30, 25) == "strategy silent"
     assert word(3, 0, 0) == "trading", "the node was started again"
+
+
+def test_the_red_line_of_a_strategy_goes_once_it_answers_again():
+    session, builder = FakeSession(cycles=5), ViewBuilder()
+    for steps, silent, lines in ((100, 62, 1), (105, 62, 1), (130, 62, 0), (131, 63, 1)):
+        session.now_ns += 1_000_000_000
+        told, snapshot = (StrategyStatus("mine.py", "", steps, silent, "ValueError", 0),), session.snapshot()
+        snapshot = replace(snapshot, nodes=tuple(replace(node, strategies=told) for node in snapshot.nodes))
+        assert len(builder.build(snapshot, session.now_ns).alerts) == lines
