@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from core.runtime.consoles import remarks
+from core.runtime.consoles import PlainConsole, remarks
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -65,9 +65,16 @@ def named_session(directory: Path) -> Session:
 
 def running_session(directory: Path | None) -> Session:
     """The session that was named, else the newest that runs. Raises SessionError where there is none."""
-    from core.runtime.session import find_session
+    from core.runtime.session import find_session, running_sessions
 
-    return find_session(None) if directory is None else named_session(directory)
+    if directory is not None:
+        return named_session(directory)
+    session = find_session(None)
+    if (count := len(running_sessions())) > 1:
+        PlainConsole(stderr=True).print(
+            f"session {session.directory.name}, the newest of {count} that run", highlight=False
+        )
+    return session
 
 
 def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[str]]:

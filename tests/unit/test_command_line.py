@@ -18,7 +18,7 @@ from rich.text import Text
 import tui.commands
 from core.commands import keys
 from core.commands.kernel_commands import market_of
-from core.commands.session_argument import named_session, newest_session, session_directory
+from core.commands.session_argument import named_session, newest_session, running_session, session_directory
 from core.runtime.consoles import ResultsConsole, print_error, remarks
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
@@ -277,3 +277,11 @@ def test_the_version_is_that_of_the_installed_package(
 ) -> None:
     monkeypatch.setattr("importlib.metadata.version", {"tradetui": "1.2.3"}.__getitem__)
     assert said(capsys, monkeypatch, "--version") == (0, "tradetui 1.2.3\n", "")
+
+
+def test_of_several_swarms_the_one_that_is_taken_is_named(
+    sessions: list[Session], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("core.runtime.session.running_sessions", lambda: sessions[::-1])
+    assert running_session(None) == sessions[1]
+    assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err
