@@ -123,3 +123,8 @@ def test_changes_are_read_in_money_and_refused_whole() -> None:
         known_limits(told | {"orders_a_day_max": 9.0}, 0.01)
     with pytest.raises(SessionError, match="gross_exposure_soft"):
         changed(NARROW, {"gross_exposure_max": 1.0}, 0.01)
+
+
+def test_a_negative_limit_is_refused_in_the_words_that_were_typed() -> None:
+    with pytest.raises(SessionError, match="'order_notional_max=-1': must not be below 0"):
+        parse_changes(["order_notional_max=-1"])
