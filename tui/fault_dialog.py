@@ -21,7 +21,7 @@ FAULTS: dict[str, tuple[str, str]] = {
     "c": (Fault.CUT, "cut it off from the other nodes"),
     "s": (Fault.SLOW, f"send {SLOW_MS:g} ms late to other nodes"),
     "x": (Fault.SILENT, "stay silent: receive everything, send nothing"),
-    "e": (Fault.EQUIVOCATING, "equivocate: sign contradictory votes (Byzantine rounds only)"),
+    "e": (Fault.EQUIVOCATING, "equivocate: vote both ways, in Byzantine rounds only"),
     "l": (Fault.LYING, "lie: sign the opposite of what it judges"),
     "o": (Fault.OVERLIMIT, "propose orders outside the limits while it leads"),
     "r": (Fault.NONE, "restore: end the fault"),

@@ -57,7 +57,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "one_before next_one"),
         Key("- +", "chart steps", "orders: show twice as many market steps on the chart, or half as many",
             "more_steps fewer_steps"),
-        Key("D", "denied decisions", "the latest decisions that the nodes denied, why, and who voted no", "denied"),
+        Key("D", "denials", "the latest decisions that the nodes denied, why, and who voted no", "denied"),
         Key("space", "freeze",
             "freeze the figures, or continue; the swarm trades on, and toggles and warnings stay live", "freeze"),
         Key("← →", "look back",

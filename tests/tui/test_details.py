@@ -233,3 +233,14 @@ def test_what_several_nodes_tell_alike_is_one_event_of_all_of_them():
     assert [(event.time_ns // 1_000_000, event.source) for event in told_once(events)] == [
         (0, "nodes 0, 2, 10"), (1, "gateway"), (3, "node 0"), (500, "node 0"), (1_600, "node 2"),
     ]  # fmt: skip
+
+
+def test_the_settings_of_an_experiment_on_several_toggles_are_told_in_words():
+    async def body(app, client, pilot):
+        play(app, client, ("b", "p"))
+        await pilot.press("2")
+        text = await settle(app, pilot)
+        assert "Per setting" in text
+        assert "batching on, parallel orders on" in text
+
+    drive(SIZES[1], body)

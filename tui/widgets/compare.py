@@ -14,6 +14,7 @@ from core.analysis.statistics import OWN_PARENT
 from core.analysis.what_if import Projection, amdahl
 from core.model.records import own_switches
 from core.model.spans import DEPTH, INDEX
+from core.model.toggles import OwnSwitch, differences, in_words
 from core.report.experiment_words import SEPARATED as SEPARATED
 from core.report.experiment_words import how_long, interval_line, ratio_words, reach_of, setting_words
 from tui.figures import age, clock, milliseconds, plain, shortened
@@ -187,8 +188,10 @@ class SpanRatiosPanel(TablePanel):
 
     def heading(self, view: View) -> str:
         state = view.experiment
-        if state is None or state.result is None or not state.result.spans:
+        if state is None or state.result is None:
             return "Per span"
+        if not state.result.spans:
+            return "Per setting"
         replicates = state.result.replicates
         return f"Per span, {replicates} replicate{'s' * (replicates != 1)}: {state.label}"
 
@@ -197,15 +200,18 @@ class SpanRatiosPanel(TablePanel):
         if state is None or state.result is None:
             return [(Part("each span's time under both settings appears here", "muted"),)]
         if not state.result.spans:
-            return _cells(state.result, height)
+            return _cells(state.result, height, own_switches(view.snapshot.nodes))
         words = setting_words(state.result.design.cells, own_switches(view.snapshot.nodes))
         return _span_rows(state.result, words, width, height, self.table)
 
 
-def _cells(result: Result, height: int) -> list[Row]:
-    rows = [(Part("median cycle ms  setting", "muted"),)]
+def _cells(result: Result, height: int, own: Sequence[OwnSwitch]) -> list[Row]:
+    rows = [(Part("median cycle ms  the first setting, and what differs from it", "muted"),)]
     return rows + [
-        (Part(f"{milliseconds(ms):>15}  "), Part(toggles.label(), "muted"))
+        (
+            Part(f"{milliseconds(ms):>15}  "),
+            Part(", ".join(differences(toggles, result.design.cells[0], own)) or in_words(toggles, own), "muted"),
+        )
         for toggles, ms in list(zip(result.design.cells, result.cell_ms, strict=True))[: height - 1]
     ]
 

@@ -172,7 +172,7 @@ def effect_rows(change: Change | None, width: int, own: Sequence[OwnSwitch] = ()
     found = change.effect
     interval = f"({found.low:.2f}–{found.high:.2f})"
     if found.verdict not in _STYLE:
-        parts = [Part("no clear difference " if width >= 40 else "no difference ", "strong")]
+        parts = [Part("no clear difference " if width >= 40 else "cannot tell ", "strong")]
         parts.append(Part(f"{found.ratio:.2f}× {interval}", "muted"))
         return [head, tuple(parts)]
     if not change.is_sure:
