@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.runtime.settings import Settings
-from kernels.nearest import nearest
 
 PATTERNS: Final = 1_000
 
@@ -224,6 +223,8 @@ def forecast_from_distances(
     chosen = config or PatternConfig()
     if distances.ndim != 2 or distances.shape[1] != len(forward_return):
         raise ValueError(f"distances {distances.shape} do not fit {len(forward_return)} patterns")
+    from kernels.nearest import nearest  # here: whoever only starts a swarm must not wait for numba
+
     indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))
     return forecast_from_neighbours(indices, least, forward_return, chosen)
 
