@@ -47,6 +47,8 @@ class TradingGate:
         self.reason = ""
         self.pressed_ns = 0
         """The date of the latest change that was obeyed."""
+        self.uncommitted: TradingChange | None = None
+        """What was obeyed at once, until the swarm has committed it or a later change."""
         self._read()
 
     def hear(self, change: TradingChange) -> bool:
@@ -60,6 +62,7 @@ class TradingGate:
             raise ValueError(f"a change of the trading state by {change.signer}, who may not")
         if STRICTNESS[change.state] <= STRICTNESS[self.state]:
             return False
+        self.uncommitted = change
         self._obey(change)
         self._keep(change)
         return True
@@ -89,7 +92,10 @@ class TradingGate:
             loosens = STRICTNESS[change.state] < STRICTNESS[self.state]
             if not change.is_signed(self._keys) or (loosens and change.signer == self._gateway_id):
                 strangers.append(change.signer)
-            elif change.pressed_ns > self.pressed_ns:
+                continue
+            if self.uncommitted is not None and change.pressed_ns >= self.uncommitted.pressed_ns:
+                self.uncommitted = None
+            if change.pressed_ns > self.pressed_ns:
                 self._obey(change)
                 obeyed = change
         if obeyed is not None:

@@ -28,6 +28,9 @@ from net.consensus.payload_batch import payloads_of
 from net.messages import Application, Channel, Committed, CommittedEntries, Mode
 from net.wire.codec import decode
 
+REMIND_AFTER_S = 2.0
+"""So long whoever pulled the switch has to get that committed, and so long between two reminders."""
+
 
 class Wire(Protocol):
     def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
@@ -67,6 +70,7 @@ class KillSwitch:
         self._link_loss_s = link_loss_s
         self._link_loss: asyncio.TimerHandle | None = None
         self._was_connected = False
+        self._taken_s = 0.0
         self._told = (TradingState.ACTIVE, "")
 
     def close(self) -> None:
@@ -131,6 +135,13 @@ class KillSwitch:
         except ValueError as error:
             self._refused(sender, error)
 
+    def remind(self, leader: int) -> None:
+        """`leader` brings orders: tell it of a change that the swarm missed, as where it had no quorum at the time."""
+        change, now_s = self._gate.uncommitted, time.monotonic()
+        if change is not None and now_s - self._taken_s >= REMIND_AFTER_S:
+            self._taken_s = now_s
+            self._wire.send(leader, application(Channel.ORDER, OrderKind.TRADING, {"change": encode_trading(change)}))
+
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)
         if not isinstance(message, CommittedEntries) or len(message.entries) != 1:
@@ -155,6 +166,7 @@ class KillSwitch:
 
     def _take(self, word: Callable[[], bool]) -> None:
         """Let the gate take a word, and obey the gate, whatever became of its file. Raises ValueError (refused)."""
+        self._taken_s = time.monotonic()
         try:
             word()
         except OSError as error:

@@ -226,6 +226,7 @@ class GatewayProcess:
         values = unpack(message.body)
         if message.kind == OrderKind.EXECUTE:
             self._desk.execute(sender, values, message.step)
+            self._switch.remind(sender)
         elif message.kind == OrderKind.PREPARE:
             self._desk.prepare(sender, values)
         elif message.kind == OrderKind.REPORTS_SINCE:

@@ -233,3 +233,25 @@ def test_obeying_again_changes_and_tells_nothing(tmp_path: Path, state: TradingS
     bench.switch.obey()
     assert len(bench.feed.events) == told
     assert bool(bench.gateway.halted) == (state is HALTED)
+
+
+@pytest.mark.parametrize("committed", [press(HALTED, 5), press(ACTIVE, 6)])
+def test_a_swarm_that_missed_a_halt_is_reminded_until_it_has_committed_it_or_a_later_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, committed: TradingChange
+) -> None:
+    def reminded(at_s: float) -> list[tuple[int, bytes]]:
+        monkeypatch.setattr(time, "monotonic", lambda: at_s)
+        bench.wire.sent.clear()
+        bench.switch.remind(2)
+        return [(node, unpack(message.body)["change"]) for node, message in bench.wire.sent]
+
+    bench, halt = Bench(tmp_path), press(HALTED, 5)
+    assert not reminded(100)
+    bench.press(halt)
+    bench.committed(encode_trading_change(press(ACTIVE, 4)))
+    assert not reminded(101), "whoever pressed is still at it"
+    assert reminded(102) == [(2, encode_trading(halt))]
+    assert not reminded(103)
+    assert reminded(104)
+    bench.committed(encode_trading_change(committed))
+    assert not reminded(200)
