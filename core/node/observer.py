@@ -193,7 +193,10 @@ class ConsensusObserver:
 
     def leader_changed(self, leader: int | None, term: int) -> None:
         if leader == self._node:
-            self._event(Severity.INFO, f"leads in {self._replica.mode.name.lower()} term {term}")
+            mode = self._replica.mode
+            # A Byzantine leader that starts again has given up its view: another one may have led for long.
+            if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
+                self._event(Severity.INFO, f"leads in {mode.name.lower()} term {term}")
             self.tell_operators_words()
             self._leader.start()
         else:

@@ -33,6 +33,7 @@ class TellingNode:
         self.state = state_with_operator()
         self.replica: Any = SimpleNamespace(leader=None, mode=Mode.RAFT, term=2)
         self.linked = True
+        self.events: list[str] = []
         self.told: list[bytes] = []
         others: Any = MagicMock()
         self.endpoint: Any = MagicMock(send=self._send)
@@ -50,7 +51,7 @@ class TellingNode:
             leader=others,
             accusations=others,
             certify=lambda entry: with_word(entry, node, lambda data: KEYS[node].sign(data).signature),
-            event=lambda severity, text: None,
+            event=lambda severity, text: self.events.append(text),
             chart=others,
         )
 
@@ -113,3 +114,11 @@ def test_who_comes_to_lead_tells_however_it_got_the_words(tmp_path: Path, how: s
     node.replica.leader = 1
     node.observer.leader_changed(1, 3)
     assert node.told == list(WORDS)
+
+
+@pytest.mark.parametrize(("given_up", "events"), [(False, ["leads in bft term 4"]), (True, [])])
+def test_nobody_says_that_it_leads_a_view_that_it_gave_up(tmp_path: Path, given_up: bool, events: list[str]) -> None:
+    node = TellingNode(0, tmp_path)
+    node.replica.mode, node.replica.log = Mode.BFT, MagicMock(**{"byzantine.state.nullified": given_up})
+    node.observer.leader_changed(0, 4)
+    assert node.events == events
