@@ -1,7 +1,8 @@
 """One WebSocket connection as an asyncio protocol over the sans-I/O half of `websockets`.
 
 Frames are handled where they arrive, in `data_received`: no task, no queue between socket and handler, and everything
-that a handler sends in answer to one read leaves in one write. Text messages only; no compression.
+that a handler sends in answer to one read leaves in one write. So does what is sent in one turn of the loop: the other
+side wakes once for all orders of a cycle. Text messages only; no compression.
 """
 
 from __future__ import annotations
@@ -70,6 +71,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._parts_bytes = 0
         self._reason = ""
         self._reading = False
+        self._flush_due = False
         self.last_heard_s = 0.0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -121,8 +123,9 @@ class WebSocketConnection(asyncio.Protocol):
         if not self.is_open:
             return
         self._protocol.send_text(data)
-        if not self._reading:
-            self._flush()
+        if not self._reading and not self._flush_due:
+            self._flush_due = True
+            asyncio.get_running_loop().call_soon(self._flush)
 
     def ping(self) -> None:
         """Ask for a sign of life; `last_heard` moves when it comes."""
@@ -142,6 +145,8 @@ class WebSocketConnection(asyncio.Protocol):
     def abort(self, reason: str) -> None:
         """Cut the connection now."""
         self._reason = self._reason or reason
+        if self._flush_due:
+            self._flush()
         if self._transport is not None:
             self._transport.abort()
 
@@ -178,6 +183,7 @@ class WebSocketConnection(asyncio.Protocol):
             self.close("binary messages are not part of this protocol")
 
     def _flush(self) -> None:
+        self._flush_due = False
         pieces = self._protocol.data_to_send()
         transport = self._transport
         if transport is None or transport.is_closing():
