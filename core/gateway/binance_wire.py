@@ -7,13 +7,13 @@ into the shared `RequestBudget`, so that whoever asks next knows.
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from asyncio import Future
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
+import msgspec
 from websockets.client import ClientProtocol
 from websockets.uri import parse_uri
 
@@ -33,7 +33,7 @@ _PAUSE_MS: Final = {TOO_MANY: 60_000}
 _BAN_MS: Final = 120_000
 """Where a refusal does not say until when: the shortest ban that is documented."""
 
-UNREADABLE: Final = (ValueError, KeyError, AttributeError, TypeError, IndexError, ArithmeticError)
+UNREADABLE: Final = (msgspec.DecodeError, ValueError, KeyError, AttributeError, TypeError, IndexError, ArithmeticError)
 """What reading a message that is none raises."""
 
 Reply = dict[str, Any] | NoAnswer
@@ -187,7 +187,7 @@ class BinanceWire:
         if connection is not self._connection:
             return
         try:
-            value = json.loads(data)
+            value = msgspec.json.decode(data)
             event = value.get("event")
             if event is not None:
                 self._owner.told(event)

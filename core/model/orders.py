@@ -6,7 +6,6 @@ import base64
 import hashlib
 import re
 import struct
-from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
@@ -180,7 +179,8 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
         raise RefusedTransition(order.request.client_order_id, old, new, "nothing is filled")
     if new is S.ACCEPTED and order.cumulative_quantity:
         raise RefusedTransition(order.request.client_order_id, old, new, "it is filled in part already")
-    return replace(order, state=new, reason=reason, venue_order_id=venue_order_id or order.venue_order_id)
+    filled = (order.cumulative_quantity, order.value_quanta, order.fee_quanta, order.trade_ids)
+    return Order(order.request, new, *filled, venue_order_id or order.venue_order_id, reason)
 
 
 def fill(
@@ -200,14 +200,15 @@ def fill(
     if trade_id < 1 or quantity < 1 or price_ticks < 1 or cumulative > order.request.quantity_lots:
         detail = f"trade {trade_id} of {quantity} lots at {price_ticks} ticks, {order.leaves_quantity} lots are left"
         raise RefusedTransition(name, order.state, state, detail)
-    return replace(
-        order,
+    return Order(
+        order.request,
         state=state,
         cumulative_quantity=cumulative,
         value_quanta=order.value_quanta + quantity * price_ticks,
         fee_quanta=order.fee_quanta + fee_quanta,
         trade_ids=order.trade_ids | {trade_id},
         venue_order_id=venue_order_id or order.venue_order_id,
+        reason=order.reason,
     )
 
 

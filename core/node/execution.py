@@ -213,7 +213,7 @@ def _messages(
     messages = []
     for (index, part), rows in by_payload.items():
         committed = certify(rows[0].committed)
-        proof = encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.CAPNP)
+        proof = encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS)
         body = pack(
             {
                 "epoch": fence.epoch,
