@@ -145,6 +145,8 @@ def tally(proposals: NDArray[Any], opinions_by_peer: Mapping[int, NDArray[Any]],
     not depend on the order of peers or of opinions.
     """
     rows = len(proposals)
+    if sum(any(each["veto"].tolist()) for each in opinions_by_peer.values()) < veto_quorum(node_count):
+        return np.zeros(rows, np.uint8)
     counts = np.zeros((rows, _VETO_MAX + 1), np.int64)
     row_of: dict[tuple[int, int], int] | None = None
     is_plain = len(set(proposals["instrument"].tolist())) == rows  # no instrument twice

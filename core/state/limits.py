@@ -170,43 +170,26 @@ def assess(
     """`check` and `is_critical` in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"limits.check wants PROPOSAL_DTYPE rows, not {proposals.dtype}")
-    side, confidence = proposals["side"], proposals["confidence"]
-    known = proposals["instrument"] < portfolio.instruments
-    readable = known & (confidence >= 0) & (confidence <= 1)  # False for NaN
-    unreadable = ~readable | (proposals["quantity"] != 0)
-    veto = unreadable * np.uint8(_NOTIONAL_LIMIT)
-    orders = np.flatnonzero(side)
-    if len(orders):
-        veto[orders], unreadable[orders] = _assess_orders(
-            proposals[orders], known[orders], readable[orders], portfolio, marks, limits
-        )
-    return veto, unreadable
-
-
-def _assess_orders(
-    orders: NDArray[Any],
-    known: NDArray[np.bool_],
-    readable: NDArray[np.bool_],
-    portfolio: Holdings,
-    marks: NDArray[np.int64],
-    limits: Limits,
-) -> tuple[list[int], list[bool]]:
-    """Of a cycle's few orders: in Python's integers, which never overflow and cost less than as many calls of numpy."""
+    # Row by row in Python's integers, which never overflow and cost less than as many calls of numpy.
     vetoes: list[int] = []
     critical: list[bool] = []
-    instruments = np.where(known, orders["instrument"], 0)
-    mark_prices = marks[instruments]
+    instruments, bps = portfolio.instruments, limits.price_band_bps
     short_max = limits.position_notional_max * limits.short_max_bps // 10_000
-    gross = asked = total(worst_exposure(portfolio, marks))
+    gross = asked = 0
     named: set[int] = set()
-    columns = (
-        *(readable, instruments, mark_prices, price_band(mark_prices, limits)),
-        *(orders["side"], orders["quantity"], orders["limit_price"]),
-        *(each[instruments] for each in (portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell)),
-    )
-    for is_readable, instrument, mark, band, side, quantity, price, held, buying, selling in zip(
-        *(column.tolist() for column in columns), strict=True
-    ):
+    for _, quantity, price, _, confidence, instrument, side, _ in proposals.tolist():
+        is_readable = instrument < instruments and 0 <= confidence <= 1  # False for NaN
+        if not side:
+            is_hold = is_readable and not quantity
+            vetoes.append(_NONE if is_hold else _NOTIONAL_LIMIT)
+            critical.append(not is_hold)
+            continue
+        if not named:
+            gross = asked = total(worst_exposure(portfolio, marks))
+        if instrument >= instruments:
+            instrument = 0  # as stored logs were judged: a later order of instrument 0 is a duplicate
+        mark, held = marks.item(instrument), portfolio.positions.item(instrument)
+        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
         is_repeated = instrument in named
         named.add(instrument)
         if (
@@ -234,7 +217,7 @@ def _assess_orders(
         critical.append(notional > limits.critical_notional or (added > 0 and asked > limits.gross_exposure_soft))
         if is_repeated:
             vetoes.append(_DUPLICATE)
-        elif abs(price - mark) > band:
+        elif abs(price - mark) > max(mark * bps // 10_000, 2):  # as `price_band`
             vetoes.append(_PRICE_BAND)
         elif side < 0 and limits.short_max_bps < 10_000 and (quantity - shortest) * mark > short_max:
             vetoes.append(_SHORT_SALE)
@@ -247,7 +230,7 @@ def _assess_orders(
         else:
             vetoes.append(_NONE)
             gross += added
-    return vetoes, critical
+    return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
 
 
 def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.bool_]:

@@ -10,14 +10,14 @@ from __future__ import annotations
 import hashlib
 from collections import OrderedDict
 from dataclasses import asdict, dataclass, field, replace
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
 from core.model.orders import TRANSFER, client_order_id
-from core.model.proposals import Side, Veto, tally
+from core.model.proposals import Veto, tally
 from core.model.records import OrderState
 from core.model.rules import RULES_OF_OWN_UNITS, check_known
 from core.model.toggles import Toggles
@@ -386,9 +386,9 @@ class SwarmState:
     def _is_critical(self, value: Payload) -> bool:
         if isinstance(value, DecisionBatch):
             instruments = value.proposals["instrument"]
-            known = instruments.size > 0 and int(instruments.max()) < len(self.spec.instruments)
+            known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
             known = known and self._bars_are_valid(value)
-            return known and bool(self._assess(value)[1].any())
+            return known and any(self._assess(value)[1].tolist())
         return not isinstance(value, ReportBatch)
 
     def _assess(self, batch: DecisionBatch) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
@@ -404,11 +404,12 @@ class SwarmState:
 
     def _decisions_are_valid(self, batch: DecisionBatch, members: Membership, signatures: bool) -> bool:
         rows, voters = batch.proposals, members.voter_keys
-        if rows.size == 0 or rows["instrument"].max() >= len(self.spec.instruments):
+        instruments = set(rows["instrument"].tolist())
+        if rows.size == 0 or max(instruments) >= len(self.spec.instruments):
             return False
-        if batch.step > STEP_MAX or (rows["step"] != batch.step).any():
+        if batch.step > STEP_MAX or set(rows["step"].tolist()) != {batch.step}:
             return False
-        if len(set(rows["instrument"].tolist())) != rows.size or not self._bars_are_valid(batch):
+        if len(instruments) != rows.size or not self._bars_are_valid(batch):
             return False
         peers = {signed.peer for signed in batch.opinions}
         if (
@@ -457,51 +458,51 @@ class SwarmState:
             return Applied(batch, problem="decisions are not well formed")
         rows = batch.proposals
         instruments = rows["instrument"].astype(np.int64)
-        marks = marked(self.marks, rows, batch.bars)
-        vetoes = self._assess(batch)[0]
-        if batch.limit_vetoes:
-            vetoes = np.where(vetoes == 0, np.frombuffer(batch.limit_vetoes, np.uint8), vetoes)
-        if not 0 < committed.entry.index - batch.judged_index <= JUDGED_INDICES_MAX:
-            vetoes = np.where(vetoes == 0, Veto.STALE_STATE.value, vetoes)
         denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
-        vetoes = np.where((vetoes == 0) & (denied_by_peers != 0), denied_by_peers, vetoes)
-        vetoes = np.where(vetoes == 0, self._trading_vetoes(rows), vetoes)
-        vetoes = np.where(self.decided_step[instruments] >= batch.step, Veto.DUPLICATE.value, vetoes)
-        if not witnessed:
-            vetoes = np.where(vetoes == 0, Veto.EXPOSURE_LIMIT.value, vetoes)
-        orders = np.flatnonzero((vetoes == 0) & (rows["side"] != Side.HOLD.value))
-        vetoes[orders[max(0, OPEN_DECISIONS_MAX - len(self.open_decisions)) :]] = Veto.ORDER_RATE
-        fresh = vetoes != Veto.DUPLICATE.value
+        vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
+        orders = [at for at, side in enumerate(rows["side"].tolist()) if side and not vetoes[at]]
+        room = max(0, OPEN_DECISIONS_MAX - len(self.open_decisions))
+        for at in orders[room:]:
+            vetoes[at] = Veto.ORDER_RATE.value
+        fresh = np.array(vetoes) != Veto.DUPLICATE.value
         if batch.bars is None:
-            self.marks = marks
+            self.marks = marked(self.marks, rows)
         else:
             # What the peers contradict, or what was decided before, sets no price.
             agreed = fresh & (denied_by_peers != Veto.BAR_DIFFERS.value)
             self.marks[instruments[agreed]] = batch.bars["close"][agreed]
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
-        cycle_before = int(self.decided_step.min())
+        cycle_before = None if self.live_bars is None else int(self.decided_step.min())
         self.decided_step[instruments[fresh]] = batch.step
-        self.cycles_decided += self.live_bars is not None and int(self.decided_step.min()) > cycle_before
-        self.decisions_committed += int(fresh.sum())
-        denied = int((fresh & (vetoes != 0)).sum())
+        self.cycles_decided += cycle_before is not None and int(self.decided_step.min()) > cycle_before
+        decided = len(vetoes) - vetoes.count(Veto.DUPLICATE)
+        denied = decided - vetoes.count(Veto.NONE)
+        self.decisions_committed += decided
         self.decisions_denied += denied
-        positions = np.flatnonzero((vetoes == 0) & (rows["side"] != Side.HOLD.value)).tolist()
-        terms = zip(*(rows[name][positions].tolist() for name in ORDER_TERMS), strict=True)
-        accepted = tuple(
-            self._open(committed, part, position, digest, each) for position, each in zip(positions, terms, strict=True)
-        )
-        return Applied(batch, accepted, denied, tuple(vetoes.tolist()))
+        terms = list(zip(*(rows[name].tolist() for name in ORDER_TERMS), strict=True))
+        accepted = tuple(self._open(committed, part, at, digest, terms[at]) for at in orders[:room])
+        return Applied(batch, accepted, denied, tuple(vetoes))
 
-    def _trading_vetoes(self, rows: NDArray[np.void]) -> NDArray[np.uint8]:
-        """uint8[k]: what the trading state refuses, by row."""
-        orders = rows["side"] != Side.HOLD.value
+    def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
+        """A `Veto` by row, in entry `index`: the first reason that applies."""
+        rows = batch.proposals
+        reasons: list[Any] = [self._assess(batch)[0]]
+        if batch.limit_vetoes:
+            reasons.append(np.frombuffer(batch.limit_vetoes, np.uint8))
+        if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
+            reasons.append(Veto.STALE_STATE.value)
+        reasons.append(by_peers)
         if self.trading is TradingState.HALTED:
-            return np.where(orders, Veto.HALTED.value, Veto.NONE.value).astype(np.uint8)
-        if self.trading is TradingState.REDUCING:
-            adds = orders & ~reduces_only(rows, self.portfolio)
-            return np.where(adds, Veto.REDUCING.value, Veto.NONE.value).astype(np.uint8)
-        return np.zeros(rows.size, np.uint8)
+            reasons.append((rows["side"] != 0) * Veto.HALTED.value)
+        elif self.trading is TradingState.REDUCING:
+            reasons.append(((rows["side"] != 0) & ~reduces_only(rows, self.portfolio)) * Veto.REDUCING.value)
+        if not witnessed:
+            reasons.append(Veto.EXPOSURE_LIMIT.value)
+        vetoes = (self.decided_step[rows["instrument"]] >= batch.step) * Veto.DUPLICATE.value
+        for reason in reasons:
+            vetoes = np.where(vetoes, vetoes, reason)
+        return list(vetoes.tolist())
 
     def _open(
         self, committed: Committed, part: int, position: int, digest: bytes, terms: tuple[int, int, int, int, int]
@@ -519,22 +520,19 @@ class SwarmState:
             self.results.transferred(self.portfolio.transfer(instrument, lots, cash, mark))
 
     def _apply_reports(self, batch: ReportBatch) -> Applied:
-        rows = batch.reports[batch.reports["sequence"] > self.last_report]
-        if rows.size == 0:
+        rows = [row for row in batch.reports.tolist() if row[0] > self.last_report]
+        if not rows:
             return Applied(batch)
-        first = int(rows["sequence"][0])
-        if first != self.last_report + 1 or (np.diff(rows["sequence"].astype(np.int64)) != 1).any():
+        first = rows[0][0]
+        if any(row[0] != sequence for sequence, row in enumerate(rows, self.last_report + 1)):
             return Applied(batch, problem=f"reports {first}… do not follow report {self.last_report}")
-        traded = rows["quantity"] != 0
-        if (
-            (rows["quantity"] < 0).any()
-            or (rows["price"][traded] < 1).any()
-            or (rows["state"] >= len(REPORT_STATES)).any()
+        if any(
+            lots < 0 or (lots and price < 1) or code >= len(REPORT_STATES) for _, _, lots, price, _, _, code in rows
         ):
             return Applied(batch, problem=f"reports {first}… are malformed")
         closed_trades: list[ClosedTrade] = []
         strays: list[str] = []
-        for _, trade_id, quantity, price, fee, order, code in rows.tolist():
+        for _, trade_id, quantity, price, fee, order, code in rows:
             name = order.decode(errors="replace")
             if name == TRANSFER and self.rules >= RULES_OF_OWN_UNITS:
                 self._transfer(trade_id, price, -fee)
@@ -552,7 +550,7 @@ class SwarmState:
                 self.portfolio.release(decision.client_order_id)
                 self.open_decisions.pop(decision.client_order_id, None)
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
-        self.last_report = int(rows["sequence"][-1])
+        self.last_report += len(rows)
         return Applied(batch, closed_trades=tuple(closed_trades), strays=tuple(strays))
 
 
