@@ -18,6 +18,7 @@ from aioquic import tls
 
 from net.identity import MONITOR_ROLES, Identity, Roster, RosterEntry
 from net.messages import Message
+from net.timers import in_whole_milliseconds
 from net.transport.admission import Admission
 from net.transport.fast_path import configurations, connection_type
 from net.transport.http import Answerer, Http3Server
@@ -28,6 +29,7 @@ from net.transport.udp import Address, DatagramSocket, EmulatedSender, UdpSocket
 from net.wire.codec import encode
 
 _TIMER_SLACK_S: Final = 5e-5
+_PACING_S: Final = 5e-4
 
 
 class PeerLinks:
@@ -334,7 +336,11 @@ class PeerLinks:
         if link.timer is not None:
             link.timer.cancel()
         link.timer_at = due
-        link.timer = self._loop.call_later(max(0.0, due - self.clock()), self._timer_fired, link)
+        delay_s = max(0.0, due - self.clock())
+        # The pacer waits for microseconds: a whole millisecond each time would slow a long message.
+        if delay_s >= _PACING_S:
+            delay_s = in_whole_milliseconds(delay_s)
+        link.timer = self._loop.call_later(delay_s, self._timer_fired, link)
 
     def _timer_fired(self, link: Link) -> None:
         link.timer = None

@@ -36,6 +36,7 @@ from net.consensus.epoch import SwitchError, SwitchOrder
 from net.consensus.membership import Membership, MembershipError
 from net.consensus.submissions import TooManySubmissions
 from net.messages import Committed, ConsensusMessage, Mode
+from net.timers import in_whole_milliseconds
 
 LATE_S: Final = 0.05
 """A timer that fires so late says that the process could not run."""
@@ -323,7 +324,7 @@ class ReplicaShell:
             self._timer.cancel()
         now = self._clock()
         self._timer_at, self._fires_at = deadline, max(deadline, now)
-        self._timer = self._loop.call_later(self._fires_at - now, self._tick)
+        self._timer = self._loop.call_later(in_whole_milliseconds(deadline - now), self._tick)
 
 
 def round_of(message: ConsensusMessage) -> int:
