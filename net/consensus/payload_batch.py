@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Final
 
 from net.messages import Entry, EntryKind
@@ -78,6 +79,7 @@ def contents_of(kind: EntryKind, payload: bytes) -> list[tuple[EntryKind, bytes]
     return [(kind, payload)]
 
 
+@lru_cache(maxsize=2)  # vote, commit and state machine each read the same batch
 def decode_payloads(payload: bytes) -> tuple[bytes, ...]:
     """Undo `encode_payloads`; raises PayloadBatchError."""
     count = _COUNT.unpack_from(payload)[0] if len(payload) >= _COUNT.size else 0

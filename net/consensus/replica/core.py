@@ -424,9 +424,17 @@ class Replica:
         return self._finish(now)
 
     def next_deadline(self) -> float | None:
-        due = [core.next_deadline() for core in self.log.cores]
-        due += (self._submissions.hand_over_at, self._cores.witness_at, self._catch_up.next_deadline())
-        return min((each for each in due if each is not None), default=None)
+        raft, bft = self.log.raft, self.log.bft
+        earliest = self._submissions.hand_over_at
+        for due in (
+            None if raft is None else raft.next_deadline(),
+            None if bft is None else bft.next_deadline(),
+            self._cores.witness_at,
+            self._catch_up.next_deadline(),
+        ):
+            if due is not None and (earliest is None or due < earliest):
+                earliest = due
+        return earliest
 
     # -- messages --------------------------------------------------------------------------------------------------
 

@@ -175,7 +175,7 @@ class EpochCores:
             if index != log.commit_index + 1 or committed.epoch != log.epoch:
                 continue
             seen, refused, following = log.decide(committed)
-            for content in contents_of(seen.entry.kind, seen.entry.payload):
+            for content in contents_of(seen.entry.kind, seen.entry.payload) if self._submissions else ():
                 self._submissions.decided(content)
             outward.append(seen)
             if refused:

@@ -261,8 +261,10 @@ class BftCore:
     def next_deadline(self) -> float | None:
         if self.state.sealed:
             return None
-        due = (self._views.next_deadline(), self._voting.relay_at, self._deciding.check_at)
-        return min((each for each in due if each is not None), default=None)
+        if self._deciding.check_at is not None:
+            return self._deciding.check_at  # due since it was set
+        due, relay_at = self._views.next_deadline(), self._voting.relay_at
+        return due if relay_at is None or (due is not None and due < relay_at) else relay_at
 
     def install(self, committed: Committed, now: float) -> list[Effect]:
         """Take the next decided entry from a peer; the replica has verified its certificate."""

@@ -122,7 +122,7 @@ class BftDeciding:
         """The next height is decided: give it out."""
         state = self._state
         self._out.add(Commit((committed,)))
-        for content in contents_of(committed.entry.kind, committed.entry.payload):
+        for content in contents_of(committed.entry.kind, committed.entry.payload) if state.wanted else ():
             state.wanted.pop(content, None)
         self.remember(committed)
         state.settle(committed, block)
