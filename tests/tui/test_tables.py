@@ -9,13 +9,14 @@ import pytest
 from textual import events
 
 from core.report.spreadsheet import as_cell, write_table
+from tests.tui.fixtures import FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, settle
 from tests.tui.test_screens import play
 from tui.screens import KEY_OF_SCREEN
 from tui.widgets.spans import SpansPanel
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.trading import OrdersPanel
+from tui.widgets.trading import OrdersPanel, order_table
 
 
 def numbers(count: int) -> list[int]:
@@ -293,3 +294,11 @@ def test_in_a_narrow_window_the_names_of_spans_give_way_to_their_times():
         assert "%" in row[:28]
 
     drive((60, 16), body)
+
+
+def test_a_short_word_is_not_looked_for_in_the_ids_of_orders():
+    order, table = FakeSession(cycles=1).orders[0], order_table()
+    orders = [replace(order, instrument="KO"), replace(order, instrument="RRC", client_order_id="tt-koKr82G")]
+    for words, found in (("KO", "KO"), ("!KO", "RRC"), ("tt-koKr", "RRC")):
+        table.words = words
+        assert [each.instrument for each in table.show(orders, 0, 9)] == [found]

@@ -27,6 +27,8 @@ class Column(NamedTuple, Generic[Item]):
     name: str
     value: Callable[[Item], Value]
     """As sorted, copied and saved: a number stays one. None where there is none."""
+    letters_min: int = 1
+    """A shorter word of a filter is not looked for here: a random id would have it by chance."""
 
 
 DOWN, UP = "▼", "▲"
@@ -152,10 +154,12 @@ class Table(Generic[Item]):
     def _filtered(self, items: Sequence[Item]) -> Sequence[Item]:
         if self.hides_small and self.is_small is not None:
             items = [item for item in items if not self.is_small(item)]
-        words = self.words.casefold().split()
-        if not words:
-            return items
-        return [item for item in items if _has_all(words, _text(self.values(item)))]
+        for typed in self.words.casefold().split():
+            word = typed.removeprefix("!") or typed
+            is_wanted = word == typed
+            values = [column.value for column in self.columns if len(word) >= column.letters_min]
+            items = [item for item in items if (word in _text(value(item) for value in values)) == is_wanted]
+        return items
 
     def _sorted(self, items: Sequence[Item]) -> Sequence[Item]:
         value = next((column.value for column in self.columns if column.name == self.sorted_by), None)
@@ -215,8 +219,3 @@ class Table(Generic[Item]):
 
 def _text(values: Iterable[Value]) -> str:
     return " ".join(str(value) for value in values if value is not None).casefold()
-
-
-def _has_all(words: Sequence[str], text: str) -> bool:
-    """`!word` is one that must not stand there."""
-    return all((word[1:] not in text) if len(word) > 1 and word[0] == "!" else word in text for word in words)

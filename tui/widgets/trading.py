@@ -59,7 +59,7 @@ def order_table() -> Table[OrderRow]:
             Column("filled", lambda order: order.filled_quantity),
             Column("fee", lambda order: order.fee),
             Column("reason", lambda order: order.reason),
-            Column("order id", lambda order: order.client_order_id),
+            Column("order id", lambda order: order.client_order_id, letters_min=6),
         ),
     )
 
