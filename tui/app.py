@@ -333,7 +333,7 @@ class MonitorApp(
         for key, title in (("0", "Baseline preset"), ("9", "Optimised preset")):
             yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
         for state, title in (("halted", "Kill switch"), ("reducing", "Only reduce positions"), ("active", "Resume")):
-            text = "no order leaves, open ones are cancelled" if state == "halted" else f"trading is {state}"
+            text = "no order leaves, open ones are cancelled" if state == "halted" else f"sets trading to {state}"
             yield SystemCommand(
                 title, f"{text}; asks first", lambda state=state: self.action_twice(state, by_key=False)
             )

@@ -19,7 +19,8 @@ class FaultActions(MonitorBase):
     def action_fault(self) -> None:
         snapshot = self._live.snapshot
         if self._client.read_only or not snapshot.nodes:
-            self._say("there is no node here to inject a fault into")
+            why = "this monitor only looks on" if self._client.read_only else "no node is here"
+            self._say(f"{why}: no fault is injected")
             return
         faults = [caption for caption in snapshot.captions if caption.startswith("fault")]
         live = any(node.market is not None for node in snapshot.nodes)

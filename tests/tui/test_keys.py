@@ -145,3 +145,12 @@ def test_after_a_resume_no_message_says_halted():
         assert [each.message for each in app._notifications] == ["committed: trading is active"]
 
     drive(SIZES[0], body)
+
+
+def test_a_monitor_that_looks_on_says_why_it_injects_no_fault():
+    async def body(app, client, pilot):
+        client.read_only = True
+        await pilot.press("f")
+        assert "only looks on" in await settle(app, pilot)
+
+    drive(SIZES[0], body)
