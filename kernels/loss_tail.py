@@ -15,7 +15,8 @@ from kernels.checks import checked, checked_level
 from kernels.compiled import njit
 from kernels.simd import PACKED, pack
 
-_SAMPLE: Final = 128
+SAMPLE: Final = 128
+"""Losses that say about where the tail begins."""
 _ABOUT: Final = 1 << 16
 """Places of float32 within less than a hundredth of a number."""
 _INFINITY: Final = np.float32(np.inf)
@@ -41,33 +42,41 @@ def tail(losses: Any, level: float) -> Any:
     A sample says about where the tail begins, then only what lies beyond is looked at.
     """
     n = losses.size
-    tail = (1.0 - level) * n
-    whole = math.floor(tail + 1e-9)
-    fraction = max(tail - whole, 0.0)
+    sample = np.empty(SAMPLE, np.float32)
+    for k in range(SAMPLE):
+        sample[k] = losses[k * (n // SAMPLE)]
     worst = np.empty(n + PACKED, np.float32)
-    threshold = _threshold(losses, whole)
+    threshold = tail_threshold(sample, n, level)
     taken = _beyond(losses, threshold, worst)
-    if taken <= whole:
+    if taken <= whole_losses(n, level):
         # the sample was unlucky
         threshold = -_INFINITY
         taken = _beyond(losses, threshold, worst)
-    value_at_risk = np.float64(_ranked(worst[:taken], whole, threshold, 1))
-    larger, total = _larger(worst[:taken], value_at_risk)
-    total += (whole - larger + fraction) * value_at_risk
-    return value_at_risk, total / (whole + fraction)
+    return tail_of_worst(worst[:taken], threshold, n, level)
+
+
+@njit(inline="always")
+def whole_losses(n: int, level: float) -> int:
+    """How many of n losses count in full towards the expected shortfall."""
+    return math.floor((1.0 - level) * n + 1e-9)
 
 
 @njit(cache=True)
-def _threshold(losses: Any, whole: int) -> Any:
-    """What about half as many again as needed should exceed, by every so manieth loss."""
-    stride = losses.size // _SAMPLE
-    wanted = int(1.5 * whole * _SAMPLE / losses.size) + 3
-    if stride < 4 or wanted >= _SAMPLE:
-        return -_INFINITY
-    sample = np.empty(_SAMPLE, np.float32)
-    for k in range(_SAMPLE):
-        sample[k] = losses[k * stride]
-    return _ranked(sample, wanted, -_INFINITY, _ABOUT)
+def tail_threshold(sample: Any, n: int, level: float) -> Any:
+    """What about half as many again as needed should exceed, by a sample float32 [SAMPLE] of n losses."""
+    wanted = int(1.5 * (1.0 - level) * SAMPLE) + 3
+    return -_INFINITY if n < 4 * SAMPLE else _ranked(sample, wanted, -_INFINITY, _ABOUT)
+
+
+@njit(cache=True, error_model="numpy")
+def tail_of_worst(worst: Any, threshold: Any, n: int, level: float) -> Any:
+    """As `tail` of n losses, from all that are `threshold` or more: more than `whole_losses`."""
+    whole = whole_losses(n, level)
+    fraction = max((1.0 - level) * n - whole, 0.0)
+    value_at_risk = np.float64(_ranked(worst, whole, threshold, 1))
+    larger, total = _larger(worst, value_at_risk)
+    total += (whole - larger + fraction) * value_at_risk
+    return value_at_risk, total / (whole + fraction)
 
 
 @njit(cache=True)
@@ -89,14 +98,28 @@ def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
 
     Halves the range of the bit patterns, which order as the numbers do: 32 counts at most, each in vector registers.
     """
-    low, high = np.int64(_place(least)), np.int64(_place(_INFINITY))
+    low, high = np.int64(_place(least)), np.int64(_places_from(values, least)[1]) + 1
     while high - low > apart:
         middle = (low + high) >> 1
-        if _count(values, _number(np.int32(middle))) > larger:
+        found = _count(values, _number(np.int32(middle)))
+        if found == larger + 1:
+            return _number(_places_from(values, _number(np.int32(middle)))[0])
+        if found > larger:
             low = middle
         else:
             high = middle
     return _number(np.int32(low))
+
+
+@njit(cache=True)
+def _places_from(values: Any, least: Any) -> Any:
+    """The places of the smallest value that is `least` or more, and of the largest."""
+    lowest, highest = _WITHOUT_SIGN, _place(least)
+    for p in range(values.size):
+        place = _place(values[p])
+        lowest = min(lowest, place if values[p] >= least else _WITHOUT_SIGN)
+        highest = max(highest, place)
+    return lowest, highest
 
 
 @njit(cache=True)

@@ -22,15 +22,18 @@ from numpy.typing import NDArray
 
 from kernels.checks import checked, checked_level, shaped
 from kernels.compiled import njit
-from kernels.loss_tail import tail
+from kernels.loss_tail import SAMPLE, tail_of_worst, tail_threshold, whole_losses
 from kernels.philox import philox
-from kernels.simd import LANES, load, multiply_add, splat, store
+from kernels.simd import LANES, PACKED, load, multiply_add, pack, splat, store
 from kernels.sobol import DIMENSIONS_MAX, shifts_of, sobol_shocks, sobol_stretches
 
 PATHS_MAX: Final = 2**31
 _WIDTH: Final = 256
 """Paths at a time: their scratch stays in the first-level cache."""
 _DRAWS_AT_ONCE: Final = 16384
+_FLOAT32: Final = np.dtype(np.float32)
+_FLOAT64: Final = np.dtype(np.float64)
+_CACHE_LINE_BYTES: Final = 64
 _LOW: Final = np.uint64(0xFFFFFFFF)
 _HALF: Final = np.uint64(32)
 
@@ -96,7 +99,9 @@ def draw_scenarios(
         shocks *= drawn_stretches(int(degrees), mean.size, seed, 0, draws, sobol)
     if antithetic:
         shocks = np.stack([shocks, -shocks], axis=2).reshape(mean.size, -1)[:, :paths]
-    return np.ascontiguousarray((factor @ shocks + mean[:, None]).astype(np.float32))
+    scenarios = _aligned(shocks.size).reshape(shocks.shape)
+    scenarios[:] = factor @ shocks + mean[:, None]
+    return scenarios
 
 
 def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]) -> NDArray[np.float32]:
@@ -114,7 +119,7 @@ def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]
 def scenario_var_es(scenarios: NDArray[np.float32], weights: NDArray[np.float64], level: float) -> tuple[float, float]:
     """`loss_tail` of `scenario_losses`, in one compiled call. Raises ValueError as both."""
     _check_fit(scenarios, weights)
-    value_at_risk, shortfall = _weigh_and_tail(scenarios.reshape(-1), weights, checked_level(level))
+    value_at_risk, shortfall = _weigh_and_tail(scenarios.ravel(), weights, checked_level(level))
     if not (math.isfinite(value_at_risk) and math.isfinite(shortfall)):
         checked("weights", weights, np.float64, 1)
         raise ValueError("the scenarios hold numbers that are not finite, or too large for float32")
@@ -212,12 +217,19 @@ def drawn_stretches(degrees: int, assets: int, seed: int, first: int, draws: int
 
 
 def _check_fit(scenarios: Any, weights: Any) -> None:
-    if not isinstance(scenarios, np.ndarray) or scenarios.dtype != np.float32 or scenarios.ndim != 2:
+    if not isinstance(scenarios, np.ndarray) or scenarios.dtype != _FLOAT32 or scenarios.ndim != 2:
         raise ValueError("scenarios must be a float32 array [assets, paths]")
-    if not isinstance(weights, np.ndarray) or weights.dtype != np.float64 or weights.ndim != 1:
+    if not isinstance(weights, np.ndarray) or weights.dtype != _FLOAT64 or weights.ndim != 1:
         shaped("weights", weights, np.float64, 1)
-    if scenarios.shape[0] != weights.size or not scenarios.size:
+    if len(scenarios) != len(weights) or not scenarios.size:
         raise ValueError(f"scenarios {scenarios.shape} do not fit {weights.size} weights")
+
+
+def _aligned(size: int) -> NDArray[np.float32]:
+    """Room for float32 [size] that begins on a cache line: a vector that lies across two is read twice."""
+    room = np.empty(size + _CACHE_LINE_BYTES // 4, np.float32)
+    first = -room.ctypes.data % _CACHE_LINE_BYTES // 4
+    return room[first : first + size]
 
 
 @njit(cache=True)
@@ -312,42 +324,76 @@ def _stretches(freedom: int, seed: Any, first_draw: int, out: Any) -> None:
             part[lane] = math.sqrt(np.float32(freedom - 2) / smallest)
 
 
+@njit(inline="always")
+def _weighed_vectors(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
+    """Two vectors of paths from p on."""
+    first = second = splat(np.float32(0.0))
+    for k in range(weights.size):
+        weight = splat(weights[k])
+        first = multiply_add(weight, load(scenarios, k * paths + p), first)
+        second = multiply_add(weight, load(scenarios, k * paths + p + LANES), second)
+    return first, second
+
+
+@njit(inline="always")
+def _weighed_path(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
+    total = np.float32(0.0)
+    for k in range(weights.size):
+        total += weights[k] * scenarios[k * paths + p]
+    return total
+
+
 @njit(cache=True, nogil=True, fastmath={"contract"})
-def _weigh(scenarios: Any, weights: Any, out: Any) -> bool:
-    """scenarios: float32 [n * paths], an asset after the other; out: float32 [paths]. False where it holds NaN or
-    infinity.
-    """
-    paths = out.size
-    in_vectors = paths - paths % (2 * LANES)
-    zero = splat(np.float32(0.0))
-    # 0 times a sound number adds nothing
-    doubt = zero
+def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
+    """scenarios: float32 [n * paths], an asset after the other; out: float32 [paths], or the first few of them."""
+    paths = scenarios.size // weights.size
+    in_vectors = out.size - out.size % (2 * LANES)
     for p in range(0, in_vectors, 2 * LANES):
-        first = second = zero
-        for k in range(weights.size):
-            weight = splat(weights[k])
-            first = multiply_add(weight, load(scenarios, k * paths + p), first)
-            second = multiply_add(weight, load(scenarios, k * paths + p + LANES), second)
+        first, second = _weighed_vectors(scenarios, weights, paths, p)
         store(out, p, first)
         store(out, p + LANES, second)
+    for p in range(in_vectors, out.size):
+        out[p] = _weighed_path(scenarios, weights, paths, p)
+
+
+@njit(cache=True, fastmath={"contract"})
+def _weigh_worst(scenarios: Any, weights: Any, threshold: Any, latest: Any, worst: Any) -> int:
+    """As `_weigh`, but keeps only what is `threshold` or more, in worst [paths + PACKED]; latest: room for two vectors.
+
+    Returns how many, or -1 where a path comes to NaN or infinity.
+    """
+    paths, taken = scenarios.size // weights.size, 0
+    in_vectors = paths - paths % (2 * LANES)
+    # 0 times a sound number adds nothing
+    doubt = zero = splat(np.float32(0.0))
+    for p in range(0, in_vectors, 2 * LANES):
+        first, second = _weighed_vectors(scenarios, weights, paths, p)
+        store(latest, 0, first)
+        store(latest, LANES, second)
         doubt = multiply_add(first, zero, multiply_add(second, zero, doubt))
-    doubts = np.empty(LANES, np.float32)
-    store(doubts, 0, doubt)
-    total_doubt = doubts.sum()
+        for lane in range(0, 2 * LANES, PACKED):
+            taken += pack(latest, lane, threshold, worst, taken)
+    store(latest, 0, doubt)
+    total_doubt = latest[:LANES].sum()
     for p in range(in_vectors, paths):
-        total = np.float32(0.0)
-        for k in range(weights.size):
-            total += weights[k] * scenarios[k * paths + p]
-        out[p] = total
-        total_doubt += total * np.float32(0.0)
-    return bool(total_doubt == 0.0)
+        worst[taken] = loss = _weighed_path(scenarios, weights, paths, p)
+        taken += loss >= threshold
+        total_doubt += loss * np.float32(0.0)
+    return taken if total_doubt == 0.0 else -1
 
 
 @njit(cache=True, nogil=True)
 def _weigh_and_tail(scenarios: Any, weights: Any, level: float) -> Any:
     """scenarios: as of `_weigh`; weights: float64 [n]. NaN where a loss is not a number."""
-    losses = np.empty(scenarios.size // weights.size, np.float32)
-    short = np.empty(weights.size, np.float32)
+    paths = scenarios.size // weights.size
+    room = np.empty(SAMPLE + weights.size + paths + PACKED, np.float32)
+    sample, short, worst = room[:SAMPLE], room[SAMPLE : SAMPLE + weights.size], room[SAMPLE + weights.size :]
     for k in range(weights.size):
         short[k] = -weights[k]
-    return tail(losses, level) if _weigh(scenarios, short, losses) else (np.nan, np.nan)
+    _weigh(scenarios, short, sample[:paths])
+    # All are kept where the first paths are worse than the rest.
+    for threshold in (tail_threshold(sample, paths, level), np.float32(-np.inf)):
+        taken = _weigh_worst(scenarios, short, threshold, sample, worst)
+        if taken > whole_losses(paths, level):
+            return tail_of_worst(worst[:taken], threshold, paths, level)
+    return np.nan, np.nan

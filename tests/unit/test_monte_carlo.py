@@ -194,3 +194,15 @@ def spoiled(value: float) -> NDArray[np.float64]:
 def test_bad_input_is_refused(call: Callable[[], object], message: str) -> None:
     with pytest.raises(ValueError, match=message):
         call()
+
+
+@pytest.mark.parametrize("paths", [1, 63, 64, 511, 512, 4_001])
+@pytest.mark.parametrize("level", [0.51, 0.95, 0.9999])
+def test_the_tail_of_fixed_scenarios_is_that_of_a_full_sort_in_whatever_order_they_come(paths, level):
+    drawn = np.random.default_rng(paths).standard_normal(paths, np.float32)
+    for losses in (drawn, np.sort(drawn), -np.sort(drawn), drawn.round(), drawn * 0, np.minimum(drawn, 0)):
+        worst = np.sort(losses)[::-1]
+        shares = np.clip((1 - level) * paths - np.arange(paths), 0, 1)
+        expected = pytest.approx((worst[int((1 - level) * paths)], worst @ shares / shares.sum()))
+        assert scenario_var_es(-losses[None], np.ones(1), level) == expected
+        assert loss_tail(losses, level) == expected
