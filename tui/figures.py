@@ -47,7 +47,7 @@ def quantity(value: float) -> str:
 
 def decimal_places(prices: Iterable[float]) -> int:
     """As many as the prices have, 2 at the least: a tick may be far below a cent."""
-    written = (f"{price:.8f}".rstrip("0") for price in prices)
+    written = ((f"{price:.8f}" if price >= 1e-3 else f"{price:.12f}").rstrip("0") for price in prices)
     return max((2, *(len(price.partition(".")[2]) for price in written)))
 
 

@@ -6,9 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from core.model.book_ladder import BookLadder, LadderLevel
 from core.model.records import OrderRow, OrderState, PositionRow
 from tests.tui.fixtures import empty_snapshot
 from tui.figures import decimal_places, shortened
+from tui.view import ViewBuilder
+from tui.widgets.ladder import LadderPanel
 from tui.widgets.panel import Row
 from tui.widgets.trading import order_rows, position_rows
 
@@ -67,3 +70,18 @@ def test_small_prices_are_shown_to_their_tick_and_names_apart(width: int) -> Non
 def test_a_name_that_is_cut_says_so() -> None:
     assert shortened("ACME", 6) == "ACME  "
     assert shortened("1000SHIBUSDT", 9) == "1000SHIB…"
+
+
+def test_long_figures_stay_apart_and_leave_room_for_the_profit() -> None:
+    snapshot = replace(
+        SNAPSHOT,
+        orders=(replace(order("A", 2.1, 0.0), side="sell", quantity=8_377.56275),),
+        positions=(PositionRow("VERYLONGNAME", 90_148_564_830.0, 2e-6, 2.7712e-6, 0.0, 4_123.45),),
+    )
+    assert "sell 8,377.56275 " in text_of(order_rows(snapshot, 60, 1))[0]
+    assert "+4,123.45" in text_of(position_rows(snapshot, 44, 2))[0][:44]
+    ladder = BookLadder("A", (LadderLevel(2.7709e-6, 90_148_564_830.0, 0.0),), (LadderLevel(2.7712e-6, 5.0, 0.0),))
+    view = ViewBuilder().build(snapshot, 0, book=("A", ladder, "", None))
+    _, ask, _, bid = text_of(LadderPanel().rows(view, 60, 9))
+    assert ask.split()[1:3] == ["0.0000027712", "5"]
+    assert bid.split()[1:3] == ["0.0000027709", "90,148,564,830"]

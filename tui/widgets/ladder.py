@@ -27,21 +27,22 @@ class LadderPanel(Panel):
         asks, bids = ladder.asks[:above], ladder.bids[: room - above]
         largest = max((level.quantity for level in (*asks, *bids)), default=0.0)
         places = decimal_places(level.price for level in (*ladder.bids, *ladder.asks))
-        rows = [_level("ask", level, largest, width, places) for level in reversed(asks)]
+        size_cells = max(10, len(quantity(largest)))
+        rows = [_level("ask", level, largest, width, places, size_cells) for level in reversed(asks)]
         rows.append(_spread(ladder, places))
         rows += [_pressure(view.quotes, places)] if view.quotes is not None else []
-        rows += [_level("bid", level, largest, width, places) for level in bids]
+        rows += [_level("bid", level, largest, width, places, size_cells) for level in bids]
         return [keys, *rows]
 
 
-def _level(side: str, level: LadderLevel, largest: float, width: int, places: int) -> Row:
+def _level(side: str, level: LadderLevel, largest: float, width: int, places: int, size_cells: int) -> Row:
     own = f"● {quantity(level.own_quantity)}" if level.own_quantity else ""
-    bar = max(0, width - 38)
+    bar = max(0, width - 18 - size_cells - max(10, places))
     cells = "█" * max(1, round(level.quantity / largest * bar)) if bar and largest and level.quantity else ""
     return (
         Part(f"{side} ", "error" if side == "ask" else "good"),
         Part(f"{level.price:>12,.{places}f}"),
-        Part(f"{quantity(level.quantity):>11} "),
+        Part(f" {quantity(level.quantity):>{size_cells}} "),
         Part(f"{own:<10}", "accent"),
         Part(cells, "inside"),
     )

@@ -76,6 +76,7 @@ def order_rows(
     places = _places(snapshot)
     shown = (f"{each.average_price or each.limit_price:,.{places[each.instrument]}f}" for each in orders)
     prices, name_width = _column("price", 10, shown), _name_width(orders, width)
+    quantities = _column("qty", 7, (quantity(order.quantity) for order in orders))
     out: list[Row] = []
     if heading:
         out.append(
@@ -83,17 +84,17 @@ def order_rows(
                 table.head("step", "  step  ") if step else Part(""),
                 table.head("instrument", f"{'instr.':<{name_width}} "),
                 table.head("side", "side "),
-                table.head("quantity", "   qty"),
+                table.head("quantity", quantities[0][1:]),
                 table.head("price", prices[0]),
                 table.head("state", "  state"),
             )
         )
-    for order, price in zip(orders, prices[1:], strict=True):
-        out.append(_order_row(order, step, shortened(plain(order.instrument), name_width), price))
+    for order, amount, price in zip(orders, quantities[1:], prices[1:], strict=True):
+        out.append(_order_row(order, step, shortened(plain(order.instrument), name_width), amount, price))
     return out
 
 
-def _order_row(order: OrderRow, step: bool, name: str, price: str) -> Row:
+def _order_row(order: OrderRow, step: bool, name: str, amount: str, price: str) -> Row:
     state = str(order.state)
     if order.state is OrderState.PARTIALLY_FILLED:
         state = f"filled {quantity(order.filled_quantity)} of {quantity(order.quantity)}"
@@ -101,7 +102,7 @@ def _order_row(order: OrderRow, step: bool, name: str, price: str) -> Row:
         Part(f"{order.step:>6,}  " if step else "", "muted"),
         Part(f"{name} "),
         Part(f"{plain(order.side):<4.4}"),
-        Part(f"{quantity(order.quantity):>7}"),
+        Part(amount),
         Part(f"{price}  "),
         Part(state, _STATE_STYLE.get(order.state, "plain")),
         Part(f": {plain(order.reason)}" if order.reason else "", "muted"),
@@ -145,6 +146,9 @@ def position_rows(
     if width < 66:
         prices = [""] * len(prices)
     name_width = _name_width(shown, width)
+    for spared in (prices, marks):  # before a profit is cut
+        if name_width + len(quantities[0] + prices[0] + marks[0]) + len("  unrealised") > width:
+            spared[:] = [""] * len(spared)
     out: list[Row] = []
     if heading:
         out.append(
