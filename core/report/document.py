@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from core.model.records import strategy_faults
 from core.model.spans import NAMES, ROOT
 from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
@@ -9,6 +10,7 @@ from core.report.optimisations import Optimisation
 from core.report.profile import summary_of_all
 from core.report.profit import EquityCurve
 from core.report.report import Report, earned_figures, under_what
+from core.runtime.plain_text import plain
 from core.runtime.session import GATEWAY_ID
 
 NOT_MEASURED = "not measured"
@@ -40,6 +42,7 @@ def _in_short(report: Report) -> Section:
     first, said = headline(report.evidence), experiments(report.evidence)
     if first == ALL_NOT_MEASURED and said:
         first, said = said[-1], (*said[:-1], first)
+    said += tuple(f"Your strategy: {plain(fault)}" for fault in strategy_faults(report.evidence.end.nodes))
     return Section("In short", (Headline(first), *((Items(said),) if said else ())))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import tarfile
+from dataclasses import replace
 
 import pytest
 from rich.console import Console
@@ -11,6 +12,7 @@ from rich.console import Console
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.commands.pnl import show_performance
+from core.model.records import StrategyStatus
 from core.model.toggles import BASELINE, pressed
 from core.report.document import document_of
 from core.report.evidence import read_evidence
@@ -62,3 +64,10 @@ def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
     with pytest.raises(SessionError, match=r"need matplotlib: .*python.* matplotlib"):
         arguments.run(arguments, Console())
     assert text.exists()
+
+
+def test_a_report_says_that_a_strategy_was_silent(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"))
+    told = (StrategyStatus("mine.py", "", 357, 62, "mine.py, line 7: ValueError", 0),)
+    end = replace(evidence.end, nodes=tuple(replace(node, strategies=told) for node in evidence.end.nodes))
+    assert "silent at 62 of 357 steps" in to_markdown(document_of(make_report(replace(evidence, end=end), {})))
