@@ -48,6 +48,7 @@ class SettingsScreen(ModalScreen[str]):
         self._runs_with = running
         self._first = first
         self._bind = bind
+        self._warned_of: dict[str, object] = {}
         self._problem = ""
         self._searching = False
         """What is typed is part of a name, no value."""
@@ -164,6 +165,9 @@ class SettingsScreen(ModalScreen[str]):
         """Out of the value, or out of the screen."""
         if self.query_one(Input).has_focus:
             self._leave_the_value()
+        elif self._changes and self._changes != self._warned_of:
+            self._warned_of = self._changes
+            self._say("not written yet: ^s writes the changes, escape again drops them")
         else:
             self.dismiss("")
 

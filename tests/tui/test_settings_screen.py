@@ -12,7 +12,7 @@ from textual.widgets import Input
 
 from core.runtime.settings import Settings, load_settings
 from tests.tui.fixtures import FakeClient, FakeSession
-from tests.tui.test_monitor import EACH_SIZE, SIZES, screen_text, settle
+from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
 from tui.keys import keys_file, own_keys
 from tui.settings_screen import SettingsScreen
@@ -242,3 +242,13 @@ def test_a_key_of_ones_own_acts_at_once_and_in_the_next_monitor_until_it_is_take
     assert own_keys() == {"freeze": "F"}
     asyncio.run(bind("elsewhere.toml", "", "space"))
     assert own_keys() == {}
+
+
+def test_a_change_is_not_dropped_without_a_word():
+    async def body(app, client, pilot):
+        await pilot.press("S", "enter", "ctrl+u", "8", "enter", "escape")
+        assert "escape again" in await settle(app, pilot)
+        await pilot.press("escape")
+        assert not isinstance(app.screen, SettingsScreen)
+
+    drive(SIZES[0], body)
