@@ -39,7 +39,15 @@ class ViewHistory:
         only = "shown of the present only"
         # The prices up to then can be asked for again.
         past = replace(
-            view, snapshot=snapshot, trace=None, ladder=None, ladder_note=only, chart=None, chart_note="", results=()
+            view,
+            snapshot=snapshot,
+            trace=None,
+            trace_note=only,
+            ladder=None,
+            ladder_note=only,
+            chart=None,
+            chart_note="",
+            results=(),
         )
         self._times_ns.append(view.now_ns)
         packed = zlib.compress(pickle.dumps(past, pickle.HIGHEST_PROTOCOL), level=1)

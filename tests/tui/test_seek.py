@@ -105,3 +105,9 @@ def test_a_replay_has_the_experiments_of_its_session(tmp_path, monkeypatch):
     arguments = build_parser().parse_args(["replay", str(session.directory)])
     arguments.run(arguments, Console())
     assert given["experiments"] == [{"label": "batching"}]
+
+
+def test_a_picture_of_the_past_does_not_wait_for_a_trace():
+    history = ViewHistory()
+    history.add(ViewBuilder().build(FakeSession(cycles=5).snapshot(), START_NS))
+    assert history.at(0).trace_note == "shown of the present only"
