@@ -61,8 +61,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("space", "freeze",
             "freeze the figures, or continue; the swarm trades on, and toggles and warnings stay live", "freeze"),
         Key("← →", "look back",
-            "look back over what this monitor has seen, second by second, or in longer steps after hours; with shift"
-            " ten steps at a time; ctrl+home and ctrl+end go to the start and to the present, and so do home and end"
+            "look back over what this monitor has seen: the last four minutes second by second, before that in longer"
+            " steps; with shift ten steps at a time;"
+            " ctrl+home and ctrl+end go to the start and to the present, and so do home and end"
             " while no row has the cursor. `tradetui replay` shows what came before this monitor opened",
             "earlier later much_earlier much_later start present"),
         Key("?", "help", "this help, for the screen that is shown; / searches it", "help"),

@@ -53,10 +53,10 @@ class ViewHistory:
         packed = zlib.compress(pickle.dumps(past, pickle.HIGHEST_PROTOCOL), level=1)
         self._packed.append((packed, view.results))
         if len(self._packed) > KEPT:
-            # Of the older half every second one goes.
-            half = KEPT // 2
-            self._times_ns[:half] = self._times_ns[:half:2]
-            self._packed[:half] = self._packed[:half:2]
+            # Of the older half the one goes that leaves the smallest gap, so that no part of the sitting is lost.
+            times = self._times_ns
+            spared = min(range(1, KEPT // 2 + 1), key=lambda at: times[at + 1] - times[at - 1])
+            del times[spared], self._packed[spared]
 
     def at(self, position: int) -> View:
         """0 is the oldest. Raises IndexError outside of what is kept."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 from rich.console import Console
@@ -111,3 +112,13 @@ def test_a_picture_of_the_past_does_not_wait_for_a_trace():
     history = ViewHistory()
     history.add(ViewBuilder().build(FakeSession(cycles=5).snapshot(), START_NS))
     assert history.at(0).trace_note == "shown of the present only"
+
+
+def test_the_older_part_of_a_long_sitting_is_thinned_evenly(monkeypatch):
+    monkeypatch.setattr("tui.history.KEPT", 40)
+    history, view = ViewHistory(), ViewBuilder().build(FakeSession(cycles=1).snapshot(), START_NS)
+    for second in range(300):
+        history.add(replace(view, now_ns=second * SEEK_NS))
+    seconds = [history.at(place).now_ns // SEEK_NS for place in range(len(history))]
+    assert max(later - earlier for earlier, later in pairwise(seconds)) <= 30
+    assert (seconds[0], seconds[20:]) == (0, list(range(280, 300)))
