@@ -26,3 +26,8 @@ def test_a_span_stands_under_its_parent_though_another_ran_between():
         " strategy_signal_generation",
         "reasoningbank_query",
     ]
+
+
+def test_the_trunk_goes_also_where_a_kernel_stands_beside_it():
+    root = _cut(flame(b"main;run;cycle;judge 500\nmain;run;cycle;send 400\nkernel 100\n"))
+    assert [frame.name for frame in root.below] == ["cycle", "kernel"]

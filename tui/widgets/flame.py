@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from core.client.profile_snapshot import FunctionCost
 from core.tracing.stacks import FlameFrame
 from tui.figures import percent, plain
@@ -38,6 +40,12 @@ class FlamePanel(Panel):
 
 def _cut(root: FlameFrame) -> FlameFrame:
     """Without the outermost frames that hold nearly everything: the loop that runs the loop says nothing."""
+    frame = _end_of_trunk(root)
+    # Samples of compiled kernels have no callers, and stand beside the trunk.
+    return replace(frame, below=(*map(_end_of_trunk, frame.below[:1]), *frame.below[1:]))
+
+
+def _end_of_trunk(root: FlameFrame) -> FlameFrame:
     frame = root
     while frame.below and frame.below[0].total_us >= 0.95 * root.total_us:
         frame = frame.below[0]
