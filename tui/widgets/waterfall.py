@@ -76,7 +76,7 @@ class WaterfallPanel(TablePanel):
         if trace is None or not trace.cycles:
             return [(Part(view.trace_note or "asking the nodes what they did when …", "muted"),)]
         cycle = trace.cycles[-1]
-        name = 30 if width >= 100 else 26
+        name = 33 if width >= 100 else 26
         room = max(8, width - name - 9)
         spans, work = _spans(cycle), [*_work(trace, cycle), *_orders(trace, cycle)]
         if not self.table.is_arranged:
