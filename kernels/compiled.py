@@ -14,7 +14,13 @@ from numba import njit
 from kernels import cache
 from kernels.numba_version import internals_known
 
-__all__ = ["njit"]
+__all__ = ["BORROWING", "njit"]
+
+BORROWING: Final[dict[str, Any]] = {"_nrt": False} if internals_known() else {}
+"""Options of `njit` for an inner function that neither makes nor returns an array.
+
+Without them numba counts the references to each array in each call: atomically, and with all vector registers saved.
+"""
 
 _HERE: Final = Path(__file__).resolve().parent
 

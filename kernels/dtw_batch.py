@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from kernels import numpy_dtw
 from kernels.checks import checked, checked_band, shaped
-from kernels.compiled import njit
+from kernels.compiled import BORROWING, njit
 from kernels.readiness import is_compiled
 from kernels.simd import (
     INSTRUCTIONS,
@@ -41,6 +41,8 @@ TILE: Final = INSTRUCTIONS.tile
 
 _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
+_LINE: Final = 16
+"""Numbers to a cache line."""
 
 
 def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -57,7 +59,12 @@ def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
     n_blocks = -(-n // LANES)
     padded = np.zeros((n_blocks * LANES, m), np.float32)
     padded[:n] = patterns
-    return np.ascontiguousarray(padded.reshape(n_blocks, LANES, m).transpose(0, 2, 1))
+    # numpy aligns to 16 bytes only, and a load across two cache lines counts as two
+    room = np.empty(padded.size + _LINE, np.float32)
+    first = -(room.ctypes.data // room.itemsize) % _LINE
+    blocks = room[first : first + padded.size].reshape(n_blocks, m, LANES)
+    blocks[:] = padded.reshape(n_blocks, LANES, m).transpose(0, 2, 1)
+    return blocks
 
 
 def library_distances_batch(
@@ -96,7 +103,7 @@ def cell(q: Any, y: Any, above: Any, diagonal: Any, left: Any) -> Any:
     return multiply_add(difference, difference, minimum_non_negative(minimum_non_negative(above, diagonal), left))
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int = 0) -> None:
     """Row i of the matrices of one block. row: the row above, replaced; element `at` is the column before the first."""
     infinite = splat(_INFINITY)
@@ -111,7 +118,7 @@ def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row:
         store(row, (at + j + 1) * LANES, left)
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int) -> None:
     """Rows i and i + 1. row: row i - 1 from element `at` on, replaced by row i + 1 from element `at` - 1 on.
 
@@ -134,7 +141,7 @@ def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row
         store(row, (at + j) * LANES, cell(q1, load(blocks, base + j * LANES), infinite, a, b))
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def four_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any) -> None:
     """Rows i to i + 3, band >= 1. row: row i - 1, replaced by row i + 3.
 
@@ -192,7 +199,7 @@ def four_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, ro
         store(row, (j + 1) * LANES, d)
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def _lowest(row: Any, first: int, stop: int) -> Any:
     """The lowest cost in columns first..stop-1 of the latest row, over all lanes."""
     lowest = splat(_INFINITY)
@@ -204,10 +211,13 @@ def _lowest(row: Any, first: int, stop: int) -> Any:
 @njit(cache=True)
 def new_row(m: int) -> Any:
     """Scratch of `block_distances` for patterns of m steps."""
-    return np.empty((m + 1 + (m // 2 if TILE == 2 else 0)) * LANES, np.float32)
+    size = (m + 1 + (m // 2 if TILE == 2 else 0)) * LANES
+    room = np.empty(size + _LINE, np.float32)
+    first = -np.int64(room.ctypes.data // 4) % _LINE
+    return room[first : first + size]
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def block_distances(window: Any, blocks: Any, base: int, band: int, row: Any, out: Any, limit: Any) -> bool:
     """One window against one block; `out` [LANES] gets the distances. False when all are known to exceed `limit`.
 

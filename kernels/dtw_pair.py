@@ -10,13 +10,13 @@ from __future__ import annotations
 import math
 from typing import Any, Final
 
-from kernels.compiled import njit
+from kernels.compiled import BORROWING, njit
 
 TILE: Final = 4
 _INFINITY: Final = math.inf
 
 
-@njit(cache=True, nogil=True)
+@njit(cache=True, nogil=True, **BORROWING)
 def pair_distance(a: Any, b: Any, band: int, row: Any) -> float:
     """The distance of a and b, float64 [m] each, m >= 1, |i - j| <= band. row: scratch float64 [m + 1]."""
     m = a.size
@@ -46,7 +46,7 @@ def _cell(q: float, y: float, above: float, diagonal: float, left: float) -> flo
     return difference * difference + lowest
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
     """Row i; row: the row above, replaced; element 0 is the column before the first."""
     q = a[i]
@@ -60,7 +60,7 @@ def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
         row[j + 1] = left
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def _four_rows(a: Any, i: int, b: Any, band: int, row: Any) -> None:
     """Rows i to i + 3; the columns start and end as in `kernels.dtw_batch.four_rows`."""
     m = b.size

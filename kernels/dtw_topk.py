@@ -25,7 +25,7 @@ from numpy.typing import NDArray
 
 from kernels import numpy_dtw
 from kernels.checks import checked, checked_band, read_only, shaped
-from kernels.compiled import njit
+from kernels.compiled import BORROWING, njit
 from kernels.dtw_batch import block_distances, library_distances_batch, new_row, pack_patterns
 from kernels.readiness import is_compiled
 from kernels.simd import LANES, load, maximum, multiply_add, splat, square_root, store, subtract
@@ -184,7 +184,7 @@ def _insert(values: Any, indices: Any, value: float, index: int) -> None:
     indices[p] = index
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def _gather(patterns: Any, lanes: Any, count: int, gathered: Any) -> None:
     """The chosen patterns as one block; spare lanes repeat the first, so that a block still ends early."""
     m = patterns.shape[1]

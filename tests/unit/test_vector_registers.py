@@ -11,8 +11,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 
+from kernels.dtw_batch import pack_patterns
 from kernels.instruction_sets import INSTRUCTION_SETS
 
 COMPILE = """
@@ -69,3 +71,23 @@ def test_no_vector_of_the_tile_goes_to_memory_for_want_of_a_register(name: str, 
     tiles = [loop for loop in loops(done.stdout) if sum(map(bool, map(FUSED.match, loop))) >= 8]
     assert tiles
     assert not [line for loop in tiles for line in loop if TO_STACK.match(line)]
+
+
+@pytest.mark.slow
+def test_no_reference_is_counted_within_a_block(tmp_path: Path) -> None:
+    script = """
+import numpy as np
+from kernels import dtw_batch
+rows = np.zeros((1, 8), np.float32)
+dtw_batch.library_distances_batch(rows, dtw_batch.pack_patterns(rows), 1, 2)
+print(*dtw_batch.block_distances.inspect_llvm().values())
+"""
+    environment = os.environ | {"NUMBA_CACHE_DIR": str(tmp_path)}
+    code = subprocess.check_output([sys.executable, "-c", script], env=environment, timeout=280, encoding="utf-8")
+    assert "llvm.fmuladd" in code
+    assert "@NRT_incref" not in code
+
+
+@pytest.mark.parametrize("count", [1, 33, 1000])
+def test_blocks_begin_at_a_cache_line(count: int) -> None:
+    assert pack_patterns(np.ones((count, 7), np.float32)).ctypes.data % 64 == 0
