@@ -118,7 +118,12 @@ class Side:
                 raise SessionError("no cycle of a block was told of")
             await asyncio.sleep(POLL_S)
         found = {"processor_ms": used_s * 1e3 / cycles, "wall_ms": fmean(each.wall_ms for each in records)}
-        for name, value in (found | _stages(records)).items():
+        # Times compare only where both sides did the same work.
+        work = {
+            "orders": fmean(each.orders_sent for each in records),
+            "denied": fmean(each.decisions_denied for each in records),
+        }
+        for name, value in (found | _stages(records) | work).items():
             self.figures.setdefault(name, []).append(value)
 
     def term(self) -> int:
@@ -207,15 +212,22 @@ async def _measure(
 
 
 def _rows(name: str, sides: Sequence[Side], against: Against | None, changes: Sequence[float]) -> list[Row]:
-    ours, theirs = sides[0].figures, sides[-1].figures
+    theirs = sides[-1].figures
+    rows = [row_of_blocks(f"{name}.{each}", ours, against, theirs[each]) for each, ours in sides[0].figures.items()]
     if against is None:
-        rows = [Row(f"{name}.{figure}", "ms a cycle", median(values)) for figure, values in ours.items()]
         return [*rows, Row(f"{name}.leader_changes", "in all", changes[0])]
-    rows = [
-        row_of_pairs(f"{name}.{figure}", "ms a cycle", values, against.name, theirs[figure])
-        for figure, values in ours.items()
-    ]
     return [*rows, Row(f"{name}.leader_changes", "in all", changes[0], against.name, changes[1])]
+
+
+def row_of_blocks(name: str, ours: Sequence[float], against: Against | None, theirs: Sequence[float]) -> Row:
+    """The row of one figure. A count has no ratio; nor has a stage that did not run in some block."""
+    is_time = name.endswith("_ms")
+    unit = "ms a cycle" if is_time else "a cycle"
+    if against is None:
+        return Row(name, unit, median(ours))
+    if is_time and min(*ours, *theirs) > 0.0:
+        return row_of_pairs(name, unit, ours, against.name, theirs)
+    return Row(name, unit, median(ours), against.name, median(theirs))
 
 
 async def bench_cycles(

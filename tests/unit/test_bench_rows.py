@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from core.bench.cycles import Against, row_of_blocks
 from core.bench.rows import Row, interleaved, median_interval, row_of_pairs, write_rows
 
 
@@ -46,3 +47,10 @@ def test_document_has_the_contract_of_its_file(tmp_path: Path) -> None:
     assert document["settings"]["rounds"] == 7
     assert set(document["rows"][0]) == {"name", "unit", "ours", "against", "theirs", "ratio", "ratio_lo", "ratio_hi"}
     assert document["rows"][0]["against"] is None
+
+
+def test_a_stage_that_did_not_run_in_a_block_keeps_its_figures_without_a_ratio() -> None:
+    other = Against("other")
+    assert row_of_blocks("a_ms", [1.0] * 6, other, [2.0] * 6).ratio == 2.0
+    assert row_of_blocks("a_ms", [1.0] * 6, other, [0.0] + [2.0] * 5) == Row("a_ms", "ms a cycle", 1.0, "other", 2.0)
+    assert row_of_blocks("orders", [1.0] * 6, other, [2.0] * 6) == Row("orders", "a cycle", 1.0, "other", 2.0)
