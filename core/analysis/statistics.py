@@ -212,9 +212,9 @@ def round_latency_ms(cycles: Sequence[CycleRecord], consensus_index: int) -> tup
     """
     means = [
         # batches are put to the vote together, single decisions one after another
-        float(record.inclusive_ms[consensus_index]) / (1 if record.toggles.batching else record.count[consensus_index])
+        record.inclusive_ms.item(consensus_index) / (1 if record.toggles.batching else rounds)
         for record in cycles
-        if record.count[consensus_index]
+        if (rounds := record.count.item(consensus_index))
     ]
     p50, _, p99 = percentiles(np.array(means, dtype=np.float64))
     return float(p50), float(p99)

@@ -123,6 +123,8 @@ class Panel(Widget):
         super().__init__(id=id, classes=classes)
         self._view: View | None = None
         self._rows: list[Row] = []
+        self._stated: tuple[list[Row], tuple[int, ...], int, int] | None = None
+        """What `_rows` were made of: rows, lines of the cursor, width and height."""
         self._heading = ""
         self._shown = False
         self._listed = 0
@@ -181,9 +183,13 @@ class Panel(Widget):
         found = self.rows(view, width, height)[:height]
         if self.own_keys:
             found = [tuple(map(self._with_own_key, row)) for row in found]
+        stated = (found, tuple(self.cursor_lines()), width, height)
+        if self._rows and stated == self._stated:
+            return
+        self._stated = stated
         rows = [fit(row, width) for row in found]
         rows += [fit(EMPTY, width)] * (height - len(rows))
-        for y in self.cursor_lines():
+        for y in stated[1]:
             if y < height:
                 rows[y] = tuple(part._replace(style=part.style + _AT_CURSOR) for part in rows[y])
         old, self._rows = self._rows, rows
@@ -231,8 +237,11 @@ class Panel(Widget):
         works out border, background and title anew.
         """
         frame = self._framed()
-        if frame is None or top < frame.content.y or bottom > frame.content.bottom:
+        if frame is None or bottom <= frame.content.y or top >= frame.content.bottom:
             return self.render_lines(Region(0, top, self.outer_size.width, bottom - top))
+        for edge in (frame.content.y, frame.content.bottom):
+            if top < edge < bottom:  # a new title has the whole panel drawn
+                return self.strips_at(top, edge) + self.strips_at(edge, bottom)
         filters = self.get_line_filters()
         strips = []
         for y in range(top - frame.content.y, bottom - frame.content.y):
