@@ -24,8 +24,10 @@ from kernels.checks import checked, checked_band, shaped
 from kernels.compiled import BORROWING, njit
 from kernels.readiness import is_compiled
 from kernels.simd import (
+    CACHE_LINE,
     INSTRUCTIONS,
     LANES,
+    aligned_zeros,
     load,
     minimum_non_negative,
     multiply_add,
@@ -41,8 +43,6 @@ TILE: Final = INSTRUCTIONS.tile
 
 _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
-_LINE: Final = 16
-"""Numbers to a cache line."""
 
 
 def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -59,10 +59,7 @@ def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
     n_blocks = -(-n // LANES)
     padded = np.zeros((n_blocks * LANES, m), np.float32)
     padded[:n] = patterns
-    # numpy aligns to 16 bytes only, and a load across two cache lines counts as two
-    room = np.empty(padded.size + _LINE, np.float32)
-    first = -(room.ctypes.data // room.itemsize) % _LINE
-    blocks = room[first : first + padded.size].reshape(n_blocks, m, LANES)
+    blocks = aligned_zeros(n_blocks, m, LANES)
     blocks[:] = padded.reshape(n_blocks, LANES, m).transpose(0, 2, 1)
     return blocks
 
@@ -210,10 +207,10 @@ def _lowest(row: Any, first: int, stop: int) -> Any:
 
 @njit(cache=True)
 def new_row(m: int) -> Any:
-    """Scratch of `block_distances` for patterns of m steps."""
+    """Scratch of `block_distances` for patterns of m steps; it begins at a cache line."""
     size = (m + 1 + (m // 2 if TILE == 2 else 0)) * LANES
-    room = np.empty(size + _LINE, np.float32)
-    first = -np.int64(room.ctypes.data // 4) % _LINE
+    room = np.empty(size + CACHE_LINE, np.float32)
+    first = -np.int64(room.ctypes.data // 4) % CACHE_LINE
     return room[first : first + size]
 
 

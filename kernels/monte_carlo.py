@@ -24,7 +24,7 @@ from kernels.checks import checked, checked_level, shaped
 from kernels.compiled import njit
 from kernels.loss_tail import SAMPLE, tail_of_worst, tail_threshold, whole_losses
 from kernels.philox import philox
-from kernels.simd import LANES, PACKED, load, multiply_add, pack, splat, store
+from kernels.simd import LANES, PACKED, aligned_zeros, load, multiply_add, pack, splat, store
 from kernels.sobol import DIMENSIONS_MAX, shifts_of, sobol_shocks, sobol_stretches
 
 PATHS_MAX: Final = 2**31
@@ -33,7 +33,6 @@ _WIDTH: Final = 256
 _DRAWS_AT_ONCE: Final = 16384
 _FLOAT32: Final = np.dtype(np.float32)
 _FLOAT64: Final = np.dtype(np.float64)
-_CACHE_LINE_BYTES: Final = 64
 _LOW: Final = np.uint64(0xFFFFFFFF)
 _HALF: Final = np.uint64(32)
 
@@ -99,7 +98,7 @@ def draw_scenarios(
         shocks *= drawn_stretches(int(degrees), mean.size, seed, 0, draws, sobol)
     if antithetic:
         shocks = np.stack([shocks, -shocks], axis=2).reshape(mean.size, -1)[:, :paths]
-    scenarios = _aligned(shocks.size).reshape(shocks.shape)
+    scenarios = aligned_zeros(*shocks.shape)
     scenarios[:] = factor @ shocks + mean[:, None]
     return scenarios
 
@@ -223,13 +222,6 @@ def _check_fit(scenarios: Any, weights: Any) -> None:
         shaped("weights", weights, np.float64, 1)
     if len(scenarios) != len(weights) or not scenarios.size:
         raise ValueError(f"scenarios {scenarios.shape} do not fit {weights.size} weights")
-
-
-def _aligned(size: int) -> NDArray[np.float32]:
-    """Room for float32 [size] that begins on a cache line: a vector that lies across two is read twice."""
-    room = np.empty(size + _CACHE_LINE_BYTES // 4, np.float32)
-    first = -room.ctypes.data % _CACHE_LINE_BYTES // 4
-    return room[first : first + size]
 
 
 @njit(cache=True)

@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kernels.checks import shaped
-from kernels.compiled import njit
+from kernels.compiled import BORROWING, njit
 from kernels.readiness import is_compiled
-from kernels.simd import LANES, load, maximum, multiply_add, smallest_lane, splat, store, subtract
+from kernels.simd import LANES, aligned_zeros, load, maximum, multiply_add, smallest_lane, splat, store, subtract
 
 Found = tuple[NDArray[np.int64], NDArray[np.float32]]
 
@@ -38,7 +38,7 @@ class VectorStore:
     """Room for `capacity` vectors of float32 [dimensions], laid out for `most_similar`; all are 0 at first."""
 
     def __init__(self, capacity: int, dimensions: int) -> None:
-        self._blocks = np.zeros((-(-capacity // LANES), dimensions, LANES), np.float32)
+        self._blocks = aligned_zeros(-(-capacity // LANES), dimensions, LANES)
 
     def __getitem__(self, index: int) -> NDArray[np.float32]:
         return self._blocks[index // LANES, :, index % LANES]
@@ -58,7 +58,7 @@ class VectorStore:
             raise ValueError(f"{count} vectors of {opposite.shape[1]} do not fit {blocks * LANES} of {dimensions}")
         if is_compiled("nearest"):
             indices, values = _room(len(opposite), k, count)
-            _smallest_products(opposite, self._blocks.reshape(-1), count, indices, values)
+            _smallest_products(opposite, self._blocks.reshape(-1), count, np.empty(LANES, np.float32), indices, values)
         else:
             indices, values = nearest(opposite @ self._blocks.swapaxes(0, 1).reshape(dimensions, -1)[:, :count], k)
         return indices, -values
@@ -99,11 +99,10 @@ def _nearest(distances: Any, indices: Any, values: Any) -> None:
                 _keep_smallest(row[first : first + LANES], first, indices[n], values[n])
 
 
-@njit(cache=True, nogil=True)
-def _smallest_products(queries: Any, blocks: Any, count: int, indices: Any, values: Any) -> None:
-    """blocks: those of `VectorStore`, flat. Each is read from memory once, for all queries."""
+@njit(cache=True, nogil=True, **BORROWING)
+def _smallest_products(queries: Any, blocks: Any, count: int, products: Any, indices: Any, values: Any) -> None:
+    """blocks: those of `VectorStore`, flat; each is read from memory once, for all queries. products: scratch."""
     (rows, dimensions), k = queries.shape, values.shape[1]
-    products = np.empty(LANES, np.float32)
     for first in range(0, count, LANES):
         for n in range(rows):
             total = splat(np.float32(0.0))

@@ -5,6 +5,12 @@ With one lane the kernels are plain numba loops: correct with any version, and s
 
 from __future__ import annotations
 
+import math
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
 from kernels.numba_version import internals_known
 
 if internals_known():
@@ -43,9 +49,11 @@ else:
     )
 
 __all__ = [
+    "CACHE_LINE",
     "INSTRUCTIONS",
     "LANES",
     "PACKED",
+    "aligned_zeros",
     "load",
     "maximum",
     "minimum_non_negative",
@@ -58,6 +66,17 @@ __all__ = [
     "store",
     "subtract",
 ]
+
+CACHE_LINE: Final = 16
+"""In numbers of float32."""
+
+
+def aligned_zeros(*shape: int) -> NDArray[np.float32]:
+    """An array that begins at a cache line. numpy aligns to 16 bytes, and a load across two lines counts as two."""
+    size = math.prod(shape)
+    room = np.zeros(size + CACHE_LINE, np.float32)
+    first = -(room.ctypes.data // room.itemsize) % CACHE_LINE
+    return room[first : first + size].reshape(shape)
 
 
 def __getattr__(name: str) -> object:
