@@ -8,7 +8,7 @@ what was decided before. Nothing is looked up outside the entry and this state.
 from __future__ import annotations
 
 import hashlib
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from core.model.rules import RULES_OF_OWN_UNITS, check_known
 from core.model.toggles import Toggles
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import (
+    DECODED_KEPT,
     REPORT_STATES,
     Applied,
     DecisionBatch,
@@ -130,10 +131,10 @@ class SwarmState:
     units: bytes = field(init=False)
     """SHA-256 of the instruments with their ticks and lots, without which no price or quantity of the log means
     anything."""
-    assessed: tuple[DecisionBatch, NDArray[np.uint8], NDArray[np.bool_]] | None = field(
-        init=False, repr=False, compare=False, default=None
+    assessed: deque[tuple[DecisionBatch, tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
+        init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
-    """What the limits say of the batch that was looked at last, as long as the state stands: a leader asks often."""
+    """What the limits say of the batches that were looked at, as long as the state stands: a leader asks often."""
 
     def __post_init__(self) -> None:
         n, traded = len(self.spec.instruments), self.spec.traded
@@ -223,7 +224,7 @@ class SwarmState:
         parts = []
         for part, each in enumerate(payloads):
             parts.append((each, self._apply_payload(committed, part, each, denied)))
-            self.assessed = None
+            self.assessed.clear()
         return sum_of(parts)
 
     def _apply_payload(self, committed: Committed, part: int, content: bytes, denied: bool) -> Applied:
@@ -393,10 +394,12 @@ class SwarmState:
 
     def _assess(self, batch: DecisionBatch) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
         """`core.state.limits.assess` of what was decided, at its own marks."""
-        if self.assessed is None or self.assessed[0] is not batch:
-            marks = marked(self.marks, batch.proposals, batch.bars)
-            self.assessed = (batch, *assess(batch.proposals, self.portfolio, marks, self.limits))
-        return self.assessed[1:]
+        for known, found in self.assessed:
+            if known is batch:
+                return found
+        found = assess(batch.proposals, self.portfolio, marked(self.marks, batch.proposals, batch.bars), self.limits)
+        self.assessed.append((batch, found))
+        return found
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
         """bool[k]: what the router sends to Byzantine consensus in auto mode. `bars`: see `DecisionBatch`."""

@@ -156,7 +156,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.decided_step, state.marks = decided_step, marks
     state.parameters, state.parameters_signed_ns = parameters, parameters_signed_ns
     state.cycles_decided, state.live_bars = cycles, bars
-    state.assessed = None
+    state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)
     _put_back(state, proven)
 

@@ -77,7 +77,7 @@ def combine(
     signal = total / np.maximum(weights.sum(axis=1), LEAST)
     along = contributions * np.sign(total)[:, None]
     largest = np.argmax(along, axis=1)
-    reason = np.resize(np.array(chosen.reasons, np.uint8), votes.shape[1])[largest]
+    reason = np.array(chosen.reasons, np.uint8).take(largest, mode="wrap")
     reason[along[np.arange(len(along)), largest] <= 0] = Reason.NONE
     return Combined(signal, reason)
 

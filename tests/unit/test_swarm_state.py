@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import replace
+from unittest.mock import patch
 
 import msgpack
 import numpy as np
@@ -33,6 +34,7 @@ from core.state.entries import (
     opinion_bytes,
     report_bytes,
 )
+from core.state.limits import assess
 from core.state.machine import JUDGED_INDICES_MAX, SwarmState
 from core.state.signed_changes import TradingState, sign_toggles
 from core.state.snapshot import genesis_state
@@ -555,3 +557,16 @@ def test_one_refused_payload_refuses_its_batch_and_one_that_waits_holds_it() -> 
     assert judge_entry(state, EntryKind.BATCH, b"junk", state.membership, leads=False) is ContentVerdict.REFUSE
     assert judge_entry(state, EntryKind.DATA, encoded(lie), state.membership, leads=False) is ContentVerdict.REFUSE
     assert judge_entry(state, EntryKind.SWITCH, b"junk", state.membership, leads=False) is ContentVerdict.ACCEPT
+
+
+def test_batches_that_wait_together_are_assessed_once_while_the_state_stands() -> None:
+    state = make_state()
+    waiting = [
+        encode_decisions(batch(proposals(step, (0, Side.BUY, 10, 5000))), Serialization.CAPNP) for step in range(3)
+    ]
+    with patch("core.state.machine.assess", wraps=assess) as assessed:
+        assert not any(map(state.payload_is_critical, waiting * 4))
+        state.apply(committed(1, waiting[0]))
+        assert assessed.call_count == 3
+        state.payload_is_critical(waiting[1])
+        assert assessed.call_count == 4

@@ -82,11 +82,10 @@ class AutoQueue:
         wanted: list[Content] = []
         needed: dict[Content, int] = {}
         for content in self._queue:
-            if not needs_witness(*content):
-                continue
             needed[content] = needed.get(content, 0) + 1
             have = self._requested.get(content, 0) + len(self._by_content.get(content, ()))
-            if needed[content] > have:
+            # the router last: it reads the whole payload, and this runs with every message
+            if needed[content] > have and needs_witness(*content):
                 self._requested[content] = self._requested.get(content, 0) + 1
                 wanted.append(content)
         return wanted
