@@ -230,16 +230,16 @@ class NodeReporter:
         )
 
     def _positions(self) -> tuple[PositionRow, ...]:
-        spec, portfolio, marks = self.state.spec, self.state.portfolio, self.trader.marks
-        quantum = spec.quantum
+        spec, portfolio, marks = self.state.spec, self.state.portfolio, self.trader.marks.tolist()
+        quantum, held = spec.quantum, portfolio.positions.tolist()
         return tuple(
             PositionRow(
                 instrument=instrument.symbol,
-                quantity=float(portfolio.positions[i]) * spec.lot_sizes[i],
+                quantity=float(held[i]) * spec.lot_sizes[i],
                 average_price=portfolio.average_price(i) * spec.tick_sizes[i],
                 mark_price=float(marks[i]) * spec.tick_sizes[i],
                 realised=portfolio.realised[i] * quantum,
-                unrealised=portfolio.unrealised(i, int(marks[i])) * quantum,
+                unrealised=portfolio.unrealised(i, marks[i]) * quantum,
             )
             for i, instrument in enumerate(spec.instruments)
         )

@@ -117,6 +117,9 @@ class Portfolio:
         self.fills_applied = 0
         self.duplicates_ignored = 0
         self._lots: list[deque[_Lot]] = [deque() for _ in range(instruments)]
+        # Sums over the open lots of each instrument: every status of a node asks for all of them.
+        self._open_value = [0] * instruments
+        self._open_fees = [0] * instruments
         self._seen: list[set[int]] = [set() for _ in range(instruments)]
         self._floor: list[int] = [-1] * instruments
         self._reservations: dict[str, _Reservation] = {}
@@ -219,6 +222,8 @@ class Portfolio:
 
     def _open(self, fill: Fill, quantity: int, fee: int) -> None:
         lots = self._lots[fill.instrument]
+        self._open_value[fill.instrument] += quantity * fill.price
+        self._open_fees[fill.instrument] += fee
         if lots and lots[-1].order == fill.client_order_id:
             last = lots[-1]
             last.quantity += quantity
@@ -259,6 +264,8 @@ class Portfolio:
                 )
             )
             self.realised[fill.instrument] += profit
+            self._open_value[fill.instrument] -= value
+            self._open_fees[fill.instrument] -= entry_fee
             lot.quantity -= part
             lot.value -= value
             lot.fee -= entry_fee
@@ -283,15 +290,14 @@ class Portfolio:
 
     def average_price(self, instrument: int) -> float:
         """Average entry price in ticks of what is open, fees apart; 0.0 when flat."""
-        lots = self._lots[instrument]
-        quantity = sum(lot.quantity for lot in lots)
-        return sum(lot.value for lot in lots) / quantity if quantity else 0.0
+        held: int = self.positions.item(instrument)
+        return self._open_value[instrument] / abs(held) if held else 0.0
 
     def unrealised(self, instrument: int, mark: int) -> int:
         """Quanta that closing at `mark` ticks would realise, entry fees included, exit fees not."""
-        lots = self._lots[instrument]
-        side = 1 if self.positions[instrument] > 0 else -1
-        return sum(side * (lot.quantity * mark - lot.value) - lot.fee for lot in lots)
+        held: int = self.positions.item(instrument)
+        side = 1 if held > 0 else -1
+        return held * mark - side * self._open_value[instrument] - self._open_fees[instrument]
 
     def equity(self, marks: NDArray[np.int64]) -> int:
         """Cash plus positions at `marks` int64[n] ticks, in quanta, exact."""
@@ -351,6 +357,8 @@ class Portfolio:
         open_quantity = [sum(lot.quantity for lot in lots) for lots in self._lots]
         if open_quantity != np.abs(self.positions).tolist():
             raise ValueError(f"open lots {open_quantity} do not add up to positions {self.positions.tolist()}")
+        self._open_value = [sum(lot.value for lot in lots) for lots in self._lots]
+        self._open_fees = [sum(lot.fee for lot in lots) for lots in self._lots]
         self._seen = [set(ids) for ids in state["seen"]]
         self._floor = list(state["floor"])
         self._chain = state["chain"]

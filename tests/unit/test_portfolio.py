@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgpack
 import numpy as np
 import pytest
 from hypothesis import given, settings
@@ -122,6 +123,10 @@ def test_money_is_conserved_and_a_checkpoint_goes_on_alike(rows: list[tuple[int,
     marks = np.array([123, 456, 789])
     open_profit = sum(portfolio.unrealised(i, int(marks[i])) for i in range(3))
     assert portfolio.equity(marks) == 10**12 + profit + open_profit
+    for i, lots in enumerate(msgpack.unpackb(portfolio.to_bytes())["lots"]):
+        average = sum(int(lot[3]) for lot in lots) / max(1, sum(lot[2] for lot in lots))
+        assert restored.average_price(i) == portfolio.average_price(i) == average
+        assert restored.unrealised(i, 77) == portfolio.unrealised(i, 77)
 
 
 def test_merged_lots_lose_no_money() -> None:
