@@ -86,11 +86,12 @@ class Side:
     """So many it was asked for so far."""
     figures: dict[str, list[float]] = field(default_factory=dict)
 
-    def _processor_s(self) -> float:
+    def _processor_s(self) -> dict[str, float]:
+        """Of each process so far, by its name."""
         state = self.session.running()
         if state is None:
             raise SessionError(f"{self.session.directory} does not run any more")
-        return sum(processor_s(process.pid) for process in state.processes if process.pid)
+        return {process.name: processor_s(process.pid) for process in state.processes if process.pid}
 
     async def trade(self, cycles: int) -> float:
         """Trade so many cycles more; returns the seconds that they took. Raises SessionError where none comes."""
@@ -108,16 +109,18 @@ class Side:
 
     async def measure(self, cycles: int) -> None:
         """Trade a block, and keep its figures."""
-        before, used_s = self.cycles, self._processor_s()
+        before, before_s = self.cycles, self._processor_s()
         await self.trade(cycles)
-        used_s = self._processor_s() - used_s
+        used_ms = {
+            name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in self._processor_s().items()
+        }
         # Whoever followed may have told that all are decided before the leader tells of one.
         told_by_s = time.monotonic() + SILENCE_MAX_S
         while not (records := [record for record in self.client.cycles if record.cycle > before]):
             if time.monotonic() > told_by_s:
                 raise SessionError("no cycle of a block was told of")
             await asyncio.sleep(POLL_S)
-        found = {"processor_ms": used_s * 1e3 / cycles, "wall_ms": fmean(each.wall_ms for each in records)}
+        found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
         # Times compare only where both sides did the same work.
         work = {
             "orders": fmean(each.orders_sent for each in records),
@@ -129,6 +132,18 @@ class Side:
     def term(self) -> int:
         """It grows with each change of the leader."""
         return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
+
+
+def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
+    """Processor time of all processes, and who used it; the rest is the recorder's."""
+    nodes_ms = sum(ms for name, ms in used_ms.items() if name.startswith("node-"))
+    leader_ms = used_ms.get(f"node-{leader}", 0.0)
+    return {
+        "processor_ms": sum(used_ms.values()),
+        "processor_leader_ms": leader_ms,
+        "processor_followers_ms": nodes_ms - leader_ms,
+        **{f"processor_{name}_ms": used_ms.get(name, 0.0) for name in ("gateway", "venue")},
+    }
 
 
 def _stages(records: Sequence[CycleRecord]) -> dict[str, float]:
