@@ -365,8 +365,8 @@ class MonitorApp(
         save = f"{self._key('save', 'Y')}: the one where the keys of tables act"
         yield SystemCommand("Save the table as CSV", save, self.action_save_table)
         report = "the command that writes one"
-        yield SystemCommand("Write a report", report, self.action_report)
+        yield SystemCommand("Write a report, as text or HTML", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
         yield SystemCommand("Tour", "the screen in one page", self.action_tour)
-        yield SystemCommand("Theme", "colours of the screen", self.action_change_theme)
+        yield SystemCommand("Theme: dark, light or 16 colours", "is remembered", self.action_change_theme)

@@ -45,6 +45,7 @@ class DeniedPanel(TablePanel):
                 Column("price", lambda each: each.limit_price),
                 Column("reason", lambda each: each.veto),
                 Column("refused by", lambda each: ", ".join(_against(each))),
+                Column("meaning", lambda each: REFUSALS.get(each.veto)),
             ),
         )
 

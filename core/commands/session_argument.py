@@ -100,7 +100,9 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
     found = rest if ended else running + rest
     if not found and running:
         name = running[0].directory.name
-        raise SessionError(f"{name} still runs, and there is no finished session; name it to read it as it is now")
+        raise SessionError(
+            f"{name} still runs, and there is no finished session; add {name} to the command to read it as it is now"
+        )
     if not found:
         raise SessionError(f"there is no session in {sessions_root()}; name the directory of one")
     remarks(console).print(f"session {found[0].directory.name}", style="dim", highlight=False)

@@ -176,6 +176,7 @@ def _slowest(result: Result) -> Row:
     return (Part(f"p99 {ratio.ratio:.2f}× "), said, Part(f"({ratio.low:.2f}–{ratio.high:.2f})"), times)
 
 
+_BAR_CELLS_MIN = 18
 VAGUE = 3.0
 """An interval from a 20th to the 20-fold, and more, says nothing of a span."""
 
@@ -258,7 +259,7 @@ def _span_rows(result: Result, words: Sequence[str], width: int, height: int, ta
         table.head("span", f"{'span':<{name}}"),
         *(table.head(column.name, f" {word[:7]:>7}") for column, word in zip(columns[1:3], words, strict=True)),
         table.head("ratio", f"{'ratio':>8}"),
-        Part(f"  {'95 % interval':<15}{'alone':>6}", "muted"),
+        Part(f"  {'95 % interval':<{_interval_cells(bar)}}{'alone':>6}", "muted"),
     )
     return [header, *(_span_row(*each, whole_ms, name, bar, reach) for each in shown)]
 
@@ -272,17 +273,22 @@ def _span_row(span: SpanResult, depth: int, whole_ms: float, name: int, bar: int
     ]
     ratio = span.ratio
     if ratio is None:
-        return (*parts, Part(f"{'–':>8}  {'':<15}", "muted"), _alone(span, depth, whole_ms))
+        return (*parts, Part(f"{'–':>8}  {'':<{_interval_cells(bar)}}", "muted"), _alone(span, depth, whole_ms))
     style = "good" if ratio.low > 1.0 else "error" if ratio.high < 1.0 else "muted"
     mark = "faster" if ratio.low > 1.0 else "slower" if ratio.high < 1.0 else ""
     parts += [
         Part(f"{ratio.ratio:>8.2f}", style),
         Part(f"  {'–' if ratio.half_width > VAGUE else f'{ratio.low:.2f}–{ratio.high:.2f}':<15}", style),
-        _alone(span, depth, whole_ms),
     ]
-    if bar >= 18:
-        parts += [Part(f" {mark:<7}", style), Part(interval_line(ratio, bar - 8, reach), style)]
-    return tuple(parts)
+    alone = _alone(span, depth, whole_ms)
+    if bar < _BAR_CELLS_MIN:
+        return (*parts, alone)
+    return (*parts, Part(f"{mark:<7}", style), alone, Part(f" {interval_line(ratio, bar - 8, reach)}", style))
+
+
+def _interval_cells(bar: int) -> int:
+    """Where there is room for a bar, the interval has its verdict beside it."""
+    return 15 if bar < _BAR_CELLS_MIN else 22
 
 
 def _alone(span: SpanResult, depth: int, whole_ms: float) -> Part:
