@@ -189,7 +189,8 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
         "veto_quorum": "core.model.proposals.veto_quorum",
     },
     "core.leader": {
-        "Swarm": "core.node.agreement.Agreement",
+        "Leader": "core.node.former_leader.Leader",
+        "Swarm": "core.node.former_leader.Swarm",
     },
     "core.live": {
         "KEY_VARIABLE": "core.runtime.module_command.KEY_VARIABLE",
