@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from net.consensus.membership import all_voters
 from net.consensus.settings import ConsensusSettings
 from net.consensus.submissions import Submissions
 from net.messages import EntryKind, Mode
 from net.simulation.cluster import Cluster, Faults
+from net.simulation.keys import roster_of
 
 
 def settled(mode: Mode, n: int = 4, faults: Faults | None = None, settings: ConsensusSettings | None = None) -> Cluster:
@@ -72,6 +74,34 @@ def test_a_node_with_a_wiped_disk_catches_up() -> None:
     cluster.nodes[2].disk.synced = 0
     cluster.boot(2)
     assert cluster.run(cluster.now + 5.0, lambda: cluster.all_decided([b"499"]))
+
+
+@pytest.mark.parametrize("checkpoint_interval_entries", [0, 8])
+@pytest.mark.parametrize("mode", [Mode.RAFT, Mode.AUTO])
+def test_a_node_with_a_wiped_disk_finds_a_leader_that_joined_later(
+    mode: Mode, checkpoint_interval_entries: int
+) -> None:
+    """It knows the first members alone, so it has no link to the leader; and Raft's followers say nothing unasked."""
+    cluster = Cluster(
+        5, 11, mode, None, ConsensusSettings(checkpoint_interval_entries=checkpoint_interval_entries), first=4
+    )
+    cluster.run(1.0)
+    cluster.change_members(0, lambda members: all_voters(roster_of(5)))
+    cluster.run(2.0)
+    cluster.transfer(4)
+    payloads = [b"%d" % number for number in range(40)]
+    cluster.propose(0, payloads)
+    assert cluster.run(5.0, lambda: cluster.all_decided(payloads))
+    assert cluster.leader == 4
+    cluster.wipe(2)
+    cluster.cut([2], [4])
+    if mode is Mode.AUTO:
+        # The leader of the Byzantine side speaks unasked, too.
+        cluster.cut([2], [cluster.nodes[1].replica.log.byzantine.leader])
+    cluster.boot(2)
+    assert cluster.run(cluster.now + 5.0, lambda: 4 in cluster.nodes[2].replica.nodes)
+    cluster.rejoin()
+    assert cluster.run(cluster.now + 5.0, lambda: not cluster.exiled)
 
 
 def test_every_node_restarts_from_its_disk() -> None:

@@ -47,7 +47,7 @@ class ReplicaCatchUp:
         self._settings = settings
         self._out = out
         self._fetches = Fetches(settings.resend_interval_s)
-        self._heartbeat_at = float("-inf")
+        self._heartbeat_at = self._sought_at = float("-inf")
         self._answered_at: dict[int, float] = {}
         self._receiver = SnapshotReceiver(
             2 * settings.resend_interval_s, settings.progress_timeout_max_s, settings.snapshot_chunk_bytes
@@ -60,11 +60,33 @@ class ReplicaCatchUp:
 
     def start(self, now: float) -> None:
         """The first heartbeat is due an interval after `now`."""
-        self._heartbeat_at = now
+        self._heartbeat_at = self._sought_at = now
 
     def next_deadline(self) -> float | None:
-        """When `beat` is wanted next."""
-        return None if self._log.bft is None else self._heartbeat_at + self._settings.heartbeat_interval_s
+        """When `beat` or `seek_leader` is wanted next."""
+        beat_at = None if self._log.bft is None else self._heartbeat_at + self._settings.heartbeat_interval_s
+        seek_at = self._seek_at
+        if seek_at is None or beat_at is None:
+            return beat_at if seek_at is None else seek_at
+        return min(beat_at, seek_at)
+
+    @property
+    def _seek_at(self) -> float | None:
+        log = self._log
+        if log.voting or log.raft is None or log.leader is not None or log.node not in log.nodes:
+            return None
+        return self._sought_at + self._settings.election_timeout_max_s
+
+    def seek_leader(self, now: float) -> None:
+        """A Raft member without a vote that hears no leader asks the others, in turn, for what it lacks.
+
+        The leader may have joined in an epoch that this node does not know, so that they have no link. A voter would
+        hear of that epoch when it asks for votes; to this node nobody would ever speak.
+        """
+        if (seek_at := self._seek_at) is not None and now >= seek_at:
+            self._sought_at = now
+            for peer in self._log.peers:
+                self.fetch(peer, now)
 
     def beat(self, now: float) -> None:
         """In a Byzantine log the leader says that it lives and how far it is; so do the others, more rarely."""

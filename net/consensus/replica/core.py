@@ -358,6 +358,7 @@ class Replica:
         if log.bft is not None:
             cores.absorb_byzantine(log.bft.tick(now), now)
         self._catch_up.beat(now)
+        self._catch_up.seek_leader(now)
         self._catch_up.offer_snapshots(now)
         if cores.witness_at is not None and now >= cores.witness_at:
             cores.ask_for_witnesses_again(now)
