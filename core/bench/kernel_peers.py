@@ -10,6 +10,7 @@ from __future__ import annotations
 import importlib
 import json
 import subprocess
+import warnings
 from collections.abc import Callable
 from importlib import metadata
 from pathlib import Path
@@ -57,9 +58,15 @@ def _dtaidistance(windows: Rows, patterns: Rows, band: int) -> Library:
     return lambda i: np.asarray(dtw.distance_matrix_fast(stacks[i], **options))
 
 
+def _wildboar_distance() -> Any:
+    """Its module. scikit-learn warns twice of each call: that would fill the terminal, and count as wildboar's time."""
+    warnings.filterwarnings("ignore", "'force_all_finite' was renamed", FutureWarning)
+    return importlib.import_module("wildboar.distance")
+
+
 def _wildboar(windows: Rows, patterns: Rows, band: int) -> Library:
     """Its radius is a fraction r of the length and open: |i - j| < floor(r m)."""
-    distance = importlib.import_module("wildboar.distance")
+    distance = _wildboar_distance()
     queries, library = windows.astype(np.float64), patterns.astype(np.float64)
     options = {"metric": "dtw", "metric_params": {"r": wildboar_radius(band, windows.shape[1])}, "n_jobs": 1}
     return lambda i: np.asarray(distance.pairwise_distance(queries[i : i + 1], library, **options)[0])
@@ -79,7 +86,7 @@ def _tslearn(windows: Rows, patterns: Rows, band: int) -> Library:
 
 def wildboar_nearest(windows: Rows, patterns: Rows, band: int, k: int) -> Library:
     """wildboar's pruned search; gives the k smallest distances in order."""
-    distance = importlib.import_module("wildboar.distance")
+    distance = _wildboar_distance()
     queries, library = windows.astype(np.float64), patterns.astype(np.float64)
     options = {"metric": "dtw", "metric_params": {"r": wildboar_radius(band, windows.shape[1])}, "n_jobs": 1}
 
@@ -92,7 +99,7 @@ def wildboar_nearest(windows: Rows, patterns: Rows, band: int, k: int) -> Librar
 
 def wildboar_subsequence(query: NDArray[np.float64], series: NDArray[np.float64], band: int) -> Callable[[], Any]:
     """Its UCR suite: distance of the nearest normalised window. Here its radius is closed: |i - j| <= floor(r m)."""
-    distance = importlib.import_module("wildboar.distance")
+    distance = _wildboar_distance()
     options = {"metric": "scaled_dtw", "metric_params": {"r": (band + 0.5) / query.size}, "n_jobs": 1}
     asked, line = [query], series[None]
     return lambda: np.ravel(distance.pairwise_subsequence_distance(asked, line, **options))
