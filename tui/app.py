@@ -281,7 +281,7 @@ class MonitorApp(
     def on_details_wanted(self, message: DetailsWanted) -> None:
         if message.kind == "instrument":
             self.show_instrument(message.key)
-        elif not open_details(self, message.kind, message.key):
+        elif not open_details(self, message.kind, message.key, message.item):
             self._say("there is nothing more to tell of this row")
 
     def action_denied(self) -> None:

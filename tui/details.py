@@ -16,6 +16,7 @@ from textual.content import Content
 from textual.geometry import Size
 from textual.screen import ModalScreen
 
+from core.model.records import OrderRow
 from tui.details_node import NodePage
 from tui.details_order import OrderPage
 from tui.details_span import span_rows, toggle_to_measure
@@ -126,13 +127,13 @@ class DetailsScreen(ModalScreen[None]):
         self.query_one(VerticalScroll).scroll_relative(y=lines, animate=False)
 
 
-def open_details(monitor: MonitorBase, kind: str, key: str | int) -> bool:
+def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object = None) -> bool:
     """Show all that is known of a row of a table, over the screen; False where there is nothing to show.
 
     `kind` is `span` (`key`: its name), `order` (its client order id), `node` (its number), `event` (its time, source
-    and text). Escape or Enter closes it.
+    and text). `item` is what the row showed. Escape or Enter closes it.
     """
-    order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), None)
+    order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), item)
     if kind == "span":
         toggle = toggle_to_measure(monitor.shown(), str(key))
         screen = DetailsScreen(monitor, str(key), partial(span_rows, name=str(key)), toggle=toggle)
@@ -141,7 +142,7 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int) -> bool:
     elif kind == "node":
         node = NodePage(int(key), monitor.swarm.process_use)
         screen = DetailsScreen(monitor, f"Node {key}", node, node.follow)
-    elif kind == "order" and order is not None:
+    elif kind == "order" and isinstance(order, OrderRow):
         way = OrderPage(order, monitor.swarm.order_history)
         screen = DetailsScreen(monitor, "Order", way, way.follow)
     else:

@@ -171,7 +171,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Life cycle", "The latest orders by state, with the reasons; those that the gateway denied were never sent. "
          "Below are decisions that became no orders, as the nodes denied them. D, on any screen, "
          "lists the latest with what each node thought of them."),
-        ("Orders", "The latest 200; chart and book follow the chosen one. "
+        ("Orders", "The latest 200 and the chosen one, which chart and book follow. "
          "The totals are of the whole session. Unfilled are those that the venue rejected, "
          "and those that ended before they were filled."),
         ("Profit", "Since the session began; drawdown is the largest fall from an earlier high."),

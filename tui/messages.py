@@ -20,6 +20,8 @@ class DetailsWanted(Message):
 
     kind: str
     key: str
+    item: object = None
+    """What the row showed; the swarm may have gone on since."""
 
 
 @dataclass

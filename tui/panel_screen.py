@@ -146,11 +146,11 @@ class PanelScreen(Screen[None]):
             self.query_one(FilterLine).open(self.focused)
 
     def on_table_panel_opened(self, message: TablePanel.Opened) -> None:
-        self.open_details(*message.row)
+        self.open_details(*message.row, message.item)
 
-    def open_details(self, kind: str, key: str) -> None:
+    def open_details(self, kind: str, key: str, item: object = None) -> None:
         """Show all that is known of a row: kind `span` with its name, `order` with its id, `node` with its number."""
-        self.post_message(DetailsWanted(kind, key))
+        self.post_message(DetailsWanted(kind, key, item))
 
     # -- drawing
 

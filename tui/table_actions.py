@@ -6,6 +6,7 @@ import asyncio
 import time
 
 from textual import work
+from textual.command import CommandPalette
 
 from core.report.spreadsheet import write_table
 from tui.monitor_base import MonitorBase
@@ -17,8 +18,9 @@ class TableActions(MonitorBase):
 
     def action_save_table(self) -> None:
         """As `Y` does, where the keys of tables act."""
-        if self.front is not None and isinstance(self.front.focused, TablePanel):
-            self.front.focused.action_save()
+        focused = next(each for each in reversed(self.screen_stack) if not isinstance(each, CommandPalette)).focused
+        if isinstance(focused, TablePanel):
+            focused.action_save()
         else:
             self._say("this panel is no table: l goes to the next one")
 

@@ -174,6 +174,44 @@ def test_a_table_without_rows_has_no_cursor_on_what_it_says_instead():
     drive(SIZES[2], body)
 
 
+def test_the_chosen_order_stays_and_opens_when_newer_ones_have_pushed_it_out():
+    async def body(app, client, pilot):
+        await pilot.press(KEY_OF_SCREEN["orders"])
+        await settle(app, pilot)
+        panel = app.screen.query_one(OrdersPanel)
+        panel.focus()
+        await pilot.press("down", "down")
+        chosen = panel.table.chosen()
+        snapshot = client.session.snapshot()
+        client.fixed = replace(snapshot, orders=tuple(each for each in snapshot.orders if each != chosen))
+        await settle(app, pilot)
+        assert panel.table.chosen() == panel.table.rows[-1] == chosen
+        await pilot.press("enter")
+        assert chosen.client_order_id in await settle(app, pilot)
+        await pilot.press("escape", "up")
+        await settle(app, pilot)
+        assert chosen not in panel.table.rows
+
+    drive(SIZES[2], body)
+
+
+def test_the_palette_saves_the_table_that_lies_on_top(tmp_path):
+    async def body(app, client, pilot):
+        app._table_directory = tmp_path
+        await pilot.press(KEY_OF_SCREEN["orders"], "D")
+        await settle(app, pilot)
+        app.action_command_palette()
+        await pilot.pause()
+        app.action_save_table()
+        await pilot.press("escape")
+        await settle(app, pilot)
+        while not list(tmp_path.glob("*.csv")):
+            await pilot.pause(0.01)
+
+    drive(SIZES[2], body)
+    assert [file.name.rsplit("-", 2)[0] for file in tmp_path.iterdir()] == ["orders-denied-decisions"]
+
+
 def test_what_is_typed_right_behind_the_slash_belongs_to_the_filter():
     async def body(app, client, pilot):
         for name in ("slash", *"qKb", "enter"):  # as a terminal hands on what came at once

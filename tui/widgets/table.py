@@ -45,9 +45,11 @@ class Table(Generic[Item]):
         *,
         newest_last: bool = False,
         is_small: Callable[[Item], bool] | None = None,
+        keeps_chosen: bool = False,
     ) -> None:
         """newest_last: without a cursor the end of the table is shown, and there the cursor begins. is_small: for rows
-        that a person may hide together."""
+        that a person may hide together. keeps_chosen: the row under the cursor stays, as the last one, when newer ones
+        have pushed it out."""
         self.key = key
         self.is_small = is_small
         self.hides_small = False
@@ -64,6 +66,8 @@ class Table(Generic[Item]):
         self._count = 0
         self._arrow = DOWN
         self._newest_last = newest_last
+        self._keeps_chosen = keeps_chosen
+        self._chosen: Item | None = None
         self._place = 0
         self._top = 0
         self._line_keys: dict[int, RowKey] = {}
@@ -88,12 +92,14 @@ class Table(Generic[Item]):
     ) -> Sequence[Item]:
         """Those of `items` that are to be drawn from line `line` of the panel on, in `room` lines; with a cursor, the
         part where it stands. `lines_of` says how many lines an item takes."""
+        items = self._with_chosen(items)
         self._count = len(items)
         self.rows = rows = self._sorted(self._filtered(items))
         self._line_keys = {}
         if not rows or room <= 0:
             return ()
         self._follow()
+        self._chosen = rows[self._place] if self._keeps_chosen and self.cursor is not None else None
         at = self._place if self.cursor is not None else self._begin()
         first, end, left = at, at + 1, room - lines_of(rows[at])
         top = 0 if self.cursor is None else min(self._top, at)
@@ -139,6 +145,12 @@ class Table(Generic[Item]):
     def _begin(self) -> int:
         """Where a table without a cursor is looked at."""
         return len(self.rows) - 1 if self._newest_last and not self.sorted_by else 0
+
+    def _with_chosen(self, items: Sequence[Item]) -> Sequence[Item]:
+        kept = self._chosen
+        if kept is None or self.key(kept) != self.cursor or any(self.key(item) == self.cursor for item in items):
+            return items
+        return [*items, kept]
 
     def _follow(self) -> None:
         """Find the cursor's row where it is now; where that is gone, take the one in its place."""

@@ -41,9 +41,10 @@ class TablePanel(Panel):
     class Opened(Message):
         """A person wants to know more of a row."""
 
-        def __init__(self, row: RowKey) -> None:
+        def __init__(self, row: RowKey, item: object = None) -> None:
             super().__init__()
             self.row = row
+            self.item = item
 
     class Chosen(Message):
         """A person has put the cursor on a row."""
@@ -120,8 +121,8 @@ class TablePanel(Panel):
             self.draw_again()
 
     def action_open(self) -> None:
-        if self.table.cursor is not None and self.table.chosen() is not None:
-            self.post_message(self.Opened(self.table.cursor))
+        if self.table.cursor is not None and (item := self.table.chosen()) is not None:
+            self.post_message(self.Opened(self.table.cursor, item))
 
     async def on_click(self, event: events.Click) -> None:
         """A click chooses a row, a second one opens it."""

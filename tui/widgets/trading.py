@@ -61,6 +61,7 @@ def order_table() -> Table[OrderRow]:
             Column("reason", lambda order: order.reason),
             Column("order id", lambda order: order.client_order_id, letters_min=6),
         ),
+        keeps_chosen=True,
     )
 
 
