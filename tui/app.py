@@ -72,16 +72,20 @@ class MonitorApp(
         table_directory: Path | None = None,
         keymap: Mapping[str, str] = MappingProxyType({}),
         keys_file: Path | None = None,
+        read_experiments: Callable[[], Iterable[Mapping[str, Any]]] = tuple,
     ) -> None:
         """`config_file` is what the settings screen writes; `tour`: explain the screen once it has figures;
         `theme_file` has the theme that was chosen last, and the folder `themes` beside it those of one's own;
         `table_directory` gets saved tables, by default the folder of profiles; `keymap`: keys of one's own
         (`tui.keys.parse_keys`); `keys_file` keeps those that are bound here for the next monitor;
-        `experiments`: those that the session has kept (`core.analysis.experiment_log.to_dict`).
+        `experiments`: those that the session has kept (`core.analysis.experiment_log.to_dict`);
+        `read_experiments` gives them anew when somebody else's has ended, and may raise OSError.
         `tick_s` 0 leaves drawing to calls of `tick`, for tests and screenshots.
         """
         super().__init__(client, export_directory, clock_ns)
         self._experiments = Experiments(experiments)
+        self._read_experiments = read_experiments
+        self._was_experiment_elsewhere = False
         mend_textual()
         if keymap:
             self.set_keymap(dict(keymap))
@@ -157,12 +161,21 @@ class MonitorApp(
                 self.call_after_refresh(self.push_screen, TourScreen())
         self._live = live
         self._notice_control(snapshot.in_control)
+        self._notice_experiment_elsewhere(live.is_experiment_elsewhere)
         if isinstance(screen, CycleScreen) and live.started:
             self._ask_for_trace(now_ns)
         if isinstance(screen, OrdersScreen) and live.started:
             self._ask_for_book(now_ns)
             self._ask_for_chart(now_ns)
         self._history.add(live)
+
+    def _notice_experiment_elsewhere(self, runs: bool) -> None:
+        ended, self._was_experiment_elsewhere = self._was_experiment_elsewhere and not runs, runs
+        if ended:
+            try:
+                self._experiments.take(self._read_experiments())
+            except OSError as error:
+                self._say(f"what the experiment found cannot be read: {error}")
 
     def _warn_over_dialogs(self, live: View) -> None:
         """What needs a person is read above a dialog too, which covers or dims the screen."""

@@ -13,7 +13,7 @@ from core.analysis.experiment_log import to_dict
 from core.analysis.experiment_run import run_experiment
 from core.analysis.interleaved import ContrastResult
 from core.model.records import own_switches
-from core.model.toggles import in_words
+from core.model.toggles import Toggles, in_words
 from core.report.experiment_words import ratio_words
 from tui.experiment_dialog import ExperimentDialog
 from tui.experiments import Started, project
@@ -77,9 +77,11 @@ class ExperimentActions(MonitorBase):
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
-        """End the running experiment with what is certain already."""
-        running = self._experiments.running
-        if running is None:
+        """End the running experiment with what is certain already, or go on with what the last one found faster."""
+        running, last = self._experiments.running, self._live.experiment
+        if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
+            self._keep(faster)
+        elif running is None:
             self._say("no experiment runs: a starts one")
         elif running.experiment.finished:
             self._say("the experiment is over: the toggles are being set")
@@ -90,6 +92,14 @@ class ExperimentActions(MonitorBase):
             self._say(f"the experiment ends: the swarm goes on with {kept}")
         else:
             self._say("nothing is certain yet")
+
+    @work(group="keys", exit_on_error=False)
+    async def _keep(self, toggles: Toggles) -> None:
+        async with self._press_order:
+            try:
+                self._say(await self._client.set_toggles(toggles))
+            except Exception as error:  # as with a key: told, and the monitor goes on
+                self._say(said_of(error))
 
     def _end_experiment(self) -> None:
         if self._experiment_work is not None:

@@ -13,6 +13,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from core.analysis.designs import FACTORS_MAX, toggle_design
+from core.analysis.direction import goes_back
 from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed, word_of
@@ -71,8 +72,10 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         kind = "A/B" if cells == 2 else f"factorial, {cells} settings"
         page.append(f"{kind}: blocks of {BLOCK_CYCLES} cycles there and back, ")
         page.append(f"{REPLICATES_MIN} to {REPLICATES_MAX} times\n")
-        page.append(f"what-if: at most {projection.ratio:.2f}× ({projection.assumption})")
-        return page
+        if cells == 2 and goes_back(*design.cells):
+            return page.append("on already: the result says what that brings, from off to on")
+        how = projection.assumption if len(design.keys) == 1 else "by Amdahl's law"
+        return page.append(f"what-if: at most {projection.ratio:.2f}× ({how})")
 
     def _line(self, page: Text, key: str, words: str) -> None:
         marked = key in self._chosen

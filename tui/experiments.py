@@ -60,10 +60,16 @@ class Experiments:
         """`kept`: those of earlier sittings, as `core.analysis.experiment_log.to_dict` wrote them."""
         self.running: Started | None = None
         self._ended: deque[ExperimentState] = deque(maxlen=KEPT)
+        self.take(kept)
+
+    def take(self, kept: Iterable[Mapping[str, Any]]) -> None:
+        """Add those of `kept` that ended after the last one that is known."""
+        known_ns = self._ended[-1].ended_ns if self._ended else -1
         for values in kept:
             # what another release wrote in another form is left aside, not the whole sitting
             with contextlib.suppress(KeyError, TypeError, ValueError):
-                self._ended.append(from_off_to_on(from_dict(values)))
+                if values["ended_ns"] > known_ns:
+                    self._ended.append(from_off_to_on(from_dict(values)))
 
     def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
         """Raises ValueError for keys that are no toggles."""

@@ -80,7 +80,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
         Key("enter", "accept",
-            "compare screen: end the experiment with the setting that is certainly faster, and keep it", ""),
+            "compare screen: keep the setting that is certainly faster; a running experiment ends with that", ""),
         Key("e", "profile snapshot",
             "profile the leader for 2 s and write profile, spans, toggles and this picture to a folder in profiles,"
             " where the monitor was started, with a page that says what opens each file. On the compare screen: profile"

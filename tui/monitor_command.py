@@ -252,6 +252,7 @@ async def _show(
         keys_file=keys_file(),
         tour=tour,
         experiments=kept,
+        read_experiments=client.kept_experiments,
         theme_file=sessions_root().parent / "theme",
         table_directory=session.directory / "tables" if isinstance(session, Session) else None,
     )

@@ -56,6 +56,17 @@ class ExperimentState:
     accepted: Toggles | None = None
     """The setting that was accepted, and kept, before the experiment had ended by itself."""
 
+    @property
+    def faster(self) -> Toggles | None:
+        """Of two settings the one that was found to be faster, once it has ended."""
+        if self.running or self.result is None or len(self.cells) != 2:
+            return None
+        return {SpeedVerdict.SLOWER: self.cells[0], SpeedVerdict.FASTER: self.cells[1]}.get(self.result.main.verdict)
+
+    def offers(self, toggles: Toggles) -> Toggles | None:
+        """The `faster` setting, where the swarm's `toggles` are the slower one."""
+        return self.faster if toggles in self.cells and toggles != self.faster else None
+
     def remaining_s(self, now_ns: int) -> float | None:
         """Until it ends by itself, at the pace so far; None while no block is over."""
         if self.place is None:

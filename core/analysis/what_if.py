@@ -101,6 +101,8 @@ def remaining(
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
             said.append("waiting for the peers, who run it too, gone")
+    # Of a span that is gone it says nothing that it is divided, too.
+    said = [each for each in said if " ÷" not in each or f"{each.partition(' ')[0]} gone" not in said]
     return left, ", ".join(dict.fromkeys(said)) or "nothing in a cycle"
 
 

@@ -191,6 +191,46 @@ def test_a_running_experiment_is_as_it_was_looked_at(size):
     is_as_stored("compare-running", size, later)
 
 
+@pytest.mark.parametrize("toggles", [BASELINE, pressed(BASELINE, "b")], ids=["from off", "from on"])
+def test_enter_keeps_the_faster_setting_of_an_experiment_that_is_over(toggles):
+    async def session():
+        app, client = monitor()
+        client.session.toggles = toggles
+        async with app.run_test(size=SIZES[1]) as pilot:
+            await settle(app, pilot)
+            play(app, client, ("b",))
+            await pilot.press(KEY_OF_SCREEN["compare"])
+            assert ("enter  keep on   now: off" in await settle(app, pilot)) == (toggles == BASELINE)
+            await pilot.press("enter")
+            assert "keep on" not in await settle(app, pilot)
+            assert client.session.toggles == pressed(BASELINE, "b")
+
+    asyncio.run(session())
+
+
+def test_an_experiment_of_somebody_else_is_listed_once_it_is_over():
+    async def session():
+        other, others = monitor()
+        async with other.run_test(size=SIZES[1]) as pilot:
+            await settle(other, pilot)
+            play(other, others, ("9",))
+            kept = [to_dict(state) for state in other._experiments.states()]
+        app, client = monitor()
+        app._read_experiments = lambda: kept
+        async with app.run_test(size=SIZES[1]) as pilot:
+            await pilot.press(KEY_OF_SCREEN["compare"])
+            for _ in range(2):
+                for _ in range(8):
+                    client.session.toggles = pressed(client.session.toggles, "b")
+                    client.session.advance(8)
+                assert "experiment…" in await settle(app, pilot)
+                client.session.advance(50)
+                assert re.search(r"all on +[\d.]+× faster", await settle(app, pilot))
+            assert len(app._experiments.states()) == 1
+
+    asyncio.run(session())
+
+
 @pytest.mark.slow
 def test_enter_ends_an_experiment_with_what_is_certain_and_the_better_setting_stays():
     async def session():

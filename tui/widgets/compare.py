@@ -59,6 +59,9 @@ class ExperimentPanel(Panel):
         elif state.running:
             found = [fold((Part("no ratio before the first replicate", "muted"),), width)]
         foot = _under(state, view, width)
+        if (faster := state.offers(view.snapshot.toggles)) is not None:
+            slower = words[state.cells.index(view.snapshot.toggles)]
+            foot += fold((*_keep(words[state.cells.index(faster)]), Part(f"now: {slower}", "muted")), width)
         if state.failure:
             foot += fold((Part(f"ended early: {state.failure}", "warning"),), width)
         elif state.accepted is not None:
@@ -90,11 +93,12 @@ def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
 
 def _keys(state: ExperimentState, words: Sequence[str]) -> Row:
     stop = (Part(" a ", "key", "app.experiment"), Part(" stop it", "muted", "app.experiment"))
-    if state.certain is None:
-        return stop
-    kept = words[state.cells.index(state.certain)]
+    return stop if state.certain is None else (*_keep(words[state.cells.index(state.certain)]), *stop)
+
+
+def _keep(setting: str) -> Row:
     accept = "app.accept_experiment"
-    return (Part(" enter ", "key", accept), Part(f" keep {kept}   ", "plain", accept), *stop)
+    return (Part(" enter ", "key", accept), Part(f" keep {setting}   ", "plain", accept))
 
 
 _NOTHING_YET: tuple[Row, ...] = (
@@ -326,7 +330,7 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     wide = width >= 60
     head = [Part(f"{clock(state.ended_ns)} ", "muted")] if wide else []
     room = max(7, width - 44 - (9 if head else 0))
-    label = state.label if len(state.label) <= room else " ".join(state.keys)[:room]
+    label = state.label if len(state.label) <= room else shortened(_short_label(state), room)
     faults = _faults(state)
     head.append(Part(f"{label:<{room}}", "strong"))
     head.append(Part("!" if faults else " ", "warning"))
@@ -341,6 +345,11 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     if state.accepted is not None:
         faults.append("ended early")
     return (*head, Part(f"  {plain(', '.join(faults))}", "warning")) if wide and faults else tuple(head)
+
+
+def _short_label(state: ExperimentState) -> str:
+    words = setting_words(state.cells) if len(state.cells) == 2 and len(state.keys) > 1 else ()
+    return "all on" if words == ("all off", "all on") else " ".join(state.keys)
 
 
 def _brief(each: ContrastResult, wide: bool) -> list[Part]:
