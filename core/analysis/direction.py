@@ -6,16 +6,19 @@ know what the toggle brings. What is stored stays as it was measured.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from math import inf, nan
+from typing import Any, Final
 
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.designs import pair_design
 from core.analysis.experiment_log import ExperimentState, label_of
-from core.analysis.interleaved import Place, Result, SpanResult
+from core.analysis.interleaved import Place, Result, SpanResult, SpeedVerdict
 from core.analysis.what_if import Projection, rank
-from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles
+from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, from_dict
+
+_OPPOSITE: Final = {SpeedVerdict.FASTER: SpeedVerdict.SLOWER, SpeedVerdict.SLOWER: SpeedVerdict.FASTER}
 
 
 def goes_back(first: Toggles, second: Toggles) -> bool:
@@ -50,6 +53,21 @@ def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -
         # made from a profile with the toggle on, which cannot say what it brings
         projection=Projection(nan, state.projection.assumption),
     )
+
+
+def stored_from_off_to_on(values: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The same of a stored one (`core.analysis.experiment_log.to_dict`), as far as its cells, its contrast and the own
+    times of its spans go."""
+    cells = values.get("cells", ())
+    if len(cells) != 2 or not values["contrasts"] or not goes_back(*(from_dict(each["toggles"]) for each in cells)):
+        return values
+    found = values["contrasts"][0]
+    ratio = inverse(PairedRatio(found["ratio"], found["ratio_lo"], found["ratio_hi"]))
+    verdict = _OPPOSITE.get(found["verdict"], found["verdict"])
+    contrast = {**found, "ratio": ratio.ratio, "ratio_lo": ratio.low, "ratio_hi": ratio.high, "verdict": str(verdict)}
+    first, second = "first_own_ms_p50", "second_own_ms_p50"
+    spans = [{"name": each["name"], first: each[second], second: each[first]} for each in values["spans"]]
+    return {**values, "cells": cells[::-1], "contrasts": [contrast], "spans": spans}
 
 
 def _turned(result: Result) -> Result:

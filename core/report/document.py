@@ -218,7 +218,7 @@ def _ratio(value: float | None) -> str:
 
 def _projections(report: Report) -> Section:
     rows = tuple(_projection_row(each) for each in report.optimisations)
-    reasons = tuple(f"{each.key}: {each.why_different}." for each in report.optimisations if each.why_different)
+    reasons = tuple(f"{each.name}: {each.why_different}." for each in report.optimisations if each.why_different)
     missing = [each.key for each in report.optimisations if each.measured is None]
     columns = (
         "toggles", "change", "acts on", "at most", "measured", "95 %", "ms before → after", "cycles", "differ",
@@ -276,7 +276,7 @@ def _projection_row(each: Optimisation) -> tuple[str, ...]:
     differ = f"{(each.projected / m.ratio - 1):+.0%}" if m is not None and each.projected is not None else ""
     return (
         each.key if len(each.key) == 1 else "all",
-        f"{each.name} {each.change}" if len(each.key) == 1 else each.name,
+        f"{each.name} {each.change}" if len(each.key) == 1 else f"{each.change} together",
         f"{each.share:.1%}",
         _ratio(each.projected),
         _ratio(m.ratio) if m else NOT_MEASURED,
@@ -310,7 +310,7 @@ def _return_on_work(report: Report) -> Section:
         measured = ' What each one brings, measured, is under "Projected and measured".' if report.experiments else ""
         return Section("Return on work", (Paragraph(f"Every toggle is on in this profile.{measured}"),))
     caption = (
-        "Cost: working days and risk as estimated for the system that tradetui re-creates, or yours by --days; benefit:"
+        "Cost: working days and risk as estimated for a system like this, or yours by --days; benefit:"
         " time off a mean cycle. Ranked by wall time saved a day. ROI is share in % × speed-up of that share ÷ days,"
         " which knows nothing of Amdahl's law: a small part made much faster ranks high and saves nothing."
     )
@@ -396,8 +396,8 @@ def _reference(report: Report) -> Section:
         "Beside the reference profile",
         (
             Paragraph(
-                "The reference profile was measured on the system that tradetui re-creates, over 100 cycles of the same"
-                " operations: it shows where the time went there."
+                "The reference profile was measured on the trading system that tradetui was modelled on, over 100"
+                " cycles of the same operations: it shows where the time went there."
             ),
             ReportTable(columns, rows, "Its: the reference profile, by the same accounting.", wrapped=(7, 8)),
             Paragraph("What in the reference profile does not add up:"),

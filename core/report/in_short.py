@@ -7,8 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from core.analysis.bootstrap import PairedRatio
-from core.analysis.direction import goes_back, inverse
+from core.analysis.direction import stored_from_off_to_on
 from core.analysis.interleaved import SpeedVerdict
 from core.model.records import own_switches
 from core.model.toggles import (
@@ -27,7 +26,7 @@ from core.report.evidence import CYCLES_MIN, Evidence
 
 ALL_NOT_MEASURED = (
     "What all optimisations bring together was not measured in this session: `tradetui experiment 9 --attach` does"
-    " it while the swarm runs."
+    " it while the swarm runs with all off (key 0 in the monitor)."
 )
 CYCLES_TOLD_MIN = 5
 """A first sitting has few cycles with all off: they are slow, and the key that ends them is tried early."""
@@ -48,12 +47,9 @@ def headline(evidence: Evidence) -> str:
 def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], tuple[Toggles, float], dict[str, Any]]:
     """The two settings of an experiment with their cycle times in ms, and its contrast; turned where it ran from on to
     off."""
-    first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in values["cells"])
-    contrast = dict(values["contrasts"][0])
-    if not goes_back(first[0], second[0]):
-        return first, second, contrast
-    ratio = inverse(PairedRatio(contrast["ratio"], contrast["ratio_lo"], contrast["ratio_hi"]))
-    return second, first, contrast | {"ratio": ratio.ratio, "ratio_lo": ratio.low, "ratio_hi": ratio.high}
+    told = stored_from_off_to_on(values)
+    first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in told["cells"])
+    return first, second, told["contrasts"][0]
 
 
 def _one_after_another(evidence: Evidence) -> str:

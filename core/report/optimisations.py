@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from math import isfinite
 from typing import Any
 
+from core.analysis.direction import stored_from_off_to_on
 from core.analysis.what_if import acts_on, batch_of, family, remaining, what_if
 from core.model.records import own_switches
 from core.model.toggles import (
@@ -191,12 +192,12 @@ def _change(
 
 
 def _experiment(evidence: Evidence, keys: tuple[str, ...]) -> Mapping[str, Any] | None:
-    """The last comparison of just this toggle, or of all together as key 9 sets them, that began from the profile's
-    settings and came to its end."""
+    """The last comparison of just this toggle, or of all together as key 9 sets them, that came to its end and has the
+    profile's settings for off, whichever way it ran."""
     base = evidence.toggles.as_dict()
     # Key 9 sets what is on in another way, too: Raft becomes auto.
     together = pressed(evidence.toggles, "9").as_dict()
-    for values in reversed(evidence.experiments):
+    for values in map(stored_from_off_to_on, reversed(evidence.experiments)):
         cells = values.get("cells", [])
         if values["failure"] or len(cells) != 2 or not values["contrasts"] or cells[0]["toggles"] != base:
             continue

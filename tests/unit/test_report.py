@@ -202,6 +202,17 @@ def test_a_measurement_stands_beside_the_projection_and_the_gap_is_explained(rep
     assert found["z"].saved_ms_per_day is None
 
 
+def test_an_experiment_from_on_to_off_measures_the_toggle_too(session):
+    back = experiment(replace(BASELINE, batching=True), BASELINE, 0.25, {"quic_consensus": (20.0, 80.0)})
+    back["contrasts"][0]["verdict"] = "slower"
+    report = make_report(replace(read_evidence(session, BASELINE), experiments=(back,)), {})
+    batching = report.optimisations[0]
+    assert batching.change == "off → on"
+    assert (batching.measured.ratio, batching.measured.first_ms, batching.measured.verdict) == (4.0, 80.0, "faster")
+    assert "quic_consensus kept 20.00 of 80.00 ms" in batching.why_different
+    assert "Switch batching on (key b)." in [each.text for each in report.recommendations]
+
+
 def test_an_experiment_from_other_settings_is_not_taken(session):
     evidence = replace(
         read_evidence(session, BASELINE),
@@ -297,7 +308,7 @@ def test_the_first_page_needs_no_explanation(report):
     text = to_markdown(document_of(report))
     first, _, last = text.partition("## Beside the reference profile")
     assert "reference profile" not in first
-    assert last.strip().startswith("The reference profile was measured on the system that tradetui re-creates")
+    assert last.strip().startswith("The reference profile was measured on the trading system that tradetui")
     assert text.index("## Summary") < text.index("## Ranking") < text.index("working days")
 
 
