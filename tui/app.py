@@ -73,13 +73,15 @@ class MonitorApp(
         keymap: Mapping[str, str] = MappingProxyType({}),
         keys_file: Path | None = None,
         read_experiments: Callable[[], Iterable[Mapping[str, Any]]] = tuple,
+        session_file: Path | None = None,
     ) -> None:
         """`config_file` is what the settings screen writes; `tour`: explain the screen once it has figures;
         `theme_file` has the theme that was chosen last, and the folder `themes` beside it those of one's own;
         `table_directory` gets saved tables, by default the folder of profiles; `keymap`: keys of one's own
         (`tui.keys.parse_keys`); `keys_file` keeps those that are bound here for the next monitor;
         `experiments`: those that the session has kept (`core.analysis.experiment_log.to_dict`);
-        `read_experiments` gives them anew when somebody else's has ended, and may raise OSError.
+        `read_experiments` gives them anew when somebody else's has ended, and may raise OSError;
+        `session_file` has the settings of a swarm on this machine, whose alerts the settings screen changes too.
         `tick_s` 0 leaves drawing to calls of `tick`, for tests and screenshots.
         """
         super().__init__(client, export_directory, clock_ns)
@@ -101,6 +103,7 @@ class MonitorApp(
         self._tick_s = tick_s
         self._config_file = config_file
         self._keys_file = keys_file
+        self._session_file = session_file
         self._tour = tour
         self._drawn_ns = 0
         self._builder = ViewBuilder()
@@ -277,7 +280,10 @@ class MonitorApp(
             self._say("no settings are written here: this monitor changes nothing")
         elif not isinstance(self.screen, SettingsScreen):
             keys = remembered_keys(self._keys_file)
-            screen = SettingsScreen(self._config_file, self._client.snapshot().settings, name, keys, self._bind_own)
+            # Whoever has the page of `tradetui serve` must not have the server run a command.
+            session_file = None if self.is_web else self._session_file
+            running = self._client.snapshot().settings
+            screen = SettingsScreen(self._config_file, running, name, keys, self._bind_own, session_file)
             self.push_screen(screen, self._settings_written)
 
     def _bind_own(self, keys: str) -> None:
@@ -381,5 +387,7 @@ class MonitorApp(
         yield SystemCommand("Write a report, as text or HTML", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
+        alert = "the setting `on_alert`: who is told of a halt, a lost node, a refused order"
+        yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
         yield SystemCommand("Tour", "the screen in one page", self.action_tour)
         yield SystemCommand("Theme: dark, light or 16 colours", "is remembered", self.action_change_theme)

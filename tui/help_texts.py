@@ -199,7 +199,8 @@ EVERYWHERE: Final[Rows] = (
      "order is denied as too old once it is a whole step behind its prices. Waiting for prices and for the gateway "
      "counts too, so that can happen far below 100 %."),
     ("red and yellow lines", "What needs a person, the worst first, above every dialog too. Each vanishes by itself "
-     "when it is over; only what a node was caught at stays, as its signatures prove it."),
+     "when it is over; only what a node was caught at stays, as its signatures prove it. The setting on_alert (S) "
+     "sends such alerts to a command or a web address."),
     ("with", "Settings that apply to every figure on the screen, and faults that were injected."),
 )  # fmt: skip
 

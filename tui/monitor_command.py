@@ -252,6 +252,7 @@ async def _show(
         keys_file=keys_file(),
         tour=tour,
         experiments=kept,
+        session_file=session.settings_file if isinstance(session, Session) else None,
         read_experiments=client.kept_experiments,
         theme_file=sessions_root().parent / "theme",
         table_directory=session.directory / "tables" if isinstance(session, Session) else None,

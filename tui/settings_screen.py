@@ -21,6 +21,8 @@ from core.runtime.settings_file import overridden, settings_of, with_text, write
 from tui.keys import parse_keys
 
 NAME_CELLS = 30
+ALERTS = ("on_alert", "alert_rate_max_minute")
+"""A running swarm follows these."""
 
 
 class SettingsScreen(ModalScreen[str]):
@@ -40,14 +42,17 @@ class SettingsScreen(ModalScreen[str]):
         first: str = "",
         keys: str = "",
         bind: Callable[[str], None] = lambda keys: None,
+        session_file: Path | None = None,
     ) -> None:
         """`running` are the values that the swarm on the screen runs under; empty where they are not known. `first` is
-        the setting to begin at. `keys` hold where the file names none; `bind` is given new ones."""
+        the setting to begin at. `keys` hold where the file names none; `bind` is given new ones. `session_file`
+        has the settings of the running swarm, where this monitor may change whom it alerts."""
         super().__init__()
         self._path = path
         self._runs_with = running
         self._first = first
         self._bind = bind
+        self._session_file = session_file
         self._warned_of: dict[str, object] = {}
         self._problem = ""
         self._searching = False
@@ -190,7 +195,18 @@ class SettingsScreen(ModalScreen[str]):
             self._bind(self._settings.keys)
             bound = "your keys hold now, and in the monitors that you open later"
             said = f"{said}; {bound}" if len(changes) > 1 else f"{bound}{but}"
-        self.dismiss(said)
+        self.dismiss(said + self._alert_from_now_on(changes))
+
+    def _alert_from_now_on(self, changes: Mapping[str, object]) -> str:
+        """Hand changed alerts to the running swarm; what to add to the sentence on what was written."""
+        alerts = {name: changes[name] for name in ALERTS if name in changes}
+        if not alerts or self._session_file is None:
+            return ""
+        try:
+            write_changes(self._session_file, alerts)
+        except (ConfigError, OSError) as error:
+            return f"; this swarm alerts as before: {error}"
+        return "; this swarm alerts so from now on"
 
 
 def _shown(value: object) -> str:

@@ -25,6 +25,8 @@ from core.client.alerts import FAILED, HALTED, Alert, alerts
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
 from core.runtime.module_command import environment_of
 from core.runtime.plain_text import plain
+from core.runtime.session import Session
+from core.runtime.settings import ConfigError
 
 STANDS_LOOKS: Final = 3
 """A node that is killed is back within a second or two: what is over by the third look calls nobody."""
@@ -185,6 +187,44 @@ class Alerter:
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
             "left_out": message.left_out,
         }
+
+
+class SessionAlerter:
+    """An `Alerter` as the session's settings have it at the moment: whom to tell may change while the swarm trades."""
+
+    def __init__(self, session: Session, fail: Callable[[str], None]) -> None:
+        self._session = session
+        self._fail = fail
+        self._changed_ns = 0
+        self._wanted = ("", 0)
+        self._alerter: Alerter | None = None
+
+    async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> None:
+        """As `Alerter.look`."""
+        try:
+            await self._follow_settings()
+        except (ConfigError, OSError) as error:
+            self._fail(f"alerts go on as before: {error}")
+        if self._alerter is not None:
+            self._alerter.look(snapshot, changed)
+
+    async def _follow_settings(self) -> None:
+        file = self._session.settings_file
+        changed_ns = file.stat().st_mtime_ns if file.exists() else self._changed_ns
+        if changed_ns == self._changed_ns:
+            return
+        self._changed_ns = changed_ns
+        settings = self._session.settings()
+        wanted = (settings.on_alert, settings.alert_rate_max_minute)
+        if wanted != self._wanted:
+            await self.close()
+            self._wanted = wanted
+            self._alerter = Alerter(*wanted, self._session.directory.name, self._fail) if settings.on_alert else None
+
+    async def close(self) -> None:
+        """As `Alerter.close`."""
+        if self._alerter is not None:
+            await self._alerter.close()
 
 
 def is_web_address(target: str) -> bool:

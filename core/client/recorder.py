@@ -14,7 +14,7 @@ from pathlib import Path
 
 import duckdb
 
-from core.client.alerting import Alerter
+from core.client.alerting import SessionAlerter
 from core.client.client import SwarmClient
 from core.client.market_keeper import keep_market
 from core.client.pushes import OrderChanges
@@ -159,9 +159,7 @@ async def run_recorder_process(
     def complain(sentence: str) -> None:
         session.add_event(Severity.WARNING, "recorder", sentence)
 
-    alerter = None
-    if settings.on_alert:
-        alerter = Alerter(settings.on_alert, settings.alert_rate_max_minute, session.directory.name, complain)
+    alerter = SessionAlerter(session, complain)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HEARD_ALL_S):
@@ -177,8 +175,7 @@ async def run_recorder_process(
             changed, lost = changes.take()
             snapshot = client.snapshot()
             recorder.take(snapshot, changed)
-            if alerter is not None:
-                alerter.look(snapshot, changed)
+            await alerter.look(snapshot, changed)
             dropped = 0
             if is_last or recorder.waiting >= MOMENTS_A_WRITE:
                 dropped = await asyncio.to_thread(recorder.write)
@@ -192,7 +189,6 @@ async def run_recorder_process(
         if keeping is not None:
             keeping.cancel()
             await asyncio.gather(keeping, return_exceptions=True)
-        if alerter is not None:
-            await alerter.close()
+        await alerter.close()
         await client.close()
         recording.close()

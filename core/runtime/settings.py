@@ -184,8 +184,8 @@ class Settings(BaseSettings):
     restart_delay_ms: Annotated[float, Field(ge=0, le=60_000)] = 500.0
     """How long the supervisor waits before it restarts a process that died."""
     on_alert: Annotated[str, Field(exclude=True)] = ""
-    """Who is told when the swarm needs a person: a command, which gets the alert as JSON on standard input, or the
-    `https://…` to which it is posted; see docs/operations.md."""
+    """Who is told when the swarm needs a person: a command, run without a shell, which gets the alert as JSON on
+    standard input, or the `https://…` to which it is posted; see docs/operations.md."""
     alert_rate_max_minute: Annotated[int, Field(ge=1, le=60)] = 6
     """Most alerts a minute that `on_alert` gets; the rest are counted."""
     keys: Annotated[str, Field(exclude=True)] = ""
@@ -430,6 +430,8 @@ def parse_alert_target(text: str) -> str:
             raise ValueError("want a command, or https://HOST/PATH")
         return text
     words = shlex.split(text)
+    if any(re.match(r"\d?>|<|\|\|?$|&&$|;$", word) for word in shlex.split(text, posix=False)):
+        raise ValueError(f"the command runs without a shell; for one, write: sh -c {shlex.quote(text)}")
     if "/" in "".join(words[:1]):
         words[0] = str(Path(words[0]).expanduser().resolve())
         return shlex.join(words)

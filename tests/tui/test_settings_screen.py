@@ -10,7 +10,7 @@ import pytest
 from textual import events
 from textual.widgets import Input
 
-from core.runtime.settings import Settings, load_settings
+from core.runtime.settings import Settings, load_settings, read_settings, write_settings
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
@@ -85,6 +85,25 @@ def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_a
 
     asyncio.run(session())
     assert load_settings(path).keys == "freeze=F9"
+
+
+@pytest.mark.parametrize("is_web", [False, True])
+def test_whom_to_alert_holds_for_the_running_swarm_unless_a_web_page_says_it(is_web, tmp_path, monkeypatch):
+    running = tmp_path / "session.toml"
+    write_settings(load_settings(nodes=7), running)
+    monkeypatch.setattr(MonitorApp, "is_web", is_web)
+
+    async def session():
+        app, _ = monitor(tmp_path / "swarm.toml")
+        app._session_file = running
+        async with app.run_test(size=SIZES[1]) as pilot:
+            app.action_settings("on_alert")
+            await pilot.pause()
+            await pilot.press("enter", *"tell", "ctrl+s")
+
+    asyncio.run(session())
+    assert load_settings(tmp_path / "swarm.toml").on_alert == "tell"
+    assert read_settings(running) == load_settings(nodes=7, on_alert="" if is_web else "tell")
 
 
 @pytest.mark.slow

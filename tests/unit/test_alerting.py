@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import sys
 import threading
 import time
@@ -16,11 +17,12 @@ from typing import Any
 import pytest
 
 import core.client.alerting
-from core.client.alerting import STANDS_LOOKS, Alerter, AlertWatch, Allowance, post, run
+from core.client.alerting import STANDS_LOOKS, Alerter, AlertWatch, Allowance, SessionAlerter, post, run
 from core.client.alerts import Alert
 from core.model.records import OrderState, Severity
+from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings, load_settings, read_settings, write_settings
-from core.runtime.settings_file import with_text
+from core.runtime.settings_file import with_text, write_changes
 from core.state.signed_changes import TradingState
 from tests.tui.fixtures import FakeSession
 
@@ -191,6 +193,30 @@ def test_the_recorder_hands_on_what_it_sees(server: tuple[str, list[tuple[str, A
     assert failures == []
 
 
+def test_a_running_swarm_tells_whom_its_settings_name_now(tmp_path: Path, server) -> None:
+    address, posted = server
+    failures: list[str] = []
+    session = Session(tmp_path)
+    write_settings(load_settings(), session.settings_file)
+
+    async def sitting() -> None:
+        swarm = FakeSession(cycles=5)
+        swarm.now_ns, swarm.trading = time.time_ns(), TradingState.HALTED
+        alerter = SessionAlerter(session, failures.append)
+        await alerter.look(swarm.snapshot(), ())
+        write_changes(session.settings_file, {"on_alert": f"{address}/hook"})
+        os.utime(session.settings_file, (1, 1))
+        await alerter.look(swarm.snapshot(), ())
+        session.settings_file.write_text("on_alert = [\n", encoding="utf-8")
+        for _ in range(2):
+            await alerter.look(swarm.snapshot(), ())
+        await alerter.close()
+
+    asyncio.run(sitting())
+    assert [(path, "HALTED" in body["text"]) for path, body in posted] == [("/hook", True)]
+    assert [each.partition(":")[0] for each in failures] == ["alerts go on as before"]
+
+
 def test_the_setting_is_kept_and_shown_to_no_one_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A web address is often a secret: monitors elsewhere, reports and exports have the other settings."""
     secret = "https://hooks.example/T0/secret"
@@ -206,8 +232,9 @@ def test_what_can_call_nobody_is_refused(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.chdir(tmp_path)
     assert load_settings(on_alert="./tell --to 'ann b'").on_alert == f"{tmp_path}/tell --to 'ann b'"
     assert load_settings(on_alert=" notify-send alert ").on_alert == "notify-send alert"
+    assert load_settings(on_alert="sh -c 'cat >> alerts.log'").on_alert == "sh -c 'cat >> alerts.log'"
     assert Settings().on_alert == ""
-    for bad in ("https:///path", "http://a b/", "tell 'ann"):
+    for bad in ("https:///path", "http://a b/", "tell 'ann", "cat >> alerts.log", "cat 2>x", "cat | mail ann"):
         with pytest.raises(ConfigError, match="on_alert"):
             load_settings(on_alert=bad)
     with pytest.raises(ConfigError, match="recording_mb_max above 0"):
