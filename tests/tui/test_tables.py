@@ -8,8 +8,10 @@ from dataclasses import replace
 import pytest
 from textual import events
 
+from core.model.order_history import DeniedDecision
 from core.report.spreadsheet import as_cell, write_table
 from tests.tui.fixtures import FakeSession
+from tests.tui.test_details import HISTORY
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, settle
 from tests.tui.test_screens import play
 from tui.screens import KEY_OF_SCREEN
@@ -70,6 +72,8 @@ def test_order_and_filter():
     shown.words = "ROW 11"
     assert list(shown.show(numbers(12), 0, 9)) == [11]
     assert shown.state == " · “ROW 11” · 1 of 12"
+    shown.words = "1,234"
+    assert list(shown.show([1_234, 234], 0, 9)) == [1_234], "as the screen writes it"
     shown.words = "row !1"
     assert not any("1" in str(number) for number in shown.show(numbers(12), 0, 9))
     assert shown.rows
@@ -90,7 +94,7 @@ def test_every_screen_has_a_table_where_a_row_can_be_chosen_and_opened(size):
                 continue
             await pilot.press("down", "j", "k", "pagedown", "pageup", "end", "home")
             assert panel.table.cursor == panel.table.key(panel.table.rows[0])
-            app.screen.open_details = lambda kind, name: opened.append(kind)
+            app.screen.open_details = lambda kind, name, item: opened.append(kind)
             await pilot.press("enter")
             await pilot.pause()
             await pilot.press("escape")
@@ -114,7 +118,7 @@ def test_a_click_chooses_the_wheel_moves_and_a_second_click_opens():
         lines = (await settle(app, pilot)).split("\n")
         row = next(y for y, line in enumerate(lines) if "risk_var_calculation" in line)
         opened = []
-        app.screen.open_details = lambda *what: opened.append(what)
+        app.screen.open_details = lambda kind, name, item: opened.append((kind, name))
         await pilot.click(offset=(10, row))
         panel = app.screen.query_one(SpansPanel)
         assert panel.table.cursor == ("span", "risk_var_calculation")
@@ -198,6 +202,7 @@ def test_the_chosen_order_stays_and_opens_when_newer_ones_have_pushed_it_out():
 def test_the_palette_saves_the_table_that_lies_on_top(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
+        client.denied = [DeniedDecision(3_447, "AAPL", "buy", 40.0, 125.67, "price band", HISTORY.decision)]
         await pilot.press(KEY_OF_SCREEN["orders"], "D")
         await settle(app, pilot)
         app.action_command_palette()
@@ -205,8 +210,8 @@ def test_the_palette_saves_the_table_that_lies_on_top(tmp_path):
         app.action_save_table()
         await pilot.press("escape")
         await settle(app, pilot)
-        while not list(tmp_path.glob("*.csv")):
-            await pilot.pause(0.01)
+        for saving in [each for each in app.workers if each.group == "tables"]:
+            await saving.wait()
 
     drive(SIZES[2], body)
     assert [file.name.rsplit("-", 2)[0] for file in tmp_path.iterdir()] == ["orders-denied-decisions"]

@@ -5,6 +5,7 @@ Knows nothing of the screen; `tui.widgets.table_panel` gives it keys and the mou
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -30,6 +31,9 @@ class Column(NamedTuple, Generic[Item]):
     letters_min: int = 1
     """A shorter word of a filter is not looked for here: a random id would have it by chance."""
 
+
+_THOUSANDS = re.compile(r"(?<=\d),(?=\d)")
+"""Screens write 4,736, and people type it with the comma or without."""
 
 DOWN, UP = "▼", "▲"
 """The largest stands above, or the smallest."""
@@ -166,7 +170,7 @@ class Table(Generic[Item]):
     def _filtered(self, items: Sequence[Item]) -> Sequence[Item]:
         if self.hides_small and self.is_small is not None:
             items = [item for item in items if not self.is_small(item)]
-        for typed in self.words.casefold().split():
+        for typed in _THOUSANDS.sub("", self.words).casefold().split():
             word = typed.removeprefix("!") or typed
             is_wanted = word == typed
             values = [column.value for column in self.columns if len(word) >= column.letters_min]
@@ -230,4 +234,5 @@ class Table(Generic[Item]):
 
 
 def _text(values: Iterable[Value]) -> str:
-    return " ".join(str(value) for value in values if value is not None).casefold()
+    text = " ".join(str(value) for value in values if value is not None).casefold()
+    return _THOUSANDS.sub("", text) if "," in text else text
