@@ -39,7 +39,7 @@ from tui.toggle_actions import ToggleActions
 from tui.tour import TourScreen
 from tui.trading_actions import TradingActions
 from tui.view import View, ViewBuilder
-from tui.widgets.chrome import Banner, Mode
+from tui.widgets.chrome import Banner, Mode, trading_word
 
 TICK_S = 0.1
 SEEK_NS = 1_000_000_000
@@ -156,7 +156,7 @@ class MonitorApp(
             is_covered = screen is not self.screen
             if not is_covered or at_once or abs(now_ns - self._drawn_ns) >= COVERED_INTERVAL_NS:
                 self._drawn_ns = now_ns
-                mode = self._mode(screen, now_ns, live.started)
+                mode = self._mode(screen, now_ns, live)
                 screen.draw(live, self._frozen or live, mode, at_once or explain or is_covered)
             self._warn_over_dialogs(live)
             if explain and not is_covered:
@@ -192,7 +192,8 @@ class MonitorApp(
                 banner.own_keys = self.own_keys
                 banner.draw(live)
 
-    def _mode(self, screen: PanelScreen, now_ns: int, started: bool) -> Mode:
+    def _mode(self, screen: PanelScreen, now_ns: int, live: View) -> Mode:
+        started = live.started
         return Mode(
             screen=screen.MODE,
             frozen_at_ns=self._frozen.now_ns if self._frozen is not None else None,
@@ -205,6 +206,7 @@ class MonitorApp(
             replaying=self._client.seekable,
             experimenting=self._experiments.running is not None,
             started=started,
+            trading=trading_word(live) if self._frozen is not None else "",
             may_export=self._may_export,
             owns_swarm=self._client.owns_swarm,
             operator=self._client.operator,
@@ -309,7 +311,9 @@ class MonitorApp(
 
     def action_report(self) -> None:
         session = self._live.snapshot.session
-        self.notify(f"tradetui report {session}", title="in a shell", timeout=15, markup=False)
+        self.notify(
+            f"tradetui report {session}\nwith --html FILE as a page", title="in a shell", timeout=15, markup=False
+        )
 
     def action_tour(self) -> None:
         self.push_screen(TourScreen())
@@ -384,7 +388,7 @@ class MonitorApp(
         save = f"{self._key('save', 'Y')}: the one where the keys of tables act"
         yield SystemCommand("Save the table as CSV", save, self.action_save_table)
         report = "the command that writes one"
-        yield SystemCommand("Write a report, as text or HTML", report, self.action_report)
+        yield SystemCommand("How to write a report, as text or HTML", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
         alert = "the setting `on_alert`: who is told of a halt, a lost node, a refused order"

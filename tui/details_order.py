@@ -112,7 +112,7 @@ def _opinion(opinion: PeerOpinion, side: str) -> Row:
         return (Part(f"refused it, {plain(opinion.veto)}", "error"), Part(meaning, "muted"))
     if opinion.side == side:
         return (Part("agreed", "good"), Part(f", confidence {opinion.confidence:.2f}", "muted"))
-    return (Part("let it pass"), Part(f", would {plain(opinion.side)} itself", "muted"))
+    return (Part("let it pass"), Part(f", though its own agents say {plain(opinion.side)}", "muted"))
 
 
 def _change(change: OrderChange) -> Row:

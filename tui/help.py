@@ -58,11 +58,11 @@ def help_page(mode: str = "monitor", groups: Groups = KEY_GROUPS) -> Group:
 
 
 def found_page(mode: str, words: str, groups: Groups = KEY_GROUPS) -> Group:
-    """Every row in which all `words` stand, in whatever letter case."""
+    """Every row in which, or in whose title, all `words` stand, in whatever letter case."""
     wanted = words.lower().split()
     found = []
     for title, rows in sections(mode, groups):
-        chosen = [row for row in rows if all(word in " ".join(row).lower() for word in wanted)]
+        chosen = [row for row in rows if all(word in " ".join((title, *row)).lower() for word in wanted)]
         if chosen:
             found.append((title, chosen))
     if not found:

@@ -112,7 +112,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "hide_small"),
         Key("y", "copy the row", "copy the row, where the terminal lets programs do so (OSC 52)", "copy_row"),
         Key("Y", "save as CSV", "save the table as a CSV file in the session's folder `tables`", "save_table"),
-        Key("esc", "back", "back, step by step: from messages, the filter, the order, the cursor, the zoom", ""),
+        Key("esc", "back", "back, step by step: from messages, filter, order, cursor, zoom and frozen figures", ""),
     ),
 }  # fmt: skip
 
@@ -184,7 +184,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "times its p50."),
         ("Over time", "One span's latency, a column a second, darker for more cycles."),
         ("Flame view", "The last profile snapshot (e): a row for each depth of calls, as wide as its share of the "
-         "samples."),
+         "samples. The time in which the leader waited is left out."),
     ),
     "cycle": (
         ("The last cycle", "On one time axis: the leader's spans, then when the other nodes judged its proposals and "
@@ -270,8 +270,10 @@ GLOSSARY: Final[Rows] = (
     ("Raft", "a consensus that trusts its nodes, and needs fewer messages"),
     ("realised", "profit of what was closed again, after fees; unrealised: of what is still held"),
     ("replicate", "one run of all settings of an experiment; more of them make the interval narrower"),
+    ("Retry", "QUIC's request that a caller prove its address; usual while many connect at once"),
     ("round", "one vote of the nodes"),
     ("round trip", "the time until an answer is back"),
+    ("shed", "of a message: dropped, since its receiver was away or too slow; consensus sends again what is needed"),
     ("span", "a timed part of the cycle"),
     ("term, view", "the time of one leader; Byzantine consensus calls it a view"),
     ("toggle", "an optimisation that can be switched while the swarm trades"),

@@ -200,6 +200,9 @@ class KeyHints(MonitorBase):
             return
         bound = self.screen.active_bindings.get(event.key)
         if bound is None and event.key == "escape":
+            if self._frozen is not None:
+                self._frozen = None
+                self.tick()
             return
         if bound is None and self._is_for_rows(event.key):
             event.prevent_default()  # else the key would act on the row at once

@@ -109,7 +109,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
             "expired: [b]not[/b] filled at once",
             "proposed by node 2, because of momentum; confidence 0.71",
             "node 0 agreed, confidence 0.65",
-            "node 1 let it pass, would hold itself",
+            "node 1 let it pass, though its own agents say hold",
             "node 3 refused it, price band: the limit price is too far from the last one",
             "entry 8,412 of the log, epoch 1",
             "IOC; the venue answered after 0.90 ms",

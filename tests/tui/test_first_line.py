@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from core.model.records import StrategyStatus
+from core.state.signed_changes import TradingState
 from tests.tui.fixtures import FakeSession
+from tests.tui.test_monitor import SIZES, drive, settle
 from tui.view import ViewBuilder
 from tui.widgets.chrome import StatusLine
 
@@ -36,3 +38,16 @@ def test_the_red_line_of_a_strategy_goes_once_it_answers_again():
         told, snapshot = (StrategyStatus("mine.py", "", steps, silent, "ValueError", 0),), session.snapshot()
         snapshot = replace(snapshot, nodes=tuple(replace(node, strategies=told) for node in snapshot.nodes))
         assert len(builder.build(snapshot, session.now_ns).alerts) == lines
+
+
+def test_frozen_figures_do_not_say_that_a_halted_swarm_trades_and_escape_goes_on():
+    async def body(app, client, pilot):
+        await pilot.press("space")
+        client.session.trading = TradingState.HALTED
+        first = (await settle(app, pilot)).partition("\n")[0]
+        assert "FROZEN" in first
+        assert first.split()[-1] == "halted"
+        await pilot.press("escape")
+        assert "FROZEN" not in await settle(app, pilot)
+
+    drive(SIZES[1], body)

@@ -41,6 +41,8 @@ class Mode:
     """What stands for a key of one's own, by its action."""
     started: bool = True
     """False while no cycle has run: there is nothing to freeze or profile yet."""
+    trading: str = ""
+    """While the figures are frozen: what the swarm does now (`trading_word`)."""
 
 
 class StatusLine(Panel):
@@ -91,7 +93,8 @@ class StatusLine(Panel):
         if self.mode.frozen_at_ns is not None:
             ago = f", {age((self.mode.now_ns - self.mode.frozen_at_ns) / 1e9)} ago" if width >= 100 else ""
             parts.append(Part(f" FROZEN at {clock(self.mode.frozen_at_ns)}{ago} ", "alarm"))
-        parts.append(Part(f" {_trading(view)} ", "good" if _trading(view) == "trading" else "warning"))
+        trading = self.mode.trading or trading_word(view)
+        parts.append(Part(f" {trading} ", "good" if trading == "trading" else "warning"))
         return tuple(parts)
 
 
@@ -106,7 +109,8 @@ def _live(market: MarketStatus, latest: CycleRecord | None, width: int) -> list[
     return parts
 
 
-def _trading(view: View) -> str:
+def trading_word(view: View) -> str:
+    """Whether the swarm trades, or why not."""
     if not view.started:
         return "failed" if has_failed(view.snapshot) else "starting"
     if view.snapshot.phase.startswith(("stopping", "stopped", "failed")):

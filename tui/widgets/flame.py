@@ -14,6 +14,8 @@ from tui.widgets.table_panel import TablePanel
 
 NARROWEST_CELLS = 2
 """Frames narrower than this are left out, with all below them."""
+EVENT_LOOP = "run runners.py:"
+"""The last frame of Python while uvloop waits."""
 STYLES = ("flame-even", "flame-odd")
 
 
@@ -26,7 +28,8 @@ class FlamePanel(Panel):
         profile = view.profile
         if profile is None:
             return "Flame view"
-        return f"Flame view of {profile.title}: {profile.flame.total_us / 1e6:.1f} s sampled, width is time"
+        work_s, sampled_s = _at_work(profile.flame).total_us / 1e6, profile.flame.total_us / 1e6
+        return f"Flame view of {profile.title}: {work_s:.1f} s at work of {sampled_s:.1f} s, width is time"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         profile = view.profile
@@ -35,7 +38,19 @@ class FlamePanel(Panel):
                 (Part(" e ", "key", "app.export"), Part(" samples the leader's loop and shows it here", "muted")),
                 (Part("it slows the leader meanwhile; those cycles are in no statistic", "muted"),),
             ]
-        return [tuple(line) for line in _lines(_cut(profile.flame), width, height)]
+        return [tuple(line) for line in _lines(_cut(_at_work(profile.flame)), width, height)]
+
+
+def _at_work(frame: FlameFrame) -> FlameFrame:
+    """Without the time in which the event loop waits: of a paced swarm, that would take most of the width."""
+    if frame.name.startswith(EVENT_LOOP) and frame.self_us:
+        return replace(frame, total_us=frame.total_us - frame.self_us, self_us=0)
+    if not frame.below:
+        return frame
+    trunk, *others = frame.below
+    worked = _at_work(trunk)
+    below = sorted((worked, *others), key=lambda each: -each.total_us)
+    return replace(frame, total_us=frame.total_us - trunk.total_us + worked.total_us, below=tuple(below))
 
 
 def _cut(root: FlameFrame) -> FlameFrame:

@@ -10,6 +10,7 @@ from textual.geometry import Size
 
 from core.client.alerts import accused
 from core.model.records import NodeStatus, PeerLink, SwarmSnapshot
+from core.model.toggles import Consensus
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
@@ -80,9 +81,10 @@ class NodesPanel(TablePanel):
         snapshot = view.snapshot
         wide = width >= 96
         head = self.table.head
+        term = "view " if snapshot.toggles.consensus is Consensus.BFT else "term "
         heads = [
             head("node", "    "), head("role", "role      "), head("mode", "mode "), head("epoch", "ep "),
-            head("term", "term "), head("commit", "   commit "), head("last", "     last "), head("lag", " lag "),
+            head("term", term), head("commit", "   commit "), head("last", "     last "), head("lag", " lag "),
             head("msg/s", " msg/s"),
         ]  # fmt: skip
         heads.append(head("elections", " elections") if wide else Part(""))

@@ -247,10 +247,10 @@ def _by_all(group: list[EventRow]) -> EventRow:
 def event_rows(
     snapshot: SwarmSnapshot, width: int, height: int, table: Table[EventRow] | None = None, line: int = 0
 ) -> list[Row]:
-    """The latest events, the newest last; long ones go on in a second and third line where there is room."""
+    """The latest events, the newest last; long ones go on in further lines where there is room."""
     if not snapshot.events:
         return [(Part("nothing happened yet", "muted"),)]
-    lines = 3 if height >= 8 else 1
+    lines = max(3, height // 3) if height >= 8 else 1
     table = table or event_table()
     shown = table.show(told_once(snapshot.events), line, height, lambda event: len(_event_rows(event, width, lines)))
     return [row for event in shown for row in _event_rows(event, width, lines)]
