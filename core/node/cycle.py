@@ -68,6 +68,10 @@ class Cycle:
         """The next cycle does not follow at once upon the last: the wait between them belongs to neither."""
         self._last_end_ns = 0
 
+    def begins_lap(self, step: int) -> bool:
+        """Whether the recording begins at `step`, or begins again."""
+        return self._trader.begins_lap(step)
+
     async def run(self, step: int, toggles: Toggles) -> CycleRecord:
         """One cycle at market step `step`.
 

@@ -31,6 +31,8 @@ TROUBLE_AGAIN_S = 1.0
 """A gateway that can take no orders is given them again after this time."""
 SWITCH_TIMEOUT_S = 10.0
 PROOFS_TIMEOUT_S = 5.0
+LAP_END_TIMEOUT_S = 5.0
+"""An order may rest at the venue for ever: the next lap waits no longer for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +151,8 @@ class Leader:
                 step = self._state.cycles_done if self._prices is None else await self._next_step(self._prices)
                 if step is None:
                     continue
+                if self._prices is None and self._state.open_decisions and self._cycle.begins_lap(step):
+                    await self._end_lap()
                 try:
                     record = await self._cycle.run(step, self._state.toggles)
                 except OtherBarsError as error:
@@ -177,6 +181,18 @@ class Leader:
         finally:
             self.activity = "following"
             self.stand_down()
+
+    async def _end_lap(self) -> None:
+        """Book the fills that closed the last lap's positions. Valued at the next lap's prices, they would show a loss
+        or a gain that never was, and limits would act on it.
+        """
+        self._cycle.forget_last()
+        deadline = time.monotonic() + LAP_END_TIMEOUT_S
+        while True:
+            await self._commit_reports()
+            if not self._state.open_decisions or time.monotonic() > deadline:
+                return
+            await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _next_step(self, prices: LivePrices) -> int | None:
         """That of a live market, once it is there; None where something else is to be done first."""

@@ -220,6 +220,10 @@ class Trader:
         """Counted from 1, as people do."""
         return self._step.lap + 1 if self._step is not None else 1
 
+    def begins_lap(self, step: int) -> bool:
+        """Whether the recording begins at `step`, or begins again."""
+        return step % self._feed.data.layout.steps_per_lap == 0
+
     @property
     def marks(self) -> NDArray[np.int64]:
         """Ticks, int64[n]: closes of the last step this node saw, zeros before the first."""

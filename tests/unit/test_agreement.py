@@ -66,7 +66,8 @@ class RefusedOnce:
 def test_a_leader_begins_the_cycle_anew_reconciled_and_says_why() -> None:
     async def work() -> None:
         swarm, nothing = RefusedOnce(), cast(Any, None)
-        state = cast(Any, type("State", (), {"cycles_done": 0, "toggles": None, "trading": None, "switch_order": None}))
+        known = {"cycles_done": 0, "toggles": None, "trading": None, "switch_order": None, "open_decisions": {}}
+        state = cast(Any, type("State", (), known))
         leader = Leader(
             Settings.model_construct(pace="max", cycles=0),
             state,

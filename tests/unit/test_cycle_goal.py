@@ -112,6 +112,9 @@ class Swarm:
             raise self.ends[step + 1]("in the middle of it")
         return replace(MODEL.cycles[0], step=step, cycle=step + 1)
 
+    def begins_lap(self, step: int) -> bool:
+        return step % 3 == 0
+
     def forget_last(self) -> None:
         """No wait is measured here."""
 
@@ -169,6 +172,28 @@ def test_the_leader_says_that_it_leads_whatever_it_did_before(pace: str) -> None
     swarm = Swarm(5, {2: GatewayAwayError}, pace=pace)
     asyncio.run(swarm.rest())
     assert {each.partition(",")[0] for each in swarm.activities} == {"leading"}
+
+
+@pytest.mark.parametrize(("timeout_s", "open_at"), [(60.0, [0, 1, 2, 0, 1]), (-1.0, [0, 1, 2, 2, 3])])
+def test_a_lap_begins_once_the_fills_of_the_last_one_are_booked(monkeypatch, timeout_s, open_at) -> None:
+    """At the next lap's prices, what was sold at the end of the last one would seem to have lost or gained."""
+    monkeypatch.setattr("core.node.leader.LAP_END_TIMEOUT_S", timeout_s)
+    swarm, found = Swarm(5, {}), []
+    orders, cycle = swarm.state.open_decisions, swarm.run
+
+    async def run(step: int, toggles: object) -> CycleRecord:
+        found.append(len(orders))
+        orders[step] = None
+        return await cycle(step, toggles)
+
+    async def commit_one_report() -> None:
+        if orders:
+            orders.popitem()
+
+    monkeypatch.setattr(swarm, "run", run)
+    monkeypatch.setattr(swarm.leader, "_commit_reports", commit_one_report)
+    asyncio.run(swarm.rest())
+    assert found == open_at
 
 
 def test_no_number_is_told_twice_where_a_cycle_decided_nothing() -> None:
