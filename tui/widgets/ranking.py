@@ -85,12 +85,12 @@ class RankingPanel(TablePanel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         wide = width >= 110
-        name = 24 if not wide else 33 if width >= 124 else 24
-        bar = width - name - (90 if wide else 50)
+        name = min(33, width - 85) if wide else 24
+        bar = width - name - (85 if wide else 50)
         head = self.table.head
         heads = [head("span", f"{'span':<{name}}"), head("own ms", f"{'own ms':>7}"), head("share", f"{'share':>6}")]
         if wide:
-            heads += [head(each, f"{each:>8}") for each in ("p50", "p90", "p99", "p99.9", "max")]
+            heads += [head(each, f"{each:>7}") for each in ("p50", "p90", "p99", "p99.9", "max")]
             heads.append(Part(f"{'÷2':>7}{'gone':>7}  ", "muted"))
         else:
             heads += [head("p99.9", f"{'p99.9':>7}"), Part(f"{'÷2':>6}  ", "muted")]
@@ -117,7 +117,7 @@ def _row(row: SpanRow, view: View, wide: bool, name: int, bar: int, largest: boo
     half, gone = amdahl(row.exclusive_share, 2.0), amdahl(row.exclusive_share, float("inf"))
     if wide:
         values = (ranks.p50_ms, ranks.p90_ms, ranks.p99_ms, ranks.p999_ms, ranks.max_ms) if ranks else ()
-        parts.append(Part("".join(f"{milliseconds(value):>8}" for value in values) or " " * 40, "muted"))
+        parts.append(Part("".join(f" {milliseconds(value):>6}" for value in values) or " " * 35, "muted"))
         parts.append(Part(f"{half:>6.2f}×{f'{gone:.2f}×' if isfinite(gone) else '∞':>7}  "))
     else:
         parts.append(Part(f"{milliseconds(ranks.p999_ms) if ranks else '–':>7}", "muted"))
