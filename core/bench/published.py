@@ -80,7 +80,8 @@ def write_readme(path: Path, document: Mapping[str, Any]) -> None:
 
 def _machine(document: Mapping[str, Any]) -> str:
     machine, taken = document["machine"], document["settings"]["taken"][:10]
-    return f"Measured {taken} on {machine['processor']}, {machine['cores']} cores, Python {machine['python']}"
+    kind = f" ({machine['processor_kind']})" if machine.get("processor_kind") else ""
+    return f"Measured {taken} on {machine['processor']}{kind}, {machine['cores']} cores, Python {machine['python']}"
 
 
 def _under_what(document: Mapping[str, Any]) -> str:

@@ -511,8 +511,10 @@ PACKAGES = ("tradetui", "textual", "numpy", "numba", "aioquic", "msgpack", "pyca
 
 def machine() -> dict[str, object]:
     """The machine that figures were measured on."""
+    described = _first_processor()
     return {
-        "processor": _processor(),
+        "processor": described.get("model name") or platform.processor(),
+        "processor_kind": _processor_kind(described),
         "cores": os.cpu_count(),
         "python": platform.python_version(),
         "system": platform.platform(),
@@ -520,14 +522,23 @@ def machine() -> dict[str, object]:
     }
 
 
-def _processor() -> str:
+def _first_processor() -> dict[str, str]:
+    """What Linux says of it; empty elsewhere."""
     try:
-        for line in Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines():
-            if line.startswith("model name"):
-                return line.split(":", 1)[1].strip()
+        first = Path("/proc/cpuinfo").read_text(encoding="utf-8").partition("\n\n")[0]
     except OSError:
-        return platform.processor()
-    return platform.processor()
+        return {}
+    return {name.strip(): value.strip() for name, _, value in (line.partition(":") for line in first.splitlines())}
+
+
+def _processor_kind(described: dict[str, str]) -> str:
+    """`family 25, model 17, AVX-512`: a virtual machine has one name for processors that are years apart."""
+    flags = described.get("flags", "").split()
+    vectors = [name for flag, name in (("avx512f", "AVX-512"), ("avx2", "AVX2")) if flag in flags]
+    numbers = [
+        f"{name.removeprefix('cpu ')} {described[name]}" for name in ("cpu family", "model") if name in described
+    ]
+    return ", ".join(numbers + vectors[:1])
 
 
 async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
