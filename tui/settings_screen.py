@@ -29,7 +29,7 @@ class SettingsScreen(ModalScreen[str]):
     """Dismissed with a sentence on what was written, empty where nothing was."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("ctrl+s", "write", "write", priority=True),
+        Binding("ctrl+s", "write", "write"),  # no priority: it would pass the letters that were typed before it
         Binding("escape", "back", "back", priority=True),
         # before others: what is typed right behind it belongs to the search
         Binding("slash", "search", "search", priority=True),

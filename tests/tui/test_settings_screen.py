@@ -99,7 +99,10 @@ def test_whom_to_alert_holds_for_the_running_swarm_unless_a_web_page_says_it(is_
         async with app.run_test(size=SIZES[1]) as pilot:
             app.action_settings("on_alert")
             await pilot.pause()
-            await pilot.press("enter", *"tell", "ctrl+s")
+            await pilot.press("enter")
+            for name in (*"tell", "ctrl+s"):  # as a terminal hands on what came at once
+                app.post_message(events.Key(name, name if len(name) == 1 else None))
+            await settle(app, pilot)
 
     asyncio.run(session())
     assert load_settings(tmp_path / "swarm.toml").on_alert == "tell"
