@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,6 +19,7 @@ from core.node.live_prices import LivePrices, StepMissedError
 from core.node.opinions import Opinions
 from core.runtime.settings import Settings
 from core.state.entries import DecisionBatch, OpenDecision, SignedOpinions, encode_decisions, encode_reports
+from core.state.limits import reduces_only
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
@@ -120,25 +121,40 @@ class Cycle:
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Opinions and consensus on every proposal: one after another, or in batches under way together."""
         if not toggles.batching:
-            decided = []
-            for row in range(proposals.size):
-                decided += await self._decide(step, proposals[row : row + 1], toggles, reports=row == 0)
-            return decided
-        collected = [await self._batches(proposals[rows]) for rows in self._routed(proposals, toggles)]
-        batches = [batch for part in collected for batch in part]
-        rounds = [self._decide(step, rows, toggles, reports=k == 0) for k, rows in enumerate(batches)]
+            rows = (proposals[row : row + 1] for row in range(proposals.size))
+            return await self._decide_in_turn(step, rows, toggles, reports=True)
+        critical = self._critical(proposals, toggles)
+        lines = [[batch] for batch in await self._batches(proposals[~critical])]
+        if critical.any():
+            # One after another: whether a batch needs its witness depends on what those before it have added.
+            lines.append(await self._batches(proposals[critical]))
+        rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
         # Where one fails the others still come to their end: the next cycle must not begin beside them.
         ended = await asyncio.gather(*rounds, return_exceptions=True)
         return [item for part in ended for item in _result(part)]
 
-    def _routed(self, proposals: NDArray[np.void], toggles: Toggles) -> list[NDArray[np.intp]]:
-        """Rows that may share a batch: in auto mode a critical decision does not hold up the others."""
-        everything = np.arange(proposals.size)
+    async def _decide_in_turn(
+        self, step: int, batches: Iterable[NDArray[np.void]], toggles: Toggles, *, reports: bool
+    ) -> list[Decided]:
+        """`reports`: whether the first batch takes the gateway's along."""
+        decided = []
+        for k, rows in enumerate(batches):
+            decided += await self._decide(step, rows, toggles, reports=reports and k == 0)
+        return decided
+
+    def _critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
+        """bool[k]: the rows that go to the Byzantine vote in auto mode, in batches of their own.
+
+        Where there are any, all orders that may add exposure go with them. Among the others they would reach just up
+        to the soft limit: a price that moves before their batch is applied would make it critical, and without a
+        witness all of it is denied.
+        """
         if toggles.consensus is not Consensus.AUTO:
-            return [everything]
-        bars = self._bars_of(proposals)
-        critical = self._state.critical_rows(proposals, bars)
-        return [rows for rows in (everything[~critical], everything[critical]) if rows.size]
+            return np.zeros(proposals.size, np.bool_)
+        critical = self._state.critical_rows(proposals, self._bars_of(proposals))
+        if critical.any():
+            critical |= (proposals["side"] != 0) & ~reduces_only(proposals, self._state.portfolio)
+        return critical
 
     def _bars_of(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
         """What the log is told of the market beside the proposals, BAR_DTYPE[k]. A recorded one is seen by the limit

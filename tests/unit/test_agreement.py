@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any, cast
 
 import numpy as np
@@ -10,13 +11,15 @@ import pytest
 
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE
 from core.model.records import VenueState
-from core.model.toggles import Toggles
+from core.model.toggles import OPTIMISED, Toggles
 from core.node.agreement import LeadershipLostError, PendingCommits, RefusedError
 from core.node.cycle import Cycle
 from core.node.leader import Leader
 from core.node.opinions import OpinionKind, Opinions
 from core.runtime.settings import Settings
 from core.state.entries import OPINION_LAYOUT
+from core.state.portfolio import Portfolio
+from net.consensus.batch import BatchPolicy
 from net.messages import Application, Channel
 
 
@@ -115,6 +118,38 @@ def test_the_other_batches_of_a_cycle_come_to_their_end_before_it_begins_anew() 
         assert ended == [1, 2]
 
     asyncio.run(work())
+
+
+def test_orders_that_add_exposure_go_with_the_critical_ones_batch_after_batch() -> None:
+    """Beside them, a batch became critical between the router and the log, and was denied whole."""
+
+    async def work(critical: list[int]) -> list[str]:
+        nothing = cast(Any, None)
+        portfolio = Portfolio(6, 1_000)
+        portfolio.positions[1] = 5
+        state = SimpleNamespace(
+            portfolio=portfolio, critical_rows=lambda rows, bars: np.isin(rows["instrument"], critical)
+        )
+        settings = Settings.model_construct(batch_policy=BatchPolicy.ADAPTIVE, batch_max=2, batch_wait_ms=5.0)
+        trader = cast(Any, SimpleNamespace(names_prices=False))
+        cycle = Cycle(0, settings, cast(Any, state), trader, nothing, nothing, nothing, nothing, lambda: False)
+        ran: list[str] = []
+
+        async def decide(step: int, rows: np.ndarray, toggles: object, *, reports: bool) -> list[Any]:
+            ran.append("".join(map(str, rows["instrument"])) + "r" * reports)
+            await asyncio.sleep(0)
+            ran.append("end")
+            return []
+
+        cycle._decide = decide  # type: ignore[assignment, method-assign]
+        proposals = np.zeros(6, PROPOSAL_DTYPE)
+        proposals["instrument"], proposals["side"] = range(6), (1, -1, 0, -1, 1, 1)
+        proposals["quantity"] = np.abs(proposals["side"])
+        await cycle._coordinate(0, proposals, OPTIMISED)
+        return ran
+
+    assert asyncio.run(work([])) == ["01r", "23", "45", "end", "end", "end"]
+    assert asyncio.run(work([5])) == ["12r", "03", "end", "end", "45", "end"]
 
 
 class Silent:
