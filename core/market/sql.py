@@ -1,0 +1,95 @@
+"""The one place that quotes SQL names and literals, and that opens DuckDB connections.
+
+Column names, instrument names and file names come from other people's files. They enter SQL only as bound parameters
+or through `identifier` and `literal`, and SQL text is only ever concatenated: nothing is substituted into text that
+already holds a name. As a second defence, a connection from `connect` can reach only the files it was opened for.
+"""
+
+from __future__ import annotations
+
+import glob
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+
+_NO_EXTENSIONS: Final = {
+    "autoinstall_known_extensions": False,
+    "autoload_known_extensions": False,
+    "allow_community_extensions": False,
+}
+
+
+def identifier(name: str) -> str:
+    """Quote a column or table name."""
+    return '"' + name.replace('"', '""') + '"'
+
+
+def literal(text: str | Path) -> str:
+    """Quote a string, for the places where DuckDB takes no bound parameter."""
+    return "'" + str(text).replace("'", "''") + "'"
+
+
+def input_file(path: Path) -> str:
+    """Return the literal that names exactly this file in `read_csv` and its kin, which expand `*`, `?` and `[`."""
+    return literal(glob.escape(str(path.absolute())))
+
+
+def output_file(path: Path) -> str:
+    """Return the literal that names this file in `COPY ... TO`."""
+    return literal(path.absolute())
+
+
+def connect(
+    database: Path | None = None,
+    *,
+    read_only: bool = False,
+    reads: Iterable[Path] = (),
+    writes: Iterable[Path] = (),
+    scratch: Path | None = None,
+    config: Mapping[str, Any] | None = None,
+) -> duckdb.DuckDBPyConnection:
+    """Open `database` (default: in memory) so that it reaches no other files than `reads`, `writes` and `scratch`.
+
+    The connection loads no extension, sees no Python variable, and its settings are locked: pass them in `config`.
+    DuckDB has one list of allowed files for both directions, so it does not itself prevent a write to one of `reads`.
+    Large queries spill into `scratch`; without it, into `<database>.tmp`, or not at all for an in-memory database.
+
+    Connections of one process to one database file share their settings. They need the same `config`, and the files
+    allowed to the first apply until the last is closed.
+
+    Raises duckdb.Error.
+    """
+    name = ":memory:" if database is None else str(database.absolute())
+    connection = duckdb.connect(name, read_only=read_only, config={**(config or {}), **_NO_EXTENSIONS})
+    try:
+        if connection.execute("SELECT system.main.current_setting('lock_configuration')").fetchall() == [(True,)]:
+            return connection
+        if scratch is not None:
+            connection.execute(f"SET temp_directory = {literal(scratch.absolute() / 'spill')}")
+            connection.execute(f"SET allowed_directories = {_list(_spellings(scratch))}")
+        elif database is None:
+            connection.execute("SET temp_directory = ''")
+        files = [spelling for path in reads for spelling in _spellings(path)]
+        for path in map(Path.absolute, writes):
+            # COPY replaces an existing file by way of a temporary one with this name.
+            files += [str(path), str(path.with_name(f"tmp_{path.name}"))]
+        connection.execute(f"SET allowed_paths = {_list(files)}")
+        connection.execute("SET enable_progress_bar = false")
+        connection.execute("SET python_enable_replacements = false")
+        connection.execute("SET enable_external_access = false")
+        connection.execute("SET lock_configuration = true")
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def _spellings(path: Path) -> set[str]:
+    """DuckDB checks both the escaped pattern and the file that it matches."""
+    return {str(path.absolute()), glob.escape(str(path.absolute()))}
+
+
+def _list(texts: Iterable[str]) -> str:
+    return f"[{', '.join(map(literal, texts))}]"
