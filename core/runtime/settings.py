@@ -190,6 +190,9 @@ class Settings(BaseSettings):
     """Most alerts a minute that `on_alert` gets; the rest are counted."""
     keys: Annotated[str, Field(exclude=True)] = ""
     """Keys of your own in the monitor: `inject_fault=F,next_row=down n`; docs/monitor.md has the names."""
+    kept_sessions: Annotated[int, Field(ge=0)] = 10
+    """Stopped sessions to keep under TRADETUI_HOME; each start removes older ones and names them. 0 keeps all.
+    Sessions that traded at an outside venue are never removed this way."""
 
     @field_validator("toggles")
     @classmethod
