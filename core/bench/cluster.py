@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from core.runtime.module_command import ONE_THREAD, module_command
-from core.runtime.session import LOOPBACK, free_udp_ports
+from core.runtime.session import free_udp_ports
 from net.identity import Identity, Roster, RosterEntry
+from net.transport.loopback import loopback
 
 ANSWER_TIMEOUT_S: Final = 180.0
 _LINE_BYTES_MAX: Final = 1 << 24
@@ -38,7 +39,7 @@ class Cluster:
         entries = []
         for node, port in enumerate(free_udp_ports(nodes)):
             key = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node).public_key
-            entries.append(RosterEntry(node, f"node-{node}", "node", key, (LOOPBACK, port)))
+            entries.append(RosterEntry(node, f"node-{node}", "node", key, (loopback(), port)))
         self.roster = Roster([*entries, *others])
         self.roster.save(folder / "roster.toml")
 

@@ -32,9 +32,10 @@ from core.model.orders import ExecutionReport, OrderRequest, TimeInForce, client
 from core.model.records import OrderState
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import module_command
-from core.runtime.session import LOOPBACK, SessionError
+from core.runtime.session import SessionError
 from core.venue.settings import FeeSchedule
 from kernels.order_book import EXPIRE_TAKER, Matched, match_messages
+from net.transport.loopback import loopback
 
 CYCLES: Final = 5
 """Cycles in a row of one setting and round."""
@@ -76,7 +77,7 @@ class OrderPath:
     def __init__(self, directory: Path, port: int) -> None:
         settings = GatewaySettings(directory / "gateway")
         connector = BinanceConnector(
-            lambda: (LOOPBACK, port), lambda: load_credentials(keys_file(directory)), SCALE, settings
+            lambda: (loopback(), port), lambda: load_credentials(keys_file(directory)), SCALE, settings
         )
         self.gateway: Gateway[None] = Gateway(
             settings,

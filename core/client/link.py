@@ -26,9 +26,10 @@ from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
-from net.identity import Identity
+from net.identity import Identity, Roster
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
+from net.transport.loopback import IPV4, IPV6
 from net.transport.settings import PeerEvent, PeerEventKind
 
 REPLY_TIMEOUT_S = 60.0
@@ -171,21 +172,28 @@ class SwarmLink:
         Raises SessionError when as many monitors are attached as there are identities for them.
         """
         self._identity, roster = self._place.open()
-        listen = "127.0.0.1" if self.session is not None else "0.0.0.0"
+        peers = self._place.first_peers()
         self._endpoint = Endpoint(
             self._identity,
             roster,
-            (listen, 0),
+            (self._listen_host(roster, peers), 0),
             monitor_transport_settings(self._push_interval_s),
             self._on_message,
             self._on_peer,
         )
         self._questions.endpoint = self._endpoint
         await self._endpoint.start()
-        peers = self._place.first_peers()
         self._first_peers = frozenset(peers)
         self._dial(peers)
         self._spawn(self._follow())
+
+    def _listen_host(self, roster: Roster, peers: Mapping[int, Address | None]) -> str:
+        """Choose the local address, in the family of the first peer's."""
+        listed = {entry.id: entry.address for entry in roster}
+        first = next(filter(None, (address or listed.get(peer) for peer, address in peers.items())), None)
+        if first is not None and ":" in first[0]:
+            return IPV6 if self.session is not None else "::"
+        return IPV4 if self.session is not None else "0.0.0.0"
 
     def _spawn(self, work: Any) -> None:
         task: asyncio.Task[None] = asyncio.ensure_future(work)

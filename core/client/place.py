@@ -28,6 +28,7 @@ from core.runtime.session import (
 )
 from core.runtime.settings import Settings
 from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry, parse_address
+from net.transport.loopback import host_port
 
 Address = tuple[str, int]
 
@@ -214,7 +215,7 @@ class RemotePlace:
         if found is None:
             listed = ", ".join(f"node {e.id} {_text(e)}" for e in nodes if e.address is not None)
             raise SessionError(
-                f"{roster_file}: no node is listed at {host}:{port} ({listed}); --node N says who listens there"
+                f"{roster_file}: no node is listed at {host_port(host, port)} ({listed}); --node N says who listens there"
             )
         return found
 
@@ -269,7 +270,7 @@ def _addresses_of(host: str) -> set[str]:
 
 
 def _text(entry: RosterEntry) -> str:
-    return "{}:{}".format(*entry.address) if entry.address is not None else ""
+    return host_port(*entry.address) if entry.address is not None else ""
 
 
 def _append(path: Path, values: dict[str, Any]) -> None:

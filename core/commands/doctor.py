@@ -28,6 +28,7 @@ from kernels import cache
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.instruction_sets import available
 from net.transport.fast_path import qh3_trouble
+from net.transport.loopback import family_of, loopback
 
 Check = Callable[[Settings], str]
 PACKAGES = ("textual", "numpy", "numba", "aioquic", "msgpack", "pycapnp", "pyinstrument", "duckdb", "uvloop")
@@ -80,22 +81,22 @@ def _cores(_: Settings) -> str:
 
 def _ports(settings: Settings) -> str:
     """Bind as many UDP sockets as a swarm needs, and send one datagram to itself."""
-    sockets = []
+    host, sockets = loopback(), []
     try:
         for _ in range(settings.nodes + 2):
-            sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            sock = socket.socket(family_of(host), socket.SOCK_DGRAM)
             sockets.append(sock)
-            sock.bind(("127.0.0.1", 0))
+            sock.bind((host, 0))
         sockets[0].settimeout(1)
         sockets[1].sendto(b"tradetui", sockets[0].getsockname())
         if sockets[0].recv(64) != b"tradetui":
             raise DoctorError("UDP on loopback garbles datagrams")
     except OSError as error:
-        raise DoctorError(f"UDP on 127.0.0.1 fails ({error}); is loopback up, is a firewall in the way?") from error
+        raise DoctorError(f"UDP on {host} fails ({error}); is loopback up, is a firewall in the way?") from error
     finally:
         for sock in sockets:
             sock.close()
-    return f"{settings.nodes + 2} UDP sockets on 127.0.0.1 bind and talk"
+    return f"{settings.nodes + 2} UDP sockets on {host} bind and talk"
 
 
 def _data(settings: Settings) -> str:

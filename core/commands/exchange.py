@@ -14,6 +14,7 @@ from rich.console import Console
 
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
+from net.transport.loopback import host_port
 
 if TYPE_CHECKING:
     from core.market.events import MarketData
@@ -36,7 +37,7 @@ def add_exchange_command(commands: Any) -> None:
     exchange = commands.add_parser("exchange", help="serve a recording as an exchange that speaks Binance Spot")
     exchange.set_defaults(run=_exchange)
     exchange.add_argument("--data", default="us-stocks", metavar="DATA", help="a shipped market, or your own recording")
-    exchange.add_argument("--port", type=int, default=0, help="TCP port on 127.0.0.1; 0 takes a free one")
+    exchange.add_argument("--port", type=int, default=0, help="TCP port on the loopback; 0 takes a free one")
     exchange.add_argument("--speed", type=float, default=1.0, metavar="X", help="prices move so many times as fast")
     exchange.add_argument(
         "--from", dest="row", type=int, metavar="ROW", help="row that begins now; default: the first traded"
@@ -124,7 +125,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
             raise ConfigError(str(error)) from None
 
         def ready(port: int) -> None:
-            at = f"127.0.0.1:{port}"
+            at = host_port(venue.settings.host, port)
             for what, address in (
                 ("REST", f"http://{at}/api/v3"),
                 ("orders", f"ws://{at}/ws-api/v3"),

@@ -18,8 +18,9 @@ from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 from core.protocols.fix_party import Counterparty, parse_fields, parse_questions
 from core.protocols.websocket import PATH
-from core.runtime.session import LOOPBACK, Session
+from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
+from net.transport.loopback import host_port, loopback
 
 
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
@@ -41,7 +42,7 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
 
     def endpoint() -> tuple[str, int]:
         if address is None:
-            return LOOPBACK, int(port_file.read_text(encoding="utf-8"))
+            return loopback(), int(port_file.read_text(encoding="utf-8"))
         return address.host, address.port
 
     tls, replays = address is not None and address.tls, address is None
@@ -75,4 +76,4 @@ def _local_urls(session: Session) -> tuple[str, str]:
     """REST and WebSocket of the session's own venue. Raises OSError where it is not there yet."""
     rest = session.venue_rest_port_file.read_text(encoding="utf-8")
     stream = session.venue_port_file.read_text(encoding="utf-8")
-    return f"http://{LOOPBACK}:{rest}", f"ws://{LOOPBACK}:{stream}"
+    return f"http://{host_port(loopback(), rest)}", f"ws://{host_port(loopback(), stream)}"

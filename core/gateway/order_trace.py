@@ -17,9 +17,10 @@ from core.gateway.monitors import MonitorAnswers, Wire
 from core.model.messages import unpack
 from core.model.orders import OrderRequest
 from core.protocols.credentials import PREFIX, Credentials
-from core.runtime.session import GATEWAY_ID, LOOPBACK
+from core.runtime.session import GATEWAY_ID
 from core.tracing.cycle_trace import OrderInterval, Stage, clock_now
 from net.messages import Application
+from net.transport.loopback import host_port, loopback
 
 INTERVALS_KEPT: Final = 1_000
 
@@ -149,9 +150,10 @@ class VenueTimes:
         keys = self._credentials()
         query += "&signature=" + hmac.digest(keys.secret.encode(), query.encode(), "sha256").hex()
         port = int(self._port_file.read_text(encoding="utf-8"))
-        reader, writer = await asyncio.open_connection(LOOPBACK, port, limit=ANSWER_BYTES_MAX)
+        reader, writer = await asyncio.open_connection(loopback(), port, limit=ANSWER_BYTES_MAX)
         try:
-            head = f"GET {PATH}?{query} HTTP/1.1\r\nHost: {LOOPBACK}\r\nX-MBX-APIKEY: {keys.api_key}\r\n\r\n"
+            host = host_port(loopback(), port)
+            head = f"GET {PATH}?{query} HTTP/1.1\r\nHost: {host}\r\nX-MBX-APIKEY: {keys.api_key}\r\n\r\n"
             writer.write(head.encode())
             status, *headers = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
             lengths = [line.partition(":")[2] for line in headers if line.lower().startswith("content-length:")]

@@ -32,7 +32,7 @@ from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
 from core.runtime.push_schedule import LAST_WORD_S
-from core.runtime.session import GATEWAY_ID, LOOPBACK, OPERATOR_ID, Session
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
@@ -45,6 +45,7 @@ from net.consensus.replica.warrant import Warrants
 from net.identity import Identity
 from net.messages import Application, Channel, Committed, Message, Mode
 from net.transport.endpoint import Endpoint
+from net.transport.loopback import host_port, loopback
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 REPORTS_MAX = 3_000
@@ -133,7 +134,7 @@ class GatewayProcess:
         market = live_market(session)
 
         def own_venue() -> str:
-            return f"http://{LOOPBACK}:{session.venue_port_file.read_text(encoding='utf-8')}"
+            return f"http://{host_port(loopback(), session.venue_port_file.read_text(encoding='utf-8'))}"
 
         if settings.venue_address:
             source = source_for(market, Pause(session.pause_file))

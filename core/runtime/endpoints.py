@@ -8,6 +8,7 @@ from core.runtime.session import GATEWAY_ID, SessionError
 from core.runtime.settings import ConfigError, Settings
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
 from net.transport.fast_path import qh3_trouble
+from net.transport.loopback import host_port
 from net.transport.settings import PeerEvent, TransportSettings
 from net.transport.udp import parse_links
 
@@ -45,7 +46,7 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
     """
     if entry.address is None:
         raise SessionError(f"the roster gives {entry.name} no address to listen on")
-    listed = "{}:{}".format(*entry.address)
+    listed = host_port(*entry.address)
     if listen is None:
         if not _is_loopback(entry.address[0]):
             raise SessionError(
@@ -76,7 +77,7 @@ def refusal(event: PeerEvent, roster: Roster) -> str:
     if event.peer is not None:
         return f"link to {peer_name(event.peer)} refused: {event.reason}"
     member = next((each.id for each in roster if each.address and each.address == event.address), None)
-    place = "{}:{}".format(*event.address) if event.address else "an unknown address"
+    place = host_port(*event.address) if event.address else "an unknown address"
     whose = place if member is None else f"the address of {peer_name(member)}"
     hint = ""
     if event.reason == HandshakeRefusal.NO_PROOF:

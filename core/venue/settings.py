@@ -11,6 +11,7 @@ from core.protocols.fix_session import COMP_ID
 from core.venue.liquidity import LiquiditySettings
 from core.venue.order_book import SelfTradePrevention
 from core.venue.rate_limits import LimitSettings
+from net.transport.loopback import loopback
 
 PARTS = 1_000_000
 
@@ -181,7 +182,7 @@ class VenueSettings:
     """Cancel an account's open orders when its last link is gone."""
     starting_cash: float = 1_000_000.0
     """Quote currency of the account at its first start; later starts take the journal's balances."""
-    host: str = LOOPBACK
+    host: str = field(default_factory=loopback)
     port: int = 0
     """0 takes a free one; `ready` is told which."""
     rest_port: int = 0

@@ -15,6 +15,8 @@ from aioquic.h3.connection import H3_ALPN, H3Connection
 from aioquic.h3.events import HeadersReceived
 from aioquic.quic.events import QuicEvent
 
+from net.transport.loopback import loopback
+
 HTTP3_ALPN: Final = H3_ALPN[0]
 HEAD_BYTES_MAX: Final = 8_192
 READ_TIMEOUT_S: Final = 5.0
@@ -111,7 +113,7 @@ class PlainHttpServer:
 
     async def start(self, port: int) -> int:
         """Listen on loopback; gives the port. Raises OSError where it is taken."""
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", port, limit=HEAD_BYTES_MAX)
+        self._server = await asyncio.start_server(self._serve, loopback(), port, limit=HEAD_BYTES_MAX)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
 

@@ -1,0 +1,38 @@
+"""The loopback address that this machine has, and addresses as text."""
+
+from __future__ import annotations
+
+import socket
+from functools import cache
+from typing import Final
+
+IPV4: Final = "127.0.0.1"
+IPV6: Final = "::1"
+
+
+@cache
+def loopback() -> str:
+    """Return 127.0.0.1, or ::1 on a machine whose loopback has only IPv6."""
+    return IPV6 if not has_address(IPV4) and has_address(IPV6) else IPV4
+
+
+def has_address(host: str) -> bool:
+    """Return whether a socket can be bound to the IP address `host`."""
+    try:
+        with socket.socket(family_of(host), socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+            # Linux lets a socket bind any address while it has no local IPv4 route at all.
+            probe.connect(probe.getsockname())
+    except OSError:
+        return False
+    return True
+
+
+def family_of(host: str) -> socket.AddressFamily:
+    """Return the socket family for `host`. A name counts as IPv4."""
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
+
+
+def host_port(host: str, port: int | str) -> str:
+    """Format an address as in a URL: `127.0.0.1:7000` or `[::1]:7000`."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
