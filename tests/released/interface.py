@@ -1,0 +1,240 @@
+"""Record what a release offers to programs, and find what the working tree no longer offers.
+
+Covers Python names, class members, parameters, commands, flags, settings and the exchange's routes. Run this file with
+the interpreter of an installed release to write that release's snapshot: `python interface.py 0.2-interface.json.xz`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import dataclasses
+import enum
+import importlib.util
+import inspect
+import json
+import lzma
+import operator
+import sys
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+PACKAGES = ("core", "net", "tui", "kernels", "tradetui")
+BENCHMARKS = "core.bench"  # measures the product, and is not part of its interface
+REQUIRED = "<required>"
+COMPUTED = "<computed>"  # a default that is not a plain value, or that depends on the machine
+MACHINE_DEPENDENT = ("jobs", "processes")
+POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
+VARIADIC = ("VAR_POSITIONAL", "VAR_KEYWORD")
+
+Parameters = list[list[str]]
+"""Name, kind and default of each parameter."""
+Snapshot = dict[str, Any]
+
+
+def read(path: Path) -> Snapshot:
+    return json.loads(lzma.decompress(path.read_bytes()))
+
+
+def record() -> Snapshot:
+    """Describe the installed release."""
+    return {"python": {name: describe_module(name) for name in _modules()}, **_tables()}
+
+
+def breaks(snapshot: Snapshot) -> dict[str, str]:
+    """Return everything in `snapshot` that was removed or changed, with the reason. Additions are allowed."""
+    found: dict[str, str] = {}
+    for module, names in snapshot["python"].items():
+        found |= module_breaks(module, names)
+    for section, table in _tables().items():
+        found |= table_breaks(snapshot[section], table)
+    return found
+
+
+# Python names
+
+
+def _modules() -> Iterator[str]:
+    for package in PACKAGES:
+        if importlib.util.find_spec(package) is None:
+            continue
+        root = Path(importlib.import_module(package).__file__).parent
+        for file in sorted(root.rglob("*.py")):
+            name = ".".join((package, *file.relative_to(root).with_suffix("").parts)).removesuffix(".__init__")
+            if not name.startswith(BENCHMARKS) and "._" not in name:
+                yield name
+
+
+def describe_module(name: str) -> dict[str, Parameters | None]:
+    """Return the public names and class members that a module defines, with the parameters of callable ones."""
+    module = importlib.import_module(name)
+    defined = {*_defined(ast.parse(inspect.getsource(module) or "").body), *getattr(module, "__all__", ())}
+    described: dict[str, Parameters | None] = {}
+    for public in sorted(each for each in defined if not each.startswith("_") and hasattr(module, each)):
+        value = getattr(module, public)
+        described[public] = _parameters(value)
+        if inspect.isclass(value) and value.__module__ == name:
+            for member in sorted(_members(value)):
+                described[f"{public}.{member}"] = _parameters(getattr(value, member, None))
+    return described
+
+
+def _defined(body: list[ast.stmt]) -> Iterator[str]:
+    for statement in body:
+        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            yield statement.name
+        elif isinstance(statement, ast.Assign | ast.AnnAssign):
+            for target in getattr(statement, "targets", None) or [statement.target]:
+                yield from (node.id for node in ast.walk(target) if isinstance(node, ast.Name))
+
+
+def _members(cls: type) -> set[str]:
+    """Return the public methods, properties, constants and declared fields that our own classes give `cls`."""
+    ours = [base for base in cls.__mro__ if base.__module__.partition(".")[0] in (*PACKAGES, cls.__module__)]
+    names = {name for base in ours for name in vars(base) if hasattr(cls, name)}
+    if dataclasses.is_dataclass(cls):
+        names |= {field.name for field in dataclasses.fields(cls)}
+    return {name for name in names if not name.startswith("_")}
+
+
+def _is_instance_attribute(cls: Any, name: str) -> bool:
+    """Tell whether instances have `name` although the class does not: it is a field, or a method assigns it."""
+    if not inspect.isclass(cls):
+        return False
+    if any(name in vars(base).get("__annotations__", ()) for base in cls.__mro__):
+        return True
+    return any(
+        isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node) == f"self.{name}"
+        for base in cls.__mro__
+        if base.__module__.partition(".")[0] in PACKAGES
+        for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(base))))
+    )
+
+
+def _parameters(value: Any) -> Parameters | None:
+    value = getattr(value, "py_func", value)  # the Python function behind a numba kernel
+    if not inspect.isroutine(value) and not inspect.isclass(value):
+        return None
+    if inspect.isclass(value) and (issubclass(value, enum.Enum) or vars(value).get("_is_protocol")):
+        return None
+    try:
+        return _listed(inspect.signature(value))
+    except (TypeError, ValueError):
+        return None
+
+
+def _listed(signature: inspect.Signature) -> Parameters:
+    return [[each.name, each.kind.name, _default(each.default)] for each in signature.parameters.values()]
+
+
+def _default(value: Any) -> str:
+    if value is inspect.Parameter.empty:
+        return REQUIRED
+    if isinstance(value, enum.Enum):
+        return value.name
+    if isinstance(value, tuple | list):
+        items = [_default(item) for item in value]
+        return COMPUTED if COMPUTED in items else f"({', '.join(items)})"
+    return repr(value) if value is None or isinstance(value, int | float | str | bytes) else COMPUTED
+
+
+def module_breaks(name: str, names: dict[str, Parameters | None]) -> dict[str, str]:
+    """Compare one module with its description. The module may have moved, if its old path still imports."""
+    try:
+        module = importlib.import_module(name)
+    except ImportError as error:
+        return {name: f"cannot be imported: {error}"}
+    found = {}
+    for path, released in names.items():
+        try:
+            value = operator.attrgetter(path)(module)
+        except AttributeError:
+            owner, _, member = path.partition(".")
+            if released is not None or not _is_instance_attribute(getattr(module, owner, None), member):
+                found[f"{name}.{path}"] = "removed"
+            continue
+        if released is None:
+            continue
+        if not callable(value):
+            found[f"{name}.{path}"] = "no longer callable"
+            continue
+        # A constructor that accepts the argument order of several releases lists each of them.
+        signatures = getattr(value.__init__, "accepted_signatures", ())
+        accepted = [_listed(each) for each in signatures] or [_parameters(value)]
+        fewest = min((_call_breaks(released, each) if each is not None else {} for each in accepted), key=len)
+        found |= {f"{name}.{path}({parameter})": reason for parameter, reason in fewest.items()}
+    return found
+
+
+def _call_breaks(released: Parameters, current: Parameters) -> dict[str, str]:
+    """Return the parameters for which a call written against `released` fails or changes its meaning."""
+    found = {}
+    by_name = {name: (index, kind, default) for index, (name, kind, default) in enumerate(current)}
+    for index, (name, kind, default) in enumerate(released):
+        if kind in VARIADIC:
+            if all(kind != other for _, other, _ in current):
+                found[name] = "removed"
+        elif name not in by_name:
+            found[name] = "removed"
+        elif kind in POSITIONAL and by_name[name][:2] not in ((index, kind), (index, "POSITIONAL_OR_KEYWORD")):
+            found[name] = "moved"
+        elif default != REQUIRED and by_name[name][2] != default and (default != COMPUTED or REQUIRED in by_name[name]):
+            found[name] = f"default changed from {default} to {by_name[name][2]}"
+    known = {name for name, _, _ in released}
+    for name, kind, default in current:
+        if name not in known and default == REQUIRED and kind not in VARIADIC:
+            found[name] = "added without a default"
+    return found
+
+
+# Commands, settings and routes: tables of a name and its value
+
+
+def _tables() -> dict[str, dict[str, str]]:
+    # These are the import paths of release 0.1, which work in every release.
+    parser = importlib.import_module("tui.commands").build_parser()
+    settings = importlib.import_module("core.config").Settings
+    rest = importlib.import_module("core.venue.rest")
+    return {
+        "commands": dict(describe_command(parser)),
+        "settings": {f"setting {name}": _default(field.default) for name, field in settings.model_fields.items()},
+        "routes": {f"{method} {rest.PREFIX}{path}": name for (method, path), name in rest.ROUTES.items()},
+    }
+
+
+def describe_command(parser: argparse.ArgumentParser, command: str = "tradetui") -> Iterator[tuple[str, str]]:
+    """Yield each command and argument with its default, and each choice and number of values that it accepts."""
+    yield command, ""
+    positionals = [action for action in parser._actions if not action.option_strings]
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, child in action.choices.items():
+                yield from describe_command(child, f"{command} {name}")
+            continue
+        for name in action.option_strings or [f"argument {positionals.index(action) + 1}"]:
+            default = COMPUTED if action.dest in MACHINE_DEPENDENT else _default(action.default)
+            yield f"{command} {name}", REQUIRED if action.required else default
+            counts = {None: (1,), "?": (0, 1), "*": (0, 1, 2), "+": (1, 2)}.get(action.nargs, (action.nargs,))
+            yield from ((f"{command} {name} with {count} values", "") for count in counts)
+            yield from ((f"{command} {name} = {choice}", "") for choice in action.choices or ())
+
+
+def table_breaks(released: dict[str, str], current: dict[str, str]) -> dict[str, str]:
+    """Return the entries that were removed or changed, and the new arguments that a released command requires."""
+    found = {}
+    for name, value in released.items():
+        if name not in current:
+            found[name] = "removed"
+        elif value not in (current[name], REQUIRED):
+            found[name] = f"default changed from {value} to {current[name]}"
+    for name, value in current.items():
+        command = name.partition(" -")[0].partition(" argument ")[0]
+        if value == REQUIRED and name not in released and command in released:
+            found[name] = "added without a default"
+    return found
+
+
+if __name__ == "__main__":
+    Path(sys.argv[1]).write_bytes(lzma.compress(json.dumps(record(), indent=0, sort_keys=True).encode()))

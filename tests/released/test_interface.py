@@ -1,0 +1,137 @@
+"""Everything that a release offered is still there: the interface only grows."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+from tests.released import interface
+
+FOLDER = Path(__file__).parent
+RELEASES = sorted(path.name.partition("-")[0] for path in FOLDER.glob("*-interface.json.xz"))
+
+# Release 0.1 built four classes from layers of base classes that could not be used alone. The names still import, and
+# their methods are checked on `Node`, `Replica`, `RaftCore` and `BftCore`.
+FORMER_BASES = (
+    "core.node_agreement.AgreeingNode",
+    "core.node_commands.CommandedNode",
+    "core.node_observer.ObservingNode",
+    "core.node_parts.NodeParts",
+    "core.node_report.ReportingNode",
+    "net.bft_state.BftState",
+    "net.bft_views.BftViews",
+    "net.bft_voting.BftVoting",
+    "net.raft_election.RaftElection",
+    "net.raft_leader.RaftLeader",
+    "net.raft_state.RaftState",
+    "net.replica_catch_up.ReplicaCatchUp",
+    "net.replica_log.ReplicaLog",
+    "net.replica_ordering.ReplicaOrdering",
+)
+ACCEPTED = {
+    "0.1": {
+        # Release 0.2 changed these defaults, and only one value can be the default.
+        "setting batch_max",
+        "core.config.Settings(batch_max)",
+        "net.quic.TransportSettings(ack_delay_s)",
+        "net.transport.TransportSettings(ack_delay_s)",
+        "tradetui bench quic --cases",
+        # These were passed on to aioquic's `close`, which the class now inherits.
+        "net.quic_connection.LinkConnection.close(arguments)",
+        "net.quic_connection.LinkConnection.close(named)",
+    },
+}
+"""Differences from each release that are deliberate. Give the reason for each, and list it in docs/interface.md."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+def test_nothing_of_a_release_is_removed_or_changed(release: str) -> None:
+    found = interface.breaks(interface.read(FOLDER / f"{release}-interface.json.xz"))
+    accepted = ACCEPTED.get(release, set())
+    inside_bases = tuple(f"{base}{sign}" for base in FORMER_BASES for sign in ".(")
+    assert {
+        name: why for name, why in found.items() if name not in accepted and not name.startswith(inside_bases)
+    } == {}
+    assert accepted <= found.keys()
+
+
+RELEASED = """
+LIMIT = 3
+
+class Desk:
+    def __init__(self, name, size=1, *, fee=0.5): ...
+    def send(self, order): ...
+"""
+
+
+@pytest.fixture
+def breaks_after(monkeypatch: pytest.MonkeyPatch) -> Callable[[str, str], dict[str, str]]:
+    """Return a function that edits the module above and compares it with its earlier self."""
+
+    def load(source: str) -> None:
+        module = ModuleType("desk")
+        exec(source, vars(module))
+        monkeypatch.setitem(sys.modules, "desk", module)
+
+    def compare(old: str, new: str) -> dict[str, str]:
+        load(RELEASED)
+        with monkeypatch.context() as patch:
+            patch.setattr(inspect, "getsource", lambda module: RELEASED)
+            described = interface.describe_module("desk")
+        assert old in RELEASED
+        load(RELEASED.replace(old, new))
+        return interface.module_breaks("desk", described)
+
+    return compare
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("def send", "def submit", {"desk.Desk.send": "removed"}),
+        ("LIMIT", "MAXIMUM", {"desk.LIMIT": "removed"}),
+        ("name, size=1", "name, venue='', size=1", {"desk.Desk(size)": "moved"}),
+        ("size=1, *", "*, size=1", {"desk.Desk(size)": "moved"}),
+        ("size=1", "size=2", {"desk.Desk(size)": "default changed from 1 to 2"}),
+        ("fee=0.5", "fee", {"desk.Desk(fee)": "default changed from 0.5 to <required>"}),
+        ("fee=0.5", "cost=0.5", {"desk.Desk(fee)": "removed"}),
+        ("self, order", "self, order, now", {"desk.Desk.send(now)": "added without a default"}),
+        ("size=1", "size=1, venue=''", {}),
+        ("self, order", "self, order=None, *, now=0", {}),
+        ("LIMIT = 3", "LIMIT = MAXIMUM = 3", {}),
+    ],
+)
+def test_only_additions_to_python_names_pass(
+    breaks_after: Callable[[str, str], dict[str, str]], old: str, new: str, expected: dict[str, str]
+) -> None:
+    assert breaks_after(old, new) == expected
+
+
+def command(**flags: dict[str, object]) -> dict[str, str]:
+    parser = argparse.ArgumentParser()
+    run = parser.add_subparsers().add_parser("run")
+    for name, options in flags.items():
+        run.add_argument(f"--{name}", **options)
+    return dict(interface.describe_command(parser))
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({"mode": {"choices": "abc"}, "fast": {}}, None),
+        ({}, "tradetui run --mode"),
+        ({"mode": {"choices": "a"}}, "tradetui run --mode = b"),
+        ({"mode": {"choices": "ab", "default": "b"}}, "tradetui run --mode"),
+        ({"mode": {"choices": "ab", "nargs": 2}}, "tradetui run --mode with 1 values"),
+        ({"mode": {"choices": "ab"}, "fast": {"required": True}}, "tradetui run --fast"),
+    ],
+)
+def test_only_additions_to_commands_pass(flags: dict[str, dict[str, object]], expected: str | None) -> None:
+    assert min(interface.table_breaks(command(mode={"choices": "ab"}), command(**flags)), default=None) == expected
