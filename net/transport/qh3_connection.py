@@ -37,6 +37,8 @@ from net.transport.udp import Address, is_loopback
 _ED25519_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
 """What comes before the 32 bytes of such a key in a certificate (RFC 8410)."""
 _HASHES: Final[dict[int, hashes.HashAlgorithm]] = {256: hashes.SHA256(), 384: hashes.SHA384()}
+_HANDSHAKE_HAS_DETAILS: Final = "cipher_suite" in events.HandshakeCompleted.__dataclass_fields__
+"""From aioquic 1.8 on, the event has two fields that qh3's lacks."""
 _ACK_TIMER: Final = "ack_application"
 _OWN_ACK_DELAY_S: Final = 0.001
 """What qh3 waits before it acknowledges a packet."""
@@ -66,6 +68,7 @@ class Qh3Connection(QuicConnection):
             session_ticket_handler=None if handler is None else lambda ticket: handler(_common_ticket(ticket)),
         )
         self._exporter: Exporter | None = None
+        self._cipher_suite: tls.CipherSuite | None = None
         self._ack_hold_s = max(0.0, ack_delay_s - _OWN_ACK_DELAY_S)
         self._has_news = True
         """Whether there may be something to send beside an acknowledgement."""
@@ -93,6 +96,7 @@ class Qh3Connection(QuicConnection):
             if epoch == Epoch.ONE_RTT and self._exporter is None:
                 schedule: Any = bridge.tls.key_schedule
                 self._exporter = Exporter(schedule.derive_secret(b"exp master"), _HASHES[schedule.algorithm])
+                self._cipher_suite = tls.CipherSuite(int(suite))
             install_key(direction, epoch, suite, secret)
 
         bridge.tls.update_traffic_key_cb = watch
@@ -138,13 +142,17 @@ class Qh3Connection(QuicConnection):
         self._drain_core()
 
     def next_event(self) -> events.QuicEvent | None:  # type: ignore[override]
-        """As aioquic's, whose events have the same names and fields."""
+        """Return the next event, converted to aioquic's class of the same name."""
         if not self._events:
             return None
         event = self._events.popleft()
         if type(event) is qh3_events.StreamDataReceived:
             return events.StreamDataReceived(event.data, event.end_stream, event.stream_id)
-        found: events.QuicEvent = getattr(events, type(event).__name__)(**vars(event))
+        fields = vars(event)
+        if type(event) is qh3_events.HandshakeCompleted and _HANDSHAKE_HAS_DETAILS:
+            # The certificate stays unparsed: links take its key from `peer_public_key`.
+            fields = fields | {"cipher_suite": self._cipher_suite, "peer_certificates": []}
+        found: events.QuicEvent = getattr(events, type(event).__name__)(**fields)
         return found
 
     def newest_packet_received(self) -> int:
