@@ -23,6 +23,7 @@ from typing import Any, Final
 from rich.console import Console
 
 from core.bench.rows import Row, interleaved, row_of_pairs, table_of, write_rows
+from net.storage.files import SQLITE_FULL_SYNC
 from net.storage.log import DurableLog
 
 APPENDS: Final = 200
@@ -167,6 +168,7 @@ def _ours(folder: Path, stack: ExitStack) -> Append:
 def _sqlite(folder: Path, stack: ExitStack) -> Append:
     database = sqlite3.connect(folder / "sqlite", isolation_level=None)
     stack.callback(database.close)
+    database.execute(SQLITE_FULL_SYNC)
     for pragma in ("journal_mode=WAL", "synchronous=FULL"):
         database.execute(f"PRAGMA {pragma}")
     database.execute("CREATE TABLE log (number INTEGER PRIMARY KEY, record BLOB)")

@@ -18,6 +18,7 @@ from core.gateway.connector import Balances, Settlement
 from core.gateway.release import GatewayJournalError
 from core.model.orders import OPEN, ExecutionReport, Order, OrderRequest, TimeInForce
 from core.model.records import OrderState
+from net.storage.files import SQLITE_FULL_SYNC
 
 JOURNAL_NAME: Final = "orders.sqlite"
 FORMAT: Final = 1
@@ -89,6 +90,7 @@ class OrderJournal:
             raise GatewayJournalError(f"{directory} is held by another gateway process; stop it first") from None
         # isolation_level None: a transaction is what `write` says it is.
         self._db = sqlite3.connect(directory / JOURNAL_NAME, isolation_level=None, check_same_thread=False)
+        self._db.execute(SQLITE_FULL_SYNC)
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute(f"PRAGMA synchronous = {synchronous}")
         self._db.executescript(_SCHEMA)

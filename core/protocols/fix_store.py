@@ -9,6 +9,7 @@ from typing import Final
 import msgpack
 
 from core.protocols.fix_message import Fields
+from net.storage.files import SQLITE_FULL_SYNC
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS sent (
@@ -39,6 +40,7 @@ class MessageStore:
         if path is not None:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._db = sqlite3.connect(path or ":memory:", isolation_level=None, check_same_thread=False)
+        self._db.execute(SQLITE_FULL_SYNC)
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute("PRAGMA synchronous = NORMAL")
         self._db.executescript(_SCHEMA)

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from core.venue.events import VenueEvent, pack_events, unpack_events
+from net.storage.files import sync_file
 
 MAGIC: Final = b"TTVENUE1"
 _FRAME: Final = struct.Struct("<II")
@@ -116,7 +117,7 @@ class VenueJournal:
         while written < len(data):
             written += os.write(self._file, data[written:])
         if self._sync:
-            os.fdatasync(self._file)
+            sync_file(self._file, data_only=True)
         self._passed(data)
 
     def close(self) -> None:

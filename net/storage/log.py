@@ -17,7 +17,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import BinaryIO, Final, Literal, Self
 
-from net.storage.files import sync_folder
+from net.storage.files import sync_file, sync_folder
 
 # The bytes of the durable log: checksummed records, and how a torn tail is told from damage.
 #
@@ -380,7 +380,7 @@ class DurableLog:
         if self.durability == "none":
             return
         try:
-            os.fdatasync(self._fd)
+            sync_file(self._fd, data_only=True)
         except OSError as error:
             raise self._failed(f"cannot sync: {error.strerror}; the node must stop") from error
 
