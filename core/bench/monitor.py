@@ -24,7 +24,7 @@ from core.bench.rows import Row, row_of_pairs, table_of, write_rows
 from core.bench.swarm import trading_swarm
 from core.bench.throughput import COUNTING_PUSH_S, Throughput, throughput_of
 from core.runtime.module_command import module_command
-from core.runtime.process_care import processor_s
+from core.runtime.process_care import processor_s, resident_bytes
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 
@@ -214,7 +214,7 @@ async def _segment(throughput: Throughput, seconds: float, cost: Cost, screen: S
 
 def resident_mb(pid: int) -> float:
     """Resident memory of a process."""
-    return int(Path(f"/proc/{pid}/statm").read_text(encoding="utf-8").split()[1]) * os.sysconf("SC_PAGESIZE") / 1e6
+    return resident_bytes(pid) / 1e6
 
 
 def _rows(cost: Cost) -> list[Row]:

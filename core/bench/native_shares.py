@@ -103,7 +103,7 @@ def scheduled_time(pid: int) -> ScheduledTime:
     try:
         ran, waited, _ = Path(f"/proc/{pid}/schedstat").read_text(encoding="utf-8").split()
     except (OSError, ValueError) as error:
-        raise PerfError(f"/proc/{pid}/schedstat cannot be read: {error}") from None
+        raise PerfError(f"/proc/{pid}/schedstat cannot be read, and only Linux has it: {error}") from None
     return ScheduledTime(int(ran), int(waited))
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -20,6 +19,7 @@ import uvloop
 
 from core.bench.cluster import answer_commands
 from core.bench.quic_carriers import CODEC, Carrier, EndpointCarrier, StockCarrier, StreamCarrier, UdpCarrier
+from core.runtime.process_care import resident_bytes
 from net.consensus.batch import Batch, Batcher, BatchPolicy
 from net.identity import Identity, Roster
 from net.messages import AppendEntries, AppendEntriesReply, Entry, EntryKind, GossipDelta, GossipDigest, Message
@@ -217,7 +217,7 @@ class QuicBenchNode:
 
     def _status(self) -> dict[str, Any]:
         carrier = self._carrier
-        status: dict[str, Any] = {"resident_bytes": _resident_bytes(), "cpu_s": time.process_time()}
+        status: dict[str, Any] = {"resident_bytes": resident_bytes(), "cpu_s": time.process_time()}
         if isinstance(carrier, EndpointCarrier):
             endpoint = carrier.endpoint
             status |= {
@@ -231,11 +231,6 @@ class QuicBenchNode:
 
     async def close(self) -> None:
         await self._carrier.close()
-
-
-def _resident_bytes() -> int:
-    pages = int(Path("/proc/self/statm").read_text(encoding="utf-8").split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 async def _main(folder: Path, node: int, carrier: str, settings: dict[str, Any]) -> None:

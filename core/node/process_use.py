@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import os
 import time
-from pathlib import Path
 
 from core.model.records import ProcessUse
+from core.runtime.process_care import resident_bytes
 
 
 def process_use() -> ProcessUse:
     """As of now."""
     try:
-        pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
-    except OSError:  # only Linux has it
-        pages = 0
-    return ProcessUse(pages * os.sysconf("SC_PAGE_SIZE") / 1e6, time.process_time())
+        memory_bytes = resident_bytes()
+    except OSError:  # a sandbox may hide it
+        memory_bytes = 0
+    return ProcessUse(memory_bytes / 1e6, time.process_time())

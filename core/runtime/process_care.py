@@ -9,8 +9,9 @@ import os
 import sys
 import traceback
 from collections.abc import Coroutine
-from pathlib import Path
 from typing import Any, Final, NoReturn
+
+import psutil
 
 
 def essential(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -88,5 +89,16 @@ def give_way() -> None:
 
 def processor_s(pid: int) -> float:
     """User and system time that a process has used, in steps of 10 ms. Raises OSError where it is gone."""
-    fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    try:
+        times = psutil.Process(pid).cpu_times()
+    except psutil.Error as error:
+        raise OSError(str(error)) from None
+    return float(times.user + times.system)
+
+
+def resident_bytes(pid: int | None = None) -> int:
+    """Return the resident memory of a process, by default this one. Raises OSError where it is gone."""
+    try:
+        return int(psutil.Process(pid).memory_info().rss)
+    except psutil.Error as error:
+        raise OSError(str(error)) from None
