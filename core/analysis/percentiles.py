@@ -6,12 +6,13 @@ microseconds to two digits, so a percentile is at most 1 % from the value that i
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from bisect import bisect_left
+from collections import Counter, OrderedDict
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Final
 
 import numpy as np
-from hdrh.histogram import HdrHistogram
 from numpy.typing import NDArray
 
 from core.model.records import CycleRecord
@@ -21,6 +22,9 @@ from core.model.toggles import Toggles
 LARGEST_US = 600_000_000
 
 DIGITS = 2
+
+_BITS: Final = (2 * 10**DIGITS).bit_length()
+"""Leading bits of a value that select its bucket."""
 
 SETTINGS_KEPT = 8
 """Values of the toggles with histograms of their own; the one that ran longest ago goes first."""
@@ -51,8 +55,8 @@ class SpanHistograms:
     """
 
     def __init__(self) -> None:
-        self._by_setting: OrderedDict[tuple[Toggles, bool], dict[int, dict[str, HdrHistogram]]] = OrderedDict()
-        """By toggles and whether in numpy; then by node."""
+        self._by_setting: OrderedDict[tuple[Toggles, bool], dict[int, dict[str, Counter[int]]]] = OrderedDict()
+        """Counts by `_bucket_us`, keyed by toggles and whether in numpy, then by node, then by span."""
 
     def add(self, record: CycleRecord) -> None:
         """Count one cycle, to the node that led it."""
@@ -63,14 +67,14 @@ class SpanHistograms:
             self._by_setting.popitem(last=False)
         histograms = nodes.get(record.leader)
         if histograms is None:
-            histograms = nodes[record.leader] = {name: _empty() for name in SPANS}
+            histograms = nodes[record.leader] = {name: Counter() for name in SPANS}
         times = dict(zip(SPANS, (*record.inclusive_ms.tolist(), record.untimed_ms), strict=True))
         for span in record.own_spans:
             times[span.name] = span.inclusive_ms
             if span.name not in histograms and len(histograms) < len(SPANS) + OWN_SPANS_MAX:
-                histograms[span.name] = _empty()
+                histograms[span.name] = Counter()
         for name, histogram in histograms.items():
-            histogram.record_value(min(max(int(times.get(name, 0.0) * 1e3 + 0.5), 0), LARGEST_US))
+            histogram[_bucket_us(min(max(int(times.get(name, 0.0) * 1e3 + 0.5), 0), LARGEST_US))] += 1
 
     def merged(self, toggles: Toggles) -> tuple[int, dict[str, Percentiles]]:
         """Cycles counted under `toggles` and the percentiles over all nodes by span; empty where none ran."""
@@ -79,21 +83,25 @@ class SpanHistograms:
         if not nodes:
             return 0, {}
         found = {}
-        cycles = sum(histograms[SPANS[0]].get_total_count() for histograms in nodes)
+        cycles = sum(histograms[SPANS[0]].total() for histograms in nodes)
         for name in dict.fromkeys(name for histograms in nodes for name in histograms):
-            parts = [histograms[name] for histograms in nodes if name in histograms]
-            whole = parts[0]
-            if len(parts) > 1:
-                whole = _empty()
-                for part in parts:
-                    whole.add(part)
-            at = whole.get_percentile_to_value_dict(list(PERCENTILES))
-            found[name] = Percentiles(*(at[percentile] / 1e3 for percentile in PERCENTILES))
+            whole: Counter[int] = Counter()
+            for histograms in nodes:
+                whole.update(histograms.get(name))
+            found[name] = _percentiles(whole)
         return cycles, found
 
 
-def _empty() -> HdrHistogram:
-    return HdrHistogram(1, LARGEST_US, DIGITS)
+def _bucket_us(value_us: int) -> int:
+    """Return the highest value in the bucket of `value_us`."""
+    return value_us | ((1 << max(0, value_us.bit_length() - _BITS)) - 1)
+
+
+def _percentiles(histogram: Counter[int]) -> Percentiles:
+    buckets_us = sorted(histogram)
+    counts_up_to = list(accumulate(histogram[bucket] for bucket in buckets_us))
+    ranks = (int(percentile * counts_up_to[-1] / 100 + 0.5) for percentile in PERCENTILES)
+    return Percentiles(*(buckets_us[bisect_left(counts_up_to, rank)] / 1e3 for rank in ranks))
 
 
 # Latency of each span over time: for every second, counts of cycles by logarithmic bucket of inclusive time.
