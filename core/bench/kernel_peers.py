@@ -1,6 +1,6 @@
 """The libraries that our kernels are held against, each spoken to in our convention: squared cost, square root, band.
 
-They are optional: `pip install tradetui[peers]`. All run in this process, on one thread, with float64 inside, and get
+They come with the optional extra `peers`. All run in this process, on one thread, with float64 inside, and get
 their data in the form that suits them best, prepared outside the measured time. aeon pins another numba than ours, so
 it runs in an environment of its own, see `AeonProcess`.
 """

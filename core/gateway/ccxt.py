@@ -1,6 +1,6 @@
 """Connector for the exchanges of `core/gateway/ccxt_ids.py`, by the ccxt library, over their REST and WebSocket APIs.
 
-Optional: `pip install tradetui[ccxt]`. Orders, cancels and queries go over REST; the account's orders arrive on the
+It needs the optional extra `ccxt`. Orders, cancels and queries go over REST; the account's orders arrive on the
 stream. A stream update does not contain fills, so they are queried.
 """
 

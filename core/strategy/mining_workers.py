@@ -18,6 +18,7 @@ from core.strategy.mining_input import closes_of
 from kernels.dtw import z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import library_topk, pack_library
+from net.extras import install_command
 
 # The parts of mining that run in workers: pure functions of their arguments and the recording.
 #
@@ -180,7 +181,7 @@ class DaskCluster:
         try:
             self._dask: Any = importlib.import_module("distributed")
         except ImportError as error:
-            raise WorkersError("--scheduler needs Dask: pip install 'tradetui[mining]'") from error
+            raise WorkersError(f"--scheduler needs Dask: {install_command('mining')}") from error
         try:
             self._client: Any = self._dask.Client(address, timeout=patience_s, set_as_default=False)
         except OSError as error:

@@ -27,6 +27,7 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.tracing.cycle_trace import WORK_NAMES, CycleTrace, OrderInterval, Stage, Work
 from core.tracing.otlp_backlog import PlacedInterval, TracedCycle
+from net.extras import install_command
 
 SERVICE = "tradetui"
 GATEWAY, VENUE = "gateway", "venue"
@@ -95,7 +96,7 @@ def _protobufs() -> tuple[Any, Any, Any, Any, Any]:
     try:
         found = [importlib.import_module(f"opentelemetry.proto.{name}_pb2") for name in names]
     except ImportError:
-        raise OtlpError("OTLP needs its protobufs: pip install 'tradetui[otel]'") from None
+        raise OtlpError(f"OTLP needs its protobufs: {install_command('otel')}") from None
     return found[0], found[1], found[2], found[3], found[4]
 
 

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import aioquic
 
+from net.extras import install_command
 from net.identity import QH3_SERIES, Identity
 from net.transport.connection import SUPPORTED_AIOQUIC, Configurations, LinkConnection
 from net.transport.link import Connection
@@ -57,7 +58,7 @@ def qh3_trouble() -> str:
     try:
         installed = version("qh3")
     except PackageNotFoundError:
-        return "qh3 is not installed; pip install 'tradetui[fast]'"
+        return f"qh3 is not installed; {install_command('fast')}"
     if installed.startswith(QH3_SERIES):
         return ""
-    return f"qh3 {installed} is not known, only {QH3_SERIES}*; pip install 'tradetui[fast]'"
+    return f"qh3 {installed} is not known, only {QH3_SERIES}*; {install_command('fast')}"

@@ -74,7 +74,7 @@ def test_without_a_known_qh3_nothing_starts_on_it(installed: str, reason: str, m
         return installed
 
     monkeypatch.setattr("net.transport.fast_path.version", version)
-    way_out = rf"{reason}.*pip install 'tradetui\[fast\]'"
+    way_out = rf"{reason}.*pip install .*'qh3>="
     with pytest.raises(ConfigError, match=way_out):
         start_swarm(Settings(quic="qh3"), owned=True)
     with pytest.raises(DoctorError, match=way_out):

@@ -1,0 +1,28 @@
+"""The command that installs an optional dependency into the running environment."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from importlib.util import find_spec
+from typing import Final
+
+REQUIREMENTS: Final = {
+    "ccxt": "ccxt>=4.5.60",
+    "fast": "qh3>=2.1.2,<2.2",
+    "mining": "distributed>=2025.1",
+    "otel": "opentelemetry-proto>=1.30",
+    "report": "matplotlib>=3.10",
+}
+"""What each extra in `pyproject.toml` installs. A test keeps the two equal."""
+
+
+def install_command(extra: str) -> str:
+    """Return a shell command that installs what `extra` needs.
+
+    It names the dependency and not `tradetui[extra]`, which pip would look for in a package index.
+    """
+    python = shlex.quote(sys.executable)
+    # An environment that uv made has no pip.
+    installer = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
+    return f"{installer} {shlex.quote(REQUIREMENTS[extra])}"
