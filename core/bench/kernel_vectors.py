@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.bench.kernel_windows import library_and_queries
+from core.runtime.module_command import module_command
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.instruction_sets import InstructionSet
 
@@ -25,7 +26,7 @@ class ForcedProcess:
     def __init__(self, instructions: InstructionSet) -> None:
         self.name = instructions.name
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "core.bench.kernel_vectors"],
+            module_command("core.bench.kernel_vectors"),
             env=os.environ | instructions.environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

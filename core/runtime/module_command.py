@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
-from pathlib import Path
 from typing import Final
+
+from core.own_packages import LAUNCHER, needs_launcher, root
 
 KEY_VARIABLE: Final = "TRADETUI_VENUE_API_KEY"
 SECRET_VARIABLE: Final = "TRADETUI_VENUE_API_SECRET"
@@ -15,8 +16,6 @@ KEY_VARIABLES: Final = (KEY_VARIABLE, SECRET_VARIABLE, PASSPHRASE_VARIABLE)
 ONE_THREAD: Final = {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"}
 """A node's matrix products are small: threads of several nodes would only take the cores from one another."""
 
-_ROOT: Final = Path(__file__).resolve().parents[2]
-
 
 def module_command(module: str, *arguments: str) -> list[str]:
     """The command line that runs `module` in this Python.
@@ -24,7 +23,9 @@ def module_command(module: str, *arguments: str) -> list[str]:
     `-P` keeps the current folder off the path: a project with a `core/` of its own would have that run in place of
     ours. A checkout that is not installed is found by the current folder alone, and then it stays on the path.
     """
-    safe_path = [] if os.path.samefile(os.curdir, _ROOT) else ["-P"]
+    if needs_launcher():
+        return [sys.executable, "-P", str(LAUNCHER), "-m", module, *arguments]
+    safe_path = [] if os.path.samefile(os.curdir, root()) else ["-P"]
     return [sys.executable, *safe_path, "-m", module, *arguments]
 
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from importlib import import_module
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar, overload
 
 import numpy as np
@@ -170,9 +172,10 @@ class Market:
             if self._inputs is not None:
                 table = self._inputs.indicators
             else:
-                from kernels.indicator_table import indicator_table
+                with _borrowed_names():
+                    from kernels.indicator_table import indicator_table
 
-                table = indicator_table(self.closes)
+                    table = indicator_table(self.closes)
             self._indicators = Indicators._make(map(_locked, table.T))
         return self._indicators
 
@@ -180,9 +183,10 @@ class Market:
     def inputs(self) -> AgentInputs:
         """What the built-in agents look at: `core.strategy.agents.momentum_signal(market.inputs)`."""
         if self._inputs is None:
-            from core.strategy.inputs import agent_inputs
+            with _borrowed_names():
+                from core.strategy.inputs import agent_inputs
 
-            self._inputs = agent_inputs(self.closes)
+                self._inputs = agent_inputs(self.closes)
         return self._inputs
 
     def book(self, instrument: int) -> Book:
@@ -198,6 +202,14 @@ class Market:
     def equity(self) -> float:
         """Cash and positions at the last closes."""
         return self.cash + float(self.positions @ self.closes[:, -1])
+
+
+def _borrowed_names() -> AbstractContextManager[None]:
+    """Return a context in which `core` and `kernels` are tradetui's, whatever else has those names."""
+    # A checkout that is not installed has no `_tradetui`.
+    module = import_module("_tradetui" if find_spec("_tradetui") else "core.own_packages")
+    context: AbstractContextManager[None] = module.borrowed_names()
+    return context
 
 
 def _locked(values: ArrayLike) -> NDArray[np.float64]:

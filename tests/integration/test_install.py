@@ -71,8 +71,8 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
     for package in ("tui", "core", "net", "kernels"):
         (checkout / package).mkdir(parents=True)
     shutil.copytree(ROOT / "core/strategy", checkout / "core/strategy")  # the module `tradetui` is made of it
-    for file in ("Makefile", "pyproject.toml", "README.md", "LICENSE"):
-        shutil.copy(ROOT / file, checkout)
+    for file in ("Makefile", "pyproject.toml", "README.md", "LICENSE", "core/own_packages.py", "core/own_packages.pth"):
+        shutil.copy(ROOT / file, checkout / file)
     shutil.copytree(ROOT / ".ci", checkout / ".ci")
     pinned: dict[str, str] = {}
     for lock in ("requirements.lock", "requirements-tests.lock"):
@@ -137,7 +137,7 @@ def test_wheel_and_source_archive_trade_outside_the_checkout(tmp_path):
 
     environment |= {"TRADETUI_HOME": str(tmp_path / "home")}
     where = _run([python, "-c", "import core; print(core.__path__[0])"], cwd=tmp_path, env=environment)
-    assert Path(where.strip()) == packages / "core"
+    assert Path(where.strip()) == packages / "_tradetui/core"
 
     # a project with a `core/` of its own, and a strategy in it
     project = tmp_path / "project"

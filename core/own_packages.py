@@ -1,0 +1,114 @@
+"""Makes `core`, `net`, `tui` and `kernels` import our packages when somebody else uses the same names.
+
+The wheel installs this file as `_tradetui/__init__.py` and the four packages inside that folder, so it overwrites no
+other distribution's files. `own_packages.pth` appends the folder to `sys.path`: a project's own `core/` and Hugging
+Face's `kernels` come first in their programs, and `import core` finds ours where the name is free. Our own processes
+move the folder to the front.
+
+This file runs before the packages can be found, so it imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import os
+import runpy
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+NAMES: Final = ("core", "kernels", "net", "tui")
+LAUNCHER: Final = Path(__file__).resolve()
+"""This file. As a script it does what `python -m` does, with our packages first."""
+
+_private_modules: Final[dict[str, ModuleType]] = {}
+"""Our modules that `borrowed_names` imported, kept here while they are not in `sys.modules`."""
+_borrowing: Final = threading.RLock()
+
+
+@functools.cache
+def root() -> Path:
+    """Return the folder that holds our packages: the wheel's private folder or a checkout."""
+    here = LAUNCHER.parent
+    # An editable installation has only a copy of this file, and the checkout on `sys.path`.
+    for folder in (here, here.parent, *map(Path, sys.path)):
+        if _holds_our_packages(folder):
+            return folder.resolve()
+    raise ImportError("tradetui's packages were not found; if its checkout was moved, install it again")
+
+
+def needs_launcher() -> bool:
+    """Return whether `python -m` could miss our packages or import others in their place."""
+    return root() == LAUNCHER.parent or any(_has_rival(entry, NAMES) for entry in sys.path)
+
+
+def prefer(names: Sequence[str] = NAMES) -> None:
+    """Put our folder on `sys.path` before every entry that has another package with one of `names`."""
+    ours = str(root())
+    for index, entry in enumerate(sys.path):
+        if entry == ours:
+            return
+        if _has_rival(entry, names):
+            sys.path.insert(index, ours)
+            return
+    sys.path.append(ours)
+
+
+@contextmanager
+def borrowed_names() -> Iterator[None]:
+    """Import and call our packages inside the block, and leave the program's own packages as they were.
+
+    Where a name is taken, `sys.modules` is swapped for the duration: other threads must not import these names then.
+    """
+    with _borrowing:
+        if all(map(_imports_ours, ("core", "kernels", "net"))):
+            yield
+            return
+        theirs, path, finders = _take_modules(), sys.path[:], sys.meta_path[:]
+        sys.modules.update(_private_modules)
+        sys.path.insert(0, str(root()))
+        try:
+            yield
+        finally:
+            _private_modules.update(_take_modules())
+            sys.modules.update(theirs)
+            sys.path[:], sys.meta_path[:] = path, finders
+
+
+def main() -> None:
+    """Run the `tradetui` command."""
+    prefer()
+    importlib.import_module("tui.entry").main()
+
+
+def _take_modules() -> dict[str, ModuleType]:
+    return {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] in NAMES}
+
+
+@functools.cache
+def _holds_our_packages(folder: Path) -> bool:
+    return os.path.isfile(folder / "core/runtime/module_command.py")
+
+
+def _imports_ours(name: str) -> bool:
+    spec: ModuleSpec | None = sys.modules[name].__spec__ if name in sys.modules else PathFinder.find_spec(name)
+    return spec is not None and spec.origin is not None and _holds_our_packages(Path(spec.origin).parent.parent)
+
+
+def _has_rival(entry: str, names: Sequence[str]) -> bool:
+    # A folder without `__init__.py` has no origin, and loses against ours wherever it is on the path.
+    found = any((spec := PathFinder.find_spec(name, [entry])) and spec.origin for name in names)
+    return found and Path(entry).resolve() != root()
+
+
+if __name__ == "__main__":
+    # `python -P THIS_FILE -m MODULE ARGUMENTS`, as `module_command` writes it.
+    prefer()
+    del sys.argv[:2]
+    runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
