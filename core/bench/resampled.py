@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market import sql
 from core.market.load import load_market
 from kernels.dtw import z_normalise
 
@@ -46,12 +46,11 @@ def write_market(path: Path, instruments: int, seed: int) -> None:
     days = np.repeat(np.arange(STEPS), instruments)
     names = np.array([f"R{number:03d}" for number in range(instruments)], object)
     columns = {"day": days, "instrument": np.tile(names, STEPS), "close": np.ascontiguousarray(close.T).ravel()}
-    with duckdb.connect() as connection:
+    with sql.connect(writes=[path]) as connection:
         connection.register("columns", columns)
-        target = str(path).replace("'", "''")
         connection.execute(
             "COPY (SELECT DATE '2000-01-03' + CAST(day AS INTEGER) AS date, instrument, close FROM columns"
-            f" ORDER BY day, instrument) TO '{target}' (FORMAT parquet)"
+            f" ORDER BY day, instrument) TO {sql.output_file(path)} (FORMAT parquet)"
         )
 
 

@@ -213,11 +213,11 @@ def write_export(
 
 def write_spans_parquet(csv_file: Path, path: Path) -> None:
     """The same table as Parquet. Raises duckdb.Error where it cannot be written."""
-    import duckdb  # not wanted by the commands that write no snapshot
+    from core.market import sql  # Imports DuckDB, which commands that write no snapshot do not need.
 
-    source, target = (str(each).replace("'", "''") for each in (csv_file, path))
-    with duckdb.connect() as database:
-        database.sql(f"COPY (SELECT * FROM read_csv('{source}', header = true)) TO '{target}' (FORMAT parquet)")
+    source, target = sql.input_file(csv_file), sql.output_file(path)
+    with sql.connect(reads=[csv_file], writes=[path]) as database:
+        database.sql(f"COPY (SELECT * FROM read_csv({source}, header = true)) TO {target} (FORMAT parquet)")
 
 
 def write_spans(path: Path, snapshot: SwarmSnapshot) -> None:

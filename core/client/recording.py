@@ -20,6 +20,7 @@ import msgspec
 import numpy as np
 
 from core.client.recording_copy import connect_to_read
+from core.market import sql
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
 from core.model.records import (
@@ -51,6 +52,8 @@ WRITER_MEMORY_MB = 128
 
 WAL, HALF = ".wal", ".half"
 """Beside the file: DuckDB's log of what is not in it yet, and the newer half while it is copied."""
+_HALF_FILES: Final = (HALF, HALF + WAL, f"{HALF}{WAL}.checkpoint", f"{HALF}{WAL}.recovery")
+"""Every file that DuckDB may create while it writes the newer half."""
 
 
 class RecordingError(RuntimeError):
@@ -95,9 +98,11 @@ class SessionRecording:
         if read_only and not path.is_file():
             raise RecordingError(f"{path} does not exist")
         self.path = path
+        self._read_only = read_only
         self._shown: _Shown | None = None
         try:
-            self._db = self._connect(read_only=read_only)
+            self._db = self._connect()
+            self._refuse_views()
             if not read_only:
                 self._remove_half()
                 self._make_tables()
@@ -112,20 +117,29 @@ class SessionRecording:
         except duckdb.Error as error:
             raise RecordingError(f"{path} is not a recording: {error}") from None
 
-    def _connect(self, *, read_only: bool = False) -> duckdb.DuckDBPyConnection:
-        """Without a limit DuckDB keeps in memory what it ever wrote, up to most of the machine's."""
-        if read_only:
-            return connect_to_read(self.path, self._beside(WAL))
-        return duckdb.connect(str(self.path), config={"memory_limit": f"{WRITER_MEMORY_MB} MB"} | STORED_FOR_ALL)
+    def _connect(self, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
+        """Open the file so that the connection reaches no other files than its own and `writes`."""
+        if self._read_only:
+            return connect_to_read(self.path, self._beside(WAL), writes)
+        # Without a limit, DuckDB keeps everything that it wrote in memory.
+        config = {"memory_limit": f"{WRITER_MEMORY_MB} MB"} | STORED_FOR_ALL
+        return sql.connect(self.path, writes=[*map(self._beside, _HALF_FILES), *writes], config=config)
+
+    def _refuse_views(self) -> None:
+        """A view is a stored query, which could run without end. The recorder writes only tables."""
+        views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
+        if any(name in (*TABLES, "dropped") for (name,) in views):
+            self._db.close()
+            raise RecordingError(f"{self.path} is not a recording: it holds a stored query in place of a table")
 
     def _make_tables(self) -> None:
-        columns = ", ".join(f'"{column}" {_type(column)}' for column in _cycle_columns())
+        columns = ", ".join(f"{sql.identifier(column)} {_type(column)}" for column in _cycle_columns())
         self._db.execute(f"CREATE TABLE IF NOT EXISTS cycles ({columns})")
         # a session begun under an older release lacks the newest columns
         have = {name for (name, *_) in self._db.execute("DESCRIBE cycles").fetchall()}
         for column in _cycle_columns():
             if column not in have:
-                self._db.execute(f'ALTER TABLE cycles ADD COLUMN "{column}" {_type(column)} DEFAULT 0')
+                self._db.execute(f"ALTER TABLE cycles ADD COLUMN {sql.identifier(column)} {_type(column)} DEFAULT 0")
         self._db.execute("CREATE TABLE IF NOT EXISTS dropped (cycle BIGINT)")
         self._db.execute("CREATE TABLE IF NOT EXISTS states (taken_ns BIGINT, state BLOB)")
         self._db.execute(
@@ -216,7 +230,7 @@ class SessionRecording:
             is_newer = {table: f"rowid >= (SELECT count(*) // 2 FROM {table})" for table in TABLES}
         self._remove_half()
         self._db.execute("CHECKPOINT")
-        self._db.execute(f"ATTACH {_quoted(self._beside(HALF))} AS half")
+        self._db.execute(f"ATTACH {sql.output_file(self._beside(HALF))} AS half")
         for table, condition in is_newer.items():
             self._db.execute(f"CREATE TABLE half.{table} AS SELECT * FROM {table} WHERE {condition}")
         gone = f"SELECT cycle FROM cycles WHERE NOT {is_newer['cycles']} UNION ALL SELECT cycle FROM dropped"
@@ -230,18 +244,21 @@ class SessionRecording:
 
     def _remove_half(self) -> None:
         """What a recorder that was killed while it copied has left."""
-        for ending in (HALF, HALF + WAL):
+        for ending in _HALF_FILES:
             self._beside(ending).unlink(missing_ok=True)
 
     def export_parquet(self, directory: Path) -> list[Path]:
         """Each table as a Parquet file in `directory`."""
         directory.mkdir(parents=True, exist_ok=True)
-        paths = []
-        for table in TABLES:
-            path = directory / f"{table}.parquet"
-            self._db.execute(f"COPY {table} TO {_quoted(path)} (FORMAT parquet)")
-            paths.append(path)
-        return paths
+        paths = {table: directory / f"{table}.parquet" for table in TABLES}
+        self._db.close()  # The files that a connection may write are fixed when it is opened.
+        self._db = self._connect(list(paths.values()))
+        try:
+            for table, path in paths.items():
+                self._db.execute(f"COPY {table} TO {sql.output_file(path)} (FORMAT parquet)")
+        except duckdb.Error as error:
+            raise RecordingError(f"{self.path} cannot be exported: {' '.join(str(error).split())}") from None
+        return list(paths.values())
 
     # Reading back.
 
@@ -376,11 +393,6 @@ class SessionRecording:
         found = self._db.execute(query, values)
         names = [column[0] for column in found.description or ()]
         return [dict(zip(names, row, strict=True)) for row in found.fetchall()]
-
-
-def _quoted(path: Path) -> str:
-    """As a text of SQL: where it wants a path, it takes no parameter."""
-    return "'{}'".format(str(path).replace("'", "''"))
 
 
 def _columns_of(cycles: Sequence[CycleRecord]) -> dict[str, Any]:

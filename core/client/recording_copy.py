@@ -5,17 +5,22 @@ from __future__ import annotations
 import contextlib
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 import duckdb
 
+from core.market import sql
+
 COPIES_MAX = 3
 
 
-def connect_to_read(path: Path, log: Path) -> duckdb.DuckDBPyConnection:
-    """To the file, or while it is locked to a copy of it and its `log`. Raises duckdb.Error and OSError."""
+def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
+    """Connect to the file or, while it is locked, to a copy of it and its `log`. The connection can write only the
+    files `writes`. Raises duckdb.Error and OSError.
+    """
     try:
-        return duckdb.connect(str(path), read_only=True)
+        return sql.connect(path, read_only=True, writes=writes)
     except duckdb.IOException as error:
         if "set lock" not in str(error):
             raise
@@ -28,5 +33,5 @@ def connect_to_read(path: Path, log: Path) -> duckdb.DuckDBPyConnection:
                     shutil.copy(log, folder)
                 # A log that is cut short is read as after a crash; a file that changed meanwhile may be torn.
                 if path.stat().st_mtime_ns == written_ns:
-                    return duckdb.connect(copy, read_only=True)
+                    return sql.connect(Path(copy), read_only=True, writes=writes)
         raise
