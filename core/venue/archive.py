@@ -22,6 +22,7 @@ import msgpack
 from core.venue.account import VenueOrder
 from core.venue.events import OrderStatus, Traded
 from core.venue.journal import JournalError, Position
+from net.storage.files import SQLITE_FULL_SYNC
 
 ARCHIVE_NAME: Final = "archive.sqlite"
 FORMAT: Final = 1
@@ -95,6 +96,7 @@ class OrderArchive:
             db.execute("PRAGMA journal_mode = WAL")
             # Whole after a power cut, whatever the journal risks: a name that is lost would be taken twice.
             db.execute("PRAGMA synchronous = NORMAL")
+            db.execute(SQLITE_FULL_SYNC)
             if db.execute("PRAGMA user_version").fetchone()[0] not in (0, FORMAT):
                 raise sqlite3.DatabaseError("another format")
             db.executescript(_SCHEMA)
