@@ -1,9 +1,19 @@
-"""Every test's event loops."""
+"""The event loop policy and the home directory of every test."""
 
 from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.event_loop import SteadyPolicy
 
 asyncio.set_event_loop_policy(SteadyPolicy())
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _own_home(tmp_path_factory):
+    """Keep tests away from the developer's own sessions, themes and record of trusted sessions."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TRADETUI_HOME", str(tmp_path_factory.mktemp("home")))
+        yield

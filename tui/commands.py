@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from rich.console import Console
 
-from core.commands.attach import add_place_arguments, remote_place
+from core.commands.attach import add_place_arguments, add_trust_flag, remote_place
 from core.commands.bench import (
     add_bench_all,
     add_bench_cycles,
@@ -39,6 +39,7 @@ from core.commands.session_argument import (
     session_and_changes,
     session_directory,
 )
+from core.commands.sessions import add_sessions_command
 from core.commands.sweep import add_sweep_command
 from core.commands.watch import add_watch_command
 from core.model.toggles import ANY_FIELD_OF_KEY
@@ -57,7 +58,7 @@ DESCRIPTION = (
 )
 GROUPS: Final = {
     "trade and watch": (
-        *("run", "attach", "stop", "serve", "watch", "otlp", "replay", "export"),
+        *("run", "attach", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
         *("kill", "reduce", "resume", "limits", "parameters", "members"),
     ),
     "prove and compare": (
@@ -93,6 +94,7 @@ def build_parser() -> argparse.ArgumentParser:
         help="directory or name of a session; a new directory starts a swarm there; default: the running one",
     )
     add_live_flag(parser)
+    add_trust_flag(parser)
     parser.add_argument(
         "--watch", action="store_true", help="with --strategy FILE: start a new session whenever the file has changed"
     )
@@ -105,6 +107,7 @@ def build_parser() -> argparse.ArgumentParser:
     _add_operator_commands(commands)
     add_process_commands(commands)
     add_keys_command(commands)
+    add_sessions_command(commands)
     add_exchange_command(commands)
     add_order_commands(commands)
     add_kernel_commands(commands)
@@ -141,6 +144,7 @@ def _add_swarm_commands(commands: _Commands) -> None:
     add_place_arguments(attach)
     attach.add_argument("--read-only", action="store_true", help="only watch: change nothing")
     add_live_flag(attach)
+    add_trust_flag(attach)
     attach.set_defaults(run=_attach)
     stop = commands.add_parser("stop", help="stop a running swarm")
     add_session_argument(stop)

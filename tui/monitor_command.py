@@ -116,9 +116,10 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     remarks(console).print("opening the monitor", style="dim")  # its libraries take seconds on a busy machine
     import uvloop
 
+    from core.commands.trust import confirm_trust
     from core.gateway.live_venue import confirm_live
-    from core.launch.start import check_data, start_swarm, take_from_exchange
-    from core.runtime.session import create_session, running_sessions, sessions_root, stop_session
+    from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
+    from core.runtime.session import running_sessions, sessions_root, stop_session
     from core.strategy.load import check_strategies
     from tui.keys import own_keys, parse_keys
     from tui.tour import is_first_start
@@ -137,6 +138,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
         started = session.running() is None
         if started:
+            confirm_trust(session, getattr(arguments, "trust", False), console)
             check_data(session.settings(to_run=True), session.instruments())
             confirm_live(session.settings(to_run=True), arguments.live)
             start_swarm(session.settings(to_run=True), owned=False, session=session, live=arguments.live)
@@ -153,7 +155,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         traded = check_data(settings, say=say)
         confirm_live(settings, arguments.live)
         settings, traded = take_from_exchange(settings, traded, say)
-        session = create_session(settings, arguments.session, traded)
+        session = new_session(settings, arguments.session, traded, console)
         start_swarm(settings, owned=False, session=session, live=arguments.live)
         started = True
     if notice:

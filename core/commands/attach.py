@@ -19,6 +19,16 @@ def add_place_arguments(attach: argparse.ArgumentParser) -> None:
     add_session_argument(attach, RUNNING, word=False)
 
 
+def add_trust_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--trust` to a command that may restart a stopped session."""
+    parser.add_argument(
+        "--trust",
+        action="store_true",
+        default=argparse.SUPPRESS,  # A sub-command's default would undo the flag given before it.
+        help="restart a session from elsewhere without asking, although it runs its own code or contacts its addresses",
+    )
+
+
 def add_remote_flags(attach: argparse.ArgumentParser) -> None:
     """What says where a swarm of another machine is, and who asks."""
     attach.add_argument(

@@ -21,13 +21,13 @@ from core.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Pla
 from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
-from core.launch.start import start_swarm
+from core.launch.start import new_session, start_swarm
 from core.model.records import own_switches
 from core.model.toggles import SWITCH_OF_KEY
 from core.report.experiment_words import progress_lines
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
-from core.runtime.session import Session, SessionError, create_session, machine
+from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import Settings
 
 FIRST_CYCLES = 30
@@ -80,7 +80,7 @@ async def _run(
     started = None
     own = session is None
     if session is None:
-        session = create_session(settings)
+        session = new_session(settings, console=console)
         started = start_swarm(settings, owned=True, session=session)
     client = SwarmClient(session, owns_swarm=own)
     states: list[ExperimentState] = []

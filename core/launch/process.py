@@ -18,6 +18,7 @@ from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.session import Session
+from core.runtime.session_use import in_use
 
 Ready = Callable[[], None]
 
@@ -32,7 +33,8 @@ def run_process(
     recorder keeps to `recording_mb_max` where it is given, else to the session's.
     """
     write_plain_errors()
-    uvloop.run(_run(name, session, owned, listen, recording_mb_max))
+    with in_use(session.directory):
+        uvloop.run(_run(name, session, owned, listen, recording_mb_max))
 
 
 async def _run(name: str, session: Session, owned: bool, listen: str | None, recording_mb_max: int | None) -> None:

@@ -14,7 +14,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from core.analysis.statistics import span_summary
 from core.launch.cycle_goal import CycleGoal
-from core.launch.start import StartedSwarm, start_swarm, why_it_stopped
+from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
 from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults
 from core.model.toggles import parse_toggles
@@ -22,7 +22,7 @@ from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.kernel_compiling import CAPTION
 from core.runtime.output_file import write_json
-from core.runtime.session import SessionError, create_session, machine
+from core.runtime.session import SessionError, machine
 from core.runtime.settings import Settings
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ async def run_cycles(
     `start_swarm`; `traded`: see `create_session`.
     """
     settings = settings.model_copy(update={"cycles": cycles})
-    session = create_session(settings, session_directory, traded)
+    session = new_session(settings, session_directory, traded, console)
     began_s = time.time()
     started = start_swarm(settings, owned=True, session=session, live=live)
     # The swarm starts meanwhile.

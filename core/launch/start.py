@@ -11,12 +11,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rich.console import Console
+
 from core.gateway.live_venue import give_leave
 from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
+from core.model.records import Severity
+from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.module_command import ONE_THREAD, module_command
+from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SupervisorStatus, create_session
 from core.runtime.settings import ConfigError, Settings
 
@@ -41,6 +46,24 @@ class StartedSwarm:
         await asyncio.to_thread(self.supervisor.wait)
 
 
+def new_session(
+    settings: Settings,
+    directory: Path | None = None,
+    traded: Instruments | OpenedMarket | None = None,
+    console: Console | None = None,
+) -> Session:
+    """Create a session as `create_session` does. One without a `directory` replaces the oldest stored sessions
+    (`kept_sessions`), whose names go to `console` and to the new session's events.
+    """
+    sentences = prune_sessions(settings.kept_sessions) if directory is None else []
+    for sentence in sentences:
+        remarks(console or PlainConsole(stderr=True)).print(sentence, highlight=False, markup=False, soft_wrap=True)
+    session = create_session(settings, directory, traded)
+    for sentence in sentences:
+        session.add_event(Severity.INFO, "session", sentence)
+    return session
+
+
 def start_swarm(settings: Settings, *, owned: bool, session: Session | None = None, live: bool = False) -> StartedSwarm:
     """Create a session (unless one is given) and start its supervisor.
 
@@ -55,7 +78,7 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
 
         transport_settings(settings)  # refuses a library that no process would find
     if session is None:
-        session = create_session(settings)
+        session = new_session(settings)
     give_leave(session, settings, live)
     refuse_taken_ports(session, settings)
     command = module_command("core.launch.processes", str(session.directory), *(["--owned"] if owned else []))

@@ -26,6 +26,7 @@ from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_i
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
+from core.runtime.session_use import in_use
 from core.runtime.settings import Settings
 
 STOP_GRACE_S = 5.0
@@ -434,7 +435,7 @@ def main(directory: Path, *, owned: bool, forking: Forking | None = None) -> Non
     supervisor runs it already."""
     session = Session(directory)
     try:
-        with session.supervised():
+        with in_use(directory), session.supervised():
             try:
                 asyncio.run(_main(session, owned, forking))
             except Exception as error:

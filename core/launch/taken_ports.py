@@ -6,8 +6,9 @@ import socket
 import time
 from typing import Final
 
-from core.runtime.session import GATEWAY_ID, LOOPBACK, Session, SessionError
+from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import Settings
+from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 LET_GO_S: Final = 5.0
 """Processes of a supervisor that was killed a moment ago end by themselves, and let go of their ports."""
@@ -20,22 +21,29 @@ def refuse_taken_ports(session: Session, settings: Settings) -> None:
     addresses = [(entry.name, *entry.address) for entry in entries if entry.address is not None]
     deadline_s = time.monotonic() + LET_GO_S
     for name, host, port in addresses:
-        if host == LOOPBACK and not _is_free(socket.SOCK_DGRAM, port, deadline_s):
+        if host not in (IPV4, IPV6):
+            continue
+        if not has_address(host):
+            raise SessionError(
+                f"{name} listens on {host}, an address that this machine lacks; bring the loopback up, "
+                "or start a new session"
+            )
+        if not _is_free(socket.SOCK_DGRAM, host, port, deadline_s):
             raise SessionError(f"another program has UDP port {port} of {name}; end it, or start a new session")
     for port in [settings.http_port + node for node in nodes] if settings.http_port else []:
-        if not _is_free(socket.SOCK_STREAM, port, deadline_s):
+        if not _is_free(socket.SOCK_STREAM, loopback(), port, deadline_s):
             raise SessionError(
                 f"http_port = {settings.http_port}: another program has port {port}; choose another http_port"
             )
 
 
-def _is_free(kind: socket.SocketKind, port: int, deadline_s: float) -> bool:
+def _is_free(kind: socket.SocketKind, host: str, port: int, deadline_s: float) -> bool:
     while True:
-        with socket.socket(socket.AF_INET, kind) as sock:
+        with socket.socket(family_of(host), kind) as sock:
             if kind is socket.SOCK_STREAM:  # as the node does: an old connection that lingers is no obstacle
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                sock.bind((LOOPBACK, port))
+                sock.bind((host, port))
             except OSError:
                 if time.monotonic() > deadline_s:
                     return False

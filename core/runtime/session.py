@@ -15,23 +15,25 @@ import signal
 import socket
 import time
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, replace
 from importlib import metadata
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-import platformdirs
+import msgspec
+import psutil
 
 from core.market.spec import Instruments
 from core.model.records import EventRow, Fault, Severity
+from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.settings import Settings, read_settings, write_settings
 from core.runtime.strategy_source import StrategySource, strategy_sources
+from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry
 from net.storage.files import replace_file
+from net.transport.loopback import family_of, loopback
 
 if TYPE_CHECKING:
-    from _typeshed import DataclassInstance
-
     from core.market.live.opening import OpenedMarket
 
 GATEWAY_ID = 100
@@ -55,7 +57,13 @@ EVENTS_BYTES_MAX = 4_000_000
 
 EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder keep no more of them"
 
-KEPT_SESSIONS = 10
+KEPT_SESSIONS: int = Settings.model_fields["kept_sessions"].default
+
+JSON_BYTES_MAX = 8 * MIB
+"""Limit for each JSON file that describes a session; the largest lists its instruments."""
+
+
+Stored = TypeVar("Stored")
 
 
 class SessionError(RuntimeError):
@@ -87,6 +95,18 @@ class SupervisorStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class _StoredInstruments:
+    """The contents of `instruments.json`. A size is null if the instruments do not share one."""
+
+    symbols: tuple[str, ...]
+    tick_size: float | None
+    lot_size: float | None
+    tick_sizes: tuple[float, ...] = ()
+    lot_sizes: tuple[float, ...] = ()
+    order_lots: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Session:
     """Paths of one session directory."""
 
@@ -109,12 +129,11 @@ class Session:
         """What the session trades, as its data said when it was created. None for a session of release 0.1, which
         stored nothing about it.
         """
-        values = _read_json(self.instruments_file)
-        if values is None:
+        stored = _read_json(self.instruments_file, _StoredInstruments)
+        if stored is None:
             return None
-        sizes = (values["tick_size"] or math.nan, values["lot_size"] or math.nan)
-        own = (tuple(values.get(name, ())) for name in ("tick_sizes", "lot_sizes", "order_lots"))
-        return Instruments(tuple(values["symbols"]), *sizes, *own)
+        sizes = (stored.tick_size or math.nan, stored.lot_size or math.nan)
+        return Instruments(stored.symbols, *sizes, stored.tick_sizes, stored.lot_sizes, stored.order_lots)
 
     @property
     def market_folder(self) -> Path:
@@ -163,6 +182,17 @@ class Session:
     def key_file(self, name: str) -> Path:
         return self.directory / "keys" / f"{name}.key"
 
+    def was_created_here(self) -> bool:
+        """Whether this user created the session, in this directory (`core.runtime.trust`)."""
+        try:
+            return trust_marker(self.directory, self._birthmark()).exists()
+        except (OSError, ValueError):
+            return False
+
+    def _birthmark(self) -> bytes:
+        """A secret that tells this session from another one that is later unpacked in the same directory."""
+        return read_text(self.key_file("gateway"), MIB).encode()
+
     def started_file(self, name: str) -> Path:
         """There once this process has run: it outlives a lost disk, beside the key."""
         return self.directory / "keys" / f"{name}.started"
@@ -210,7 +240,7 @@ class Session:
 
     def machine(self) -> dict[str, Any]:
         """What the session was made on (`core.runtime.session.machine`); empty for one that does not say."""
-        return dict(_read_json(self.machine_file) or {})
+        return _read_json(self.machine_file, dict[str, Any]) or {}
 
     @property
     def nodes_file(self) -> Path:
@@ -218,7 +248,7 @@ class Session:
 
     def wanted_nodes(self) -> tuple[int, ...]:
         """The nodes that the supervisor keeps running: the first members, until somebody is admitted or removed."""
-        nodes = _read_json(self.nodes_file)
+        nodes = _read_json(self.nodes_file, list[int])
         return tuple(range(self.settings().nodes)) if nodes is None else tuple(sorted(set(nodes)))
 
     def want_nodes(self, nodes: tuple[int, ...]) -> None:
@@ -231,7 +261,7 @@ class Session:
 
     def read_faults(self) -> dict[int, Fault]:
         """The faults that operators switched on, by node."""
-        return {int(node): Fault(fault) for node, fault in (_read_json(self.faults_file) or {}).items()}
+        return _read_json(self.faults_file, dict[int, Fault]) or {}
 
     def set_fault(self, node: int, fault: Fault) -> None:
         """Note that a node does wrong on purpose, or no more: every monitor on this machine says so."""
@@ -267,13 +297,9 @@ class Session:
     def read_swarm(self) -> SupervisorStatus | None:
         """The supervisor's last word; None where none was written, or none that the machine's end has left whole."""
         try:
-            values = _read_json(self.swarm_file)
+            return _read_json(self.swarm_file, SupervisorStatus)
         except SessionError:
             return None
-        if values is None:
-            return None
-        values["processes"] = tuple(ProcessState(**_known(ProcessState, each)) for each in values["processes"])
-        return SupervisorStatus(**_known(SupervisorStatus, values))
 
     def running(self) -> SupervisorStatus | None:
         """The swarm's state if its supervisor is alive."""
@@ -311,7 +337,7 @@ class Session:
         try:
             with self.events_file.open("rb") as file:
                 file.seek(offset)
-                data = file.read()
+                data = file.read(2 * EVENTS_BYTES_MAX)  # Only a damaged file is that long.
         except FileNotFoundError:
             return [], offset
         whole = data[: data.rfind(b"\n") + 1]
@@ -319,20 +345,20 @@ class Session:
         return [event for event in found if event is not None], offset + len(whole)
 
 
-def _read_json(path: Path) -> Any:
-    """None where there is no such file. Raises SessionError where what is in it was cut short."""
+def _read_json(path: Path, shape: type[Stored]) -> Stored | None:
+    """Return None if there is no such file. Fields that a later release added are ignored.
+
+    Raises SessionError if the file was cut short, has another shape or exceeds a limit.
+    """
     try:
-        return json.loads(path.read_text(encoding="utf-8"))
+        values = parse_json(read_text(path, JSON_BYTES_MAX, "a session's file"), path)
+        return msgspec.convert(values, shape, str_keys=True)
     except FileNotFoundError:
         return None
-    except ValueError:
+    except LimitError as error:
+        raise SessionError(f"{error}; remove it, or start a new session") from None
+    except (ValueError, msgspec.ValidationError):
         raise SessionError(f"{path} is damaged; remove it, or start a new session") from None
-
-
-def _known(kind: type[DataclassInstance], values: dict[str, Any]) -> dict[str, Any]:
-    """Without what a later release added."""
-    names = {field.name for field in fields(kind)}
-    return {name: value for name, value in values.items() if name in names}
 
 
 def _line(severity: Severity, source: str, text: str) -> bytes:
@@ -343,25 +369,23 @@ def _line(severity: Severity, source: str, text: str) -> bytes:
 def _event(line: bytes) -> EventRow | None:
     """None for a line that a full disk or a killed process cut short, with whatever was written behind it."""
     try:
-        r = json.loads(line)
-        return EventRow(r["time_ns"], Severity(r["severity"]), r["source"], r["text"])
-    except (ValueError, KeyError, TypeError):
+        r = parse_json(line)
+        return msgspec.convert(r, EventRow)
+    except (ValueError, msgspec.ValidationError):
         return None
 
 
 def is_alive(pid: int, marker: str) -> bool:
     """Whether process `pid` runs and has `marker` on its command line (a recycled pid does not)."""
     try:
-        command = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-    except OSError:
+        return marker in psutil.Process(pid).cmdline()
+    except (psutil.Error, OSError, ValueError, OverflowError):
         return False
-    return marker.encode() in command
 
 
 def sessions_root() -> Path:
     """Where sessions live: `TRADETUI_HOME`, else the user's state directory; resolved, as a `Session` is."""
-    home = os.environ.get("TRADETUI_HOME")
-    return ((Path(home) if home else platformdirs.user_state_path("tradetui")) / "sessions").resolve()
+    return (home_directory() / "sessions").resolve()
 
 
 _SESSION_PORTS = range(20_000, 32_768)
@@ -379,9 +403,9 @@ def free_udp_ports(count: int) -> list[int]:
         for port in random.sample(_SESSION_PORTS, len(_SESSION_PORTS)):
             if len(ports) == count:
                 return ports
-            sockets.append(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+            sockets.append(socket.socket(family_of(loopback()), socket.SOCK_DGRAM))
             with contextlib.suppress(OSError):
-                sockets[-1].bind((LOOPBACK, port))
+                sockets[-1].bind((loopback(), port))
                 ports.append(port)
         raise SessionError(f"{count} free UDP ports are wanted, of {_SESSION_PORTS} {len(ports)} are free")
     finally:
@@ -398,15 +422,12 @@ def create_session(
     (`core.launch.start.check_data`). Raises SessionError where the directory already holds a session, or cannot be
     written, and MarketDataError where the exchange of a live market does not answer.
     """
-    is_named = directory is not None
     if directory is None:
         directory = sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
     session = Session(directory.resolve())
     strategies = _strategy_code(settings)
     was_there = os.path.lexists(directory)
     try:
-        if not is_named:
-            _drop_old_sessions()
         if session.settings_file.exists():
             raise SessionError(f"{directory} already holds a session; choose another --session or attach to it")
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -420,6 +441,9 @@ def create_session(
             f"no session can be made in {directory}: {error.strerror}; name a folder that can be written, "
             "by --session for this one, by TRADETUI_HOME for all"
         ) from None
+    if not session.directory.is_relative_to(home_directory()):
+        with contextlib.suppress(OSError):  # Without the marker, a restart asks first.
+            set_trust_marker(session.directory, session._birthmark())
     return session
 
 
@@ -454,7 +478,7 @@ def _fill(session: Session, settings: Settings, opened: Instruments | OpenedMark
     entries = []
     for (identity_id, name, role), port in zip(names, ports, strict=True):
         identity = Identity.load_or_create(session.key_file(name), identity_id)
-        address = None if port is None else (LOOPBACK, port)
+        address = None if port is None else (loopback(), port)
         entries.append(RosterEntry(identity_id, name, role, identity.public_key, address))
     Roster(entries).save(session.roster_file)
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
@@ -465,23 +489,6 @@ def _fill(session: Session, settings: Settings, opened: Instruments | OpenedMark
         stored = {name: None if value is math.nan else value for name, value in asdict(traded).items()}
         session.instruments_file.write_text(json.dumps(stored) + "\n", encoding="utf-8")
     write_settings(settings, session.settings_file)
-
-
-def _drop_old_sessions() -> None:
-    """Keep the newest sessions; a running one is never touched."""
-    root, now_s = sessions_root(), time.time()
-
-    def age(path: Path) -> tuple[bool, float]:
-        made_s = path.stat().st_mtime
-        return made_s <= now_s, made_s  # one of a time to come was made before the clock was set back
-
-    try:
-        found = sorted((path for path in root.glob("*") if (path / "session.toml").exists()), key=age)
-    except FileNotFoundError:  # another command drops them
-        return
-    for path in found[: -KEPT_SESSIONS or None]:
-        if Session(path).running() is None:
-            shutil.rmtree(path, ignore_errors=True)
 
 
 def running_sessions() -> list[Session]:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from core.launch.start import new_session
 from core.market.errors import MarketDataError
 from core.market.load import load_market
 from core.market.spec import Instruments
@@ -71,14 +72,13 @@ def test_a_running_session_below_a_relative_home_is_found_and_not_dropped_as_old
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TRADETUI_HOME", "home")
-    monkeypatch.setattr("core.runtime.session.KEPT_SESSIONS", 1)
     assert sessions_root().is_absolute()
     assert running_sessions() == [running]
     os.utime(running.directory, (0, 0))
     newer = sessions_root() / "two"
     newer.mkdir()
     write_settings(load_settings(), newer / "session.toml")
-    create_session(load_settings())
+    new_session(load_settings(kept_sessions=1))
     assert running.settings_file.exists()
 
 
@@ -86,11 +86,10 @@ def test_after_the_clock_was_set_back_the_sessions_of_before_go_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
-    monkeypatch.setattr("core.runtime.session.KEPT_SESSIONS", 2)
     made = [create_session(load_settings(), sessions_root() / name) for name in ("a", "b", "c")]
     for session, ahead_s in zip(made, (3_600, 7_200, -60), strict=True):
         os.utime(session.settings_file.parent, (time.time() + ahead_s,) * 2)
-    create_session(load_settings())
+    new_session(load_settings(kept_sessions=2))
     assert [session.directory.exists() for session in made] == [False, True, True]
 
 

@@ -1,0 +1,110 @@
+"""`tradetui sessions`: lists the stored sessions, and removes them on request."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+from rich.table import Column, Table
+
+from core.commands.session_argument import named_session, session_directory
+from core.runtime.consoles import print_error, remarks
+from core.runtime.output_file import add_json_flag, write_json
+from core.runtime.plain_text import age, plain
+from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.runtime.retention import StoredSession
+
+_DAY_S = 86_400
+
+
+def add_sessions_command(commands: Any) -> None:
+    """Add `sessions` to an argparse sub-parser collection."""
+    sessions = commands.add_parser("sessions", help="list stored sessions with age, size and state; remove sessions")
+    add_json_flag(sessions)
+    sessions.set_defaults(run=_list)
+    remove = sessions.add_subparsers(dest="action", metavar="ACTION").add_parser(
+        "remove", help="delete stopped sessions with their logs, journals and recordings"
+    )
+    remove.add_argument("names", nargs="*", metavar="SESSION", help="names of the sessions, as listed")
+    remove.add_argument(
+        "--older-than-days", type=float, metavar="N", help="in place of names: every stopped session older than this"
+    )
+    remove.add_argument("--force", action="store_true", help="also delete sessions that traded at an outside venue")
+    remove.set_defaults(run=_remove)
+
+
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    from core.runtime.retention import stored_sessions
+    from core.runtime.session import sessions_root
+
+    numbers = (Column(name, justify="right") for name in ("age", "size, MB"))
+    table = Table(Column("session", overflow="fold"), *numbers, "state", "venue", box=None)
+    rows = []
+    for each in stored_sessions():
+        name, size_bytes = each.directory.name, each.size_bytes()
+        table.add_row(plain(name), _age(each.age_s), f"{size_bytes / 1e6:,.1f}", each.state, each.venue)
+        rows.append(
+            {"name": name, "directory": str(each.directory), "age_s": each.age_s, "size_bytes": size_bytes}
+            | {"state": each.state, "venue": each.venue}
+        )
+    if rows:
+        console.print(table)
+    count = f"{len(rows) or 'no'} session{'' if len(rows) == 1 else 's'}"
+    remarks(console).print(f"{count} in {sessions_root()}", style="dim", highlight=False)
+    if arguments.json is not None:
+        write_json(arguments.json, {"sessions": rows})
+    return 0
+
+
+def _age(age_s: float) -> str:
+    if age_s < 0:
+        return "unknown"
+    return age(age_s) if age_s < 2 * _DAY_S else f"{age_s // _DAY_S:.0f} days"
+
+
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    from core.runtime.retention import remove_session
+    from core.runtime.session import SessionError
+
+    code = 0
+    for stored in _chosen(arguments.names, arguments.older_than_days):
+        name = stored.directory.name
+        try:
+            if stored.is_active or stored.is_disposable or arguments.force:
+                remove_session(stored)
+                console.print(f"{name}: removed", highlight=False)
+                continue
+            traded = "traded" if stored.venue == "outside" else "may have traded"
+            reason = f"{name} {traded} at an outside venue and holds the order journal; add --force to remove it"
+        except SessionError as error:
+            reason = str(error)
+        if arguments.names or stored.is_disposable:
+            print_error(reason, console)
+            code = 2
+        else:
+            remarks(console).print(f"kept: {reason}", highlight=False)
+    return code
+
+
+def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
+    """Resolve every name before anything is removed, so that a typing error removes nothing."""
+    from core.runtime.retention import stored_sessions
+    from core.runtime.session import SessionError, sessions_root
+
+    if bool(names) == (older_than_days is not None):
+        raise ConfigError("give either the names of sessions or --older-than-days N; `tradetui sessions` lists them")
+    stored = {each.directory: each for each in stored_sessions()}
+    if older_than_days is not None:
+        if not older_than_days >= 0:
+            raise ConfigError(f"--older-than-days {older_than_days:g}: must be 0 or more")
+        return [each for each in stored.values() if each.age_s > older_than_days * _DAY_S]
+    directories = dict.fromkeys(named_session(session_directory(name)).directory for name in names)
+    for directory in directories:
+        if directory not in stored:
+            raise SessionError(
+                f"{directory} is not in {sessions_root()} and may hold other files of yours; delete it by hand"
+            )
+    return [stored[directory] for directory in directories]

@@ -1,0 +1,47 @@
+"""The question that `tradetui attach` asks before it restarts a session from elsewhere."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Callable
+
+from rich.console import Console
+
+from core.runtime.plain_text import plain
+from core.runtime.session import Session, SessionError
+from core.runtime.trust import remember_consent, untrusted_actions
+
+
+def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callable[[str], str] | None = None) -> None:
+    """List what restarting `session` would run, and return once the user has agreed. `agreed` is `--trust`.
+
+    Raises SessionError if the answer is no, or if there is no terminal to ask on.
+    """
+    actions = untrusted_actions(session)
+    if not actions:
+        return
+    place = shlex.quote(str(session.directory))
+    if not agreed and ask is None and not sys.stdin.isatty():
+        # The list is left out because this may be a served page, which never shows the alert command.
+        raise SessionError(
+            f"{session.directory.name} is not a trusted session, and restarting it would run code or contact "
+            f"addresses that it names; run `tradetui attach {place}` in a terminal to review them"
+        )
+    lines = [f"{session.directory} is not a trusted session. Restarting it would, with your permissions:"]
+    lines += [f"  - {action.text}" for action in actions]
+    for line in lines:
+        console.print(plain(line), highlight=False, markup=False, soft_wrap=True)
+    if not agreed and not _says_yes(ask or input):
+        raise SessionError(f"nothing was started; `tradetui replay {place}` shows the session without running it")
+    try:
+        remember_consent(session, actions)
+    except OSError as error:
+        console.print(f"the answer could not be saved, so you will be asked again: {error}", style="yellow")
+
+
+def _says_yes(ask: Callable[[str], str]) -> bool:
+    try:
+        return ask("Trust this session and restart it? [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:
+        return False

@@ -1,0 +1,36 @@
+"""The user's tradetui folder: it holds sessions, themes and the record of which sessions are trusted."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+from pathlib import Path
+
+import platformdirs
+
+
+def home_directory() -> Path:
+    """Return `TRADETUI_HOME`, or else the user's state directory, with links resolved."""
+    home = os.environ.get("TRADETUI_HOME")
+    return (Path(home) if home else platformdirs.user_state_path("tradetui")).resolve()
+
+
+def trust_marker(directory: Path, evidence: bytes) -> Path:
+    """Return the file whose existence says that the session in `directory` is trusted while `evidence` is unchanged.
+
+    The file is outside the session, so a session cannot vouch for itself.
+    """
+    return home_directory() / "trusted" / hashlib.sha256(os.fsencode(directory) + b"\0" + evidence).hexdigest()
+
+
+def set_trust_marker(directory: Path, evidence: bytes) -> None:
+    """Create the file of `trust_marker`, and drop the markers of sessions that are gone. Raises OSError."""
+    marker = trust_marker(directory, evidence)
+    marker.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    for other in marker.parent.iterdir():
+        with contextlib.suppress(OSError):  # Another command dropped it first.
+            # An empty marker is still being written.
+            if (named := other.read_bytes()) and not os.path.isdir(named):
+                other.unlink()
+    marker.write_bytes(os.fsencode(directory))

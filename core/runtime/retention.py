@@ -1,0 +1,126 @@
+"""Lists the sessions below the home directory, and removes old ones.
+
+Automatic removal never touches a session that is in use, or one that traded at an outside venue: its journal is the
+only local record of real orders. A session whose settings cannot be read may be such a one, so it is kept too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from core.runtime.session import Session, SessionError, sessions_root
+from core.runtime.session_use import OtherProcesses, exclusive
+from core.runtime.settings import ConfigError, read_toml
+
+State = Literal["running", "in use", "stopped", "failed"]
+Venue = Literal["embedded", "outside", "unknown"]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSession:
+    """One session below the home directory."""
+
+    directory: Path
+    age_s: float
+    """Time since it last started or stopped. Negative if the clock was set back since."""
+    state: State
+    """`running` has a supervisor; `in use` has none, but a process started by hand or a monitor."""
+    venue: Venue
+
+    @property
+    def is_active(self) -> bool:
+        return self.state in ("running", "in use")
+
+    @property
+    def is_disposable(self) -> bool:
+        """Whether it may be removed without the user naming it."""
+        return not self.is_active and self.venue == "embedded"
+
+    def size_bytes(self) -> int:
+        """Add up the sizes of its files."""
+        total = 0
+        for folder, _, files in os.walk(self.directory):
+            for name in files:
+                with contextlib.suppress(OSError):  # A running swarm replaces files.
+                    total += os.lstat(os.path.join(folder, name)).st_size
+        return total
+
+
+def _directories() -> list[Path]:
+    """A link points to a session that the user keeps elsewhere, so it does not count."""
+    return [file.parent for file in sessions_root().glob("*/session.toml") if not file.parent.is_symlink()]
+
+
+def stored_sessions() -> list[StoredSession]:
+    """Return the sessions below the home directory, newest first."""
+    others, found = OtherProcesses(), []
+    for directory in _directories():
+        with contextlib.suppress(FileNotFoundError):  # Another command is removing it.
+            session, age_s = Session(directory), time.time() - directory.stat().st_mtime
+            found.append(StoredSession(directory, age_s, _state(session, others), _venue(session)))
+    # A session dated in the future was made before the clock was set back, so it is older than the rest.
+    return sorted(found, key=lambda each: (each.age_s < 0, each.age_s))
+
+
+def _state(session: Session, others: OtherProcesses) -> State:
+    if session.running() is not None:
+        return "running"
+    with contextlib.suppress(PermissionError), exclusive(session.directory) as free:
+        if not free:
+            return "in use"
+    if others.use(session.directory):
+        return "in use"
+    last = session.read_swarm()
+    return "failed" if last is not None and last.phase.startswith("failed") else "stopped"
+
+
+def _venue(session: Session) -> Venue:
+    try:
+        settings = read_toml(session.settings_file)
+    except ConfigError:
+        return "unknown"
+    if settings.get("venue_address"):
+        return "outside"
+    # The settings may have been edited or cut short since: a journal without a venue's folder was filled elsewhere.
+    has_journal = any(session.directory.glob("gateway/*.sqlite"))
+    return "unknown" if has_journal and not (session.directory / "venue").is_dir() else "embedded"
+
+
+def remove_session(stored: StoredSession) -> None:
+    """Delete a session's directory. Raises SessionError if it is in use or cannot be deleted."""
+    directory = stored.directory
+    try:
+        with exclusive(directory) as free:
+            if stored.is_active or not free:
+                raise SessionError(
+                    f"{directory.name} is in use; end its processes first, with `tradetui stop {directory.name}` "
+                    "or where they were started"
+                )
+            shutil.rmtree(directory)
+    except OSError as error:
+        raise SessionError(f"{directory} could not be removed completely: {error}") from None
+
+
+def prune_sessions(kept: int) -> list[str]:
+    """Remove the disposable sessions beyond the newest `kept`; 0 keeps all. Return sentences that say what happened."""
+    if not kept or len(_directories()) <= kept:
+        return []
+    removed, sentences = [], []
+    for stored in [each for each in stored_sessions() if each.is_disposable][kept:]:
+        try:
+            remove_session(stored)
+        except SessionError as error:
+            if stored.directory.exists():  # Otherwise another start removed it, and reports that.
+                sentences.append(str(error))
+        else:
+            removed.append(stored.directory.name)
+    if removed:
+        count = f"{len(removed)} old session{'s' if len(removed) > 1 else ''}"
+        sentences.append(f"removed {count} (kept_sessions = {kept}; 0 keeps all): {', '.join(removed)}")
+    return sentences

@@ -1,0 +1,67 @@
+"""Finds out whether any process still uses a session directory, however that process was started.
+
+Each process of a swarm holds a shared lock on the directory. The lock is visible across users and containers, and the
+system releases it however the process ends. Monitors and processes of earlier releases hold no lock; they are found by
+their command lines and open files.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+
+
+@contextlib.contextmanager
+def _opened(directory: Path) -> Iterator[int]:
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def in_use(directory: Path) -> Iterator[None]:
+    """Protect the session from removal while the block runs."""
+    with _opened(directory) as descriptor:
+        with contextlib.suppress(OSError):  # On a file system without locks, `OtherProcesses` still finds the process.
+            fcntl.flock(descriptor, fcntl.LOCK_SH)
+        yield
+
+
+@contextlib.contextmanager
+def exclusive(directory: Path) -> Iterator[bool]:
+    """Yield False if a process is within `in_use`. Otherwise yield True and keep such processes waiting."""
+    with _opened(directory) as descriptor:
+        free = True
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            free = not isinstance(error, BlockingIOError)  # Other errors come from a file system without locks.
+        yield free
+
+
+class OtherProcesses:
+    """The paths that other Python processes named on their command lines, or had open, when this object was made."""
+
+    def __init__(self) -> None:
+        self._names: set[str] = set()
+        self._folders: set[Path] = set()
+        # A wrapper such as `timeout` repeats the arguments of this very command.
+        own = {os.getpid(), *(parent.pid for parent in psutil.Process().parents())}
+        for process in psutil.process_iter():
+            with contextlib.suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
+                words = process.cmdline()
+                if process.pid in own or not any("python" in word.lower() or "tradetui" in word for word in words[:2]):
+                    continue
+                self._names.update(Path(word.rpartition("=")[2]).name for word in words)
+                self._folders.update(folder for file in process.open_files() for folder in Path(file.path).parents)
+
+    def use(self, directory: Path) -> bool:
+        """Whether one of the processes refers to the session in `directory`."""
+        return directory in self._folders or directory.name in self._names

@@ -1,0 +1,128 @@
+"""Old sessions are removed only if nothing can be lost with them, and never silently."""
+
+import contextlib
+import io
+import json
+import os
+import subprocess
+import sys
+import time
+
+import pytest
+from rich.console import Console
+
+from core.launch.start import new_session
+from core.runtime.session import SessionError, sessions_root
+from core.runtime.session_use import in_use
+from core.runtime.settings import ConfigError, load_settings, write_settings
+from tui.commands import build_parser
+
+OUTSIDE = "ws://127.0.0.1:9/ws-api/v3"
+
+
+@pytest.fixture(autouse=True)
+def _home(tmp_path, monkeypatch):
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+def stored(name, days, *files, **settings):
+    directory = sessions_root() / name
+    directory.mkdir(parents=True)
+    write_settings(load_settings(**settings), directory / "session.toml")
+    for file in files:
+        (directory / file).parent.mkdir(exist_ok=True)
+        (directory / file).write_bytes(bytes(1_000_000))
+    os.utime(directory, (time.time() - days * 86_400 - 60,) * 2)
+    return directory
+
+
+def start(**settings):
+    said = io.StringIO()
+    return new_session(load_settings(**settings), console=Console(file=said)), said.getvalue()
+
+
+def command(*words):
+    arguments, said = build_parser().parse_args(["sessions", *map(str, words)]), io.StringIO()
+    return arguments.run(arguments, Console(file=said, width=200)), said.getvalue()
+
+
+@contextlib.contextmanager
+def python_process(code, *words):
+    script = f"{code}\nprint(flush=True)\ninput()"
+    with subprocess.Popen([sys.executable, "-c", script, *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as run:
+        run.stdout.readline()
+        yield
+        run.communicate(b"\n")
+
+
+def test_a_start_names_the_sessions_that_it_removes():
+    directories = [stored(f"day-{days}", days) for days in (1, 2, 3, 4)]
+    session, said = start(kept_sessions=2)
+    assert [each.exists() for each in directories] == [True, True, False, False]
+    assert said == "removed 2 old sessions (kept_sessions = 2; 0 keeps all): day-3, day-4\n"
+    assert [event.text for event in session.read_events()[0]] == [said.strip()]
+
+
+def test_zero_keeps_all():
+    directories = [stored(f"day-{days}", days) for days in range(12)]
+    assert start(kept_sessions=0)[1] == ""
+    assert all(each.exists() for each in directories)
+
+
+def test_a_session_that_traded_or_may_have_traded_outside_is_kept():
+    kept = [stored("outside", 30, venue_address=OUTSIDE), stored("edited", 30, "gateway/orders.sqlite")]
+    kept.append(stored("damaged", 30))
+    (kept[-1] / "session.toml").write_text('venue_address = "ws', encoding="utf-8")
+    os.utime(kept[-1], (0, 0))
+    embedded = stored("embedded", 20, "gateway/orders.sqlite", "venue/journal")
+    for days in range(10):
+        stored(f"day-{days}", days)
+    start()
+    assert all(each.exists() for each in kept)
+    assert not embedded.exists()
+
+
+def test_a_session_with_a_process_but_no_supervisor_is_kept():
+    locked, named, opened, idle = (stored(name, 30, "node-0/log") for name in ("locked", "named", "opened", "idle"))
+    stored("newest", 1)
+    with (
+        in_use(locked),
+        python_process("", f"--session={named}/"),
+        python_process(f"log = open({str(opened / 'node-0/log')!r})"),
+    ):
+        start(kept_sessions=1)
+        code, said = command("remove", "locked", "--force")
+    assert [each.exists() for each in (locked, named, opened, idle)] == [True, True, True, False]
+    assert code == 2
+    assert "locked is in use" in said
+
+
+def test_the_list_gives_age_size_state_and_venue(tmp_path):
+    stored("real", 9, "gateway/orders.sqlite", venue_address=OUTSIDE)
+    with in_use(stored("by-hand", 0)):
+        code, said = command("--json", tmp_path / "list.json")
+    assert code == 0
+    assert " ".join(said.splitlines()[2].split()) == "real 9 days 1.0 stopped outside"
+    rows = json.loads((tmp_path / "list.json").read_text(encoding="utf-8"))["sessions"]
+    assert [(row["name"], row["state"]) for row in rows] == [("by-hand", "in use"), ("real", "stopped")]
+
+
+def test_the_journal_of_an_outside_venue_is_removed_only_by_force():
+    real, paper, new = stored("real", 9, venue_address=OUTSIDE), stored("paper", 9), stored("new", 1)
+    code, said = command("remove", "--older-than-days", 7)
+    assert (code, real.exists(), paper.exists(), new.exists()) == (0, True, False, True)
+    assert "kept: real traded at an outside venue" in said
+    assert (command("remove", "real")[0], real.exists()) == (2, True)
+    assert (command("remove", "real", "--force"), real.exists()) == ((0, "real: removed\n"), False)
+
+
+def test_a_wrong_request_removes_nothing(tmp_path):
+    paper = stored("paper", 9)
+    write_settings(load_settings(), tmp_path / "session.toml")
+    with pytest.raises(SessionError, match="did you mean paper"):
+        command("remove", "paper", "papr")
+    with pytest.raises(SessionError, match="may hold other files"):
+        command("remove", "paper", tmp_path)
+    with pytest.raises(ConfigError, match="either"):
+        command("remove")
+    assert paper.exists()
