@@ -200,10 +200,10 @@ def parse_toggles(text: str) -> Toggles:
     """
     toggles = BASELINE
     for position, part in enumerate(p.strip() for p in text.split(",")):
-        if part in PRESETS:
+        if preset := PRESETS.get("optimised" if part == "optimized" else part):
             if position:
                 raise ValueError(f"toggles: preset {part!r} must come first in {text!r}")
-            toggles = PRESETS[part]
+            toggles = preset
             continue
         key, _, value = part.partition("=")
         off = key.startswith("-")

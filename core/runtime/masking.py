@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import islice
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -19,6 +20,7 @@ _PUNCTUATION: Final = ".,;:)'`…"
 """Characters that end the sentence around a URL rather than the URL."""
 _WORD: Final = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15}){0,2}\d{0,2}")
 _SHORT_CHARACTERS_MAX: Final = 7
+_SECRETS_MAX: Final = 32
 _SECRET_CHARACTERS_MIN: Final = 4
 """Shorter secrets are masked inside their URL only: elsewhere they would match ordinary text."""
 
@@ -47,16 +49,19 @@ def mask_url(url: str, *, whole_path: bool = False) -> str:
 def mask_text(text: str, *urls: str) -> str:
     """Return `text` with every URL in it masked.
 
-    Libraries also quote parts of a URL, such as its path or password alone. The secrets of `urls` are masked wherever
-    they appear.
+    Libraries also quote parts of a URL, such as its path or password alone. The secrets of `urls`, and of the first
+    URLs in `text`, are masked wherever they appear.
     """
+    quoted = (
+        [match[0].rstrip(_PUNCTUATION) for match in islice(_URL_IN_TEXT.finditer(text), 4)] if "://" in text else []
+    )
     for url in urls:
         if url:
             text = text.replace(url, mask_url(url))
-    if "://" in text:
+    if quoted:
         text = _URL_IN_TEXT.sub(_mask_match, text)
-    for url in urls:
-        for secret in _secrets(url):
+    for url in (*urls, *quoted):
+        for secret in _secrets(url)[:_SECRETS_MAX]:
             text = text.replace(secret, MASK)
     return text
 

@@ -16,12 +16,13 @@ import re
 import shlex
 import tomllib
 from collections.abc import Mapping
+from decimal import Decimal
 from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 from urllib.parse import urlsplit
 
-from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
+from pydantic import Field, ValidationError, ValidationInfo, field_serializer, field_validator, model_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from core.market.choices import EXACT, Wanted, parse_choices, parse_lots
@@ -29,7 +30,10 @@ from core.market.shipped import SHIPPED_MARKETS
 from core.model.rules import NEWEST_RULES, RULES_OF_OWN_UNITS, check_known
 from core.model.toggles import parse_toggles
 from core.runtime.disk_trouble import explained
-from core.runtime.strategy_source import parse_parameters, strategy_sources
+from core.runtime.masking import MASK, mask_text, mask_url
+from core.runtime.private_file import write_private
+from core.runtime.strategy_source import absolute_path, parse_parameters, strategy_sources
+from net import bounded
 from net.consensus.batch import BatchPolicy
 from net.consensus.membership import fast_path_possible
 from net.transport.udp import parse_links
@@ -39,124 +43,154 @@ if TYPE_CHECKING:
 
 ENVIRONMENT_PREFIX = "TRADETUI_"
 
+FILE_BYTES_MAX: Final = bounded.MIB
+VALUE_CHARACTERS_MAX: Final = 128 * bounded.KIB
+"""Enough for the lot sizes of 5,000 instruments, and for any flag or environment variable that Linux accepts."""
+NAMES_MAX: Final = 1_000
+PROBLEMS_SHOWN: Final = 10
+_INT64_MAX: Final = 2**63 - 1
+
+URL_SETTINGS: Final = ("headlines", "market_address", "venue_address")
+"""Settings that can hold a URL with secrets. `model_dump` masks them and omits `on_alert`."""
+
+_SEPARATORS: Final = {"link": ";"} | dict.fromkeys(
+    (
+        "data_reading", "lot_sizes", "toggles", "strategy", "strategy_parameters", "starting_holdings",
+        "fix_questions", "fix_order_fields", "venue_halts", "keys",
+    ),
+    ",",
+)  # fmt: skip
+"""Settings whose text is a list, with the separator of its items."""
+_PAIRS: Final = ("data_reading", "lot_sizes", "strategy_parameters", "starting_holdings", "fix_order_fields", "keys")
+"""Settings whose items are NAME=VALUE, so that a TOML table can give them."""
+
 
 class ConfigError(ValueError):
-    """A setting is wrong; the text names it, its value and what is allowed."""
+    """A setting is invalid; the message names the setting, its value and what is allowed."""
 
 
 class Settings(BaseSettings):
-    """Every setting of a swarm, with its unit last in its name."""
+    """Every setting of a swarm. A unit comes last in the name."""
 
     model_config = SettingsConfigDict(
-        env_prefix=ENVIRONMENT_PREFIX, extra="forbid", frozen=True, use_attribute_docstrings=True, validate_default=True
+        env_prefix=ENVIRONMENT_PREFIX,
+        extra="forbid",
+        frozen=True,
+        use_attribute_docstrings=True,
+        validate_default=True,
+        allow_inf_nan=False,
+        hide_input_in_errors=True,
     )
 
     nodes: Annotated[int, Field(ge=4, le=10)] = 4
-    """Node processes. Byzantine consensus tolerates one faulty node with 4 to 6, two with 7 to 9, three with 10."""
+    """Number of node processes. Byzantine consensus tolerates one faulty node of 4 to 6, two of 7 to 9, three of 10."""
     data: str = "us-stocks"
-    """Market data: `us-stocks`, `futures-ticks`, or a file or folder of your own."""
+    """Recorded market data: `us-stocks`, `futures-ticks`, or your own file or folder."""
     market: str = ""
-    """A live market in place of data: `binance:BTCUSDT,ETHUSDT`, or another exchange with the extra `ccxt`."""
+    """Live market to trade instead of `data`: `binance:BTCUSDT,ETHUSDT`; other exchanges need the extra `ccxt`."""
     step: str = "1s"
-    """Length of a step of the live market, an interval that its exchange offers: `1s`, `1m`, `1h`."""
-    market_address: str = ""
-    """Where the live market is asked, if not at its exchange: `http://HOST:PORT` of one that speaks the same."""
+    """Bar length of the live market; the exchange must offer it: `1s`, `1m`, `1h`."""
+    market_address: Annotated[str, Field(repr=False)] = ""
+    """Binance-compatible server to read the live market from instead of the exchange: `http://HOST:PORT`."""
     pace: str = "max"
-    """Market steps a second: `max`, or a rate such as `1/s` or `20/s`."""
-    cycles: Annotated[int, Field(ge=0)] = 0
-    """Trade this many cycles, then pause; 0 trades without end."""
+    """Market steps per second: `max`, or a rate such as `1/s` or `20/s`."""
+    cycles: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 0
+    """Trade this many cycles, then pause; 0: no limit."""
     data_reading: str = ""
-    """How your own data is read where its files leave it open: `gaps=carry,without=NVDA`; see docs/operations.md."""
+    """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/market-data.md."""
     lot_sizes: str = ""
-    """What the quantity of an order is a multiple of: `0.001`, or by instrument `BTCUSDT=0.00001,PEPEUSDT=1`; empty: as
-    fine as prices and cash need."""
+    """Order quantities are multiples of this: `0.001`, or per instrument `BTCUSDT=0.00001,PEPEUSDT=1`; empty: derived
+    from prices and cash."""
     toggles: str = "baseline"
-    """Toggles at the start: `baseline`, `optimised`, or keys such as `b,s,m=raft`."""
+    """Initial toggles: `baseline`, `optimised` (or `optimized`), or keys such as `b,s,m=raft`."""
     rules: Annotated[int, Field(ge=1, le=0xFFFF)] = NEWEST_RULES
-    """Version of the rules that a new session starts with; `tradetui members rules` begins newer ones."""
+    """Rules version that a new session starts with; `tradetui members rules` upgrades a running session."""
     durability: Literal["strict", "none"] = "strict"
-    """`strict` syncs votes and log entries to disk before they are sent; `none` does not, and every result says so."""
+    """`strict` syncs votes and log entries to disk before sending them; `none` does not, and results say so."""
     pattern_count: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
-    """Patterns in the library; a million of 64 steps take 1 GB in each node, and twice that while it starts."""
+    """Library size if `patterns` is empty; a million patterns of 64 steps take 1 GB per node, 2 GB at startup."""
     patterns: str = ""
     """Pattern library written by `tradetui mine`; empty: evenly spaced windows of the first 40 % of the recording."""
     strategy: str = ""
-    """Your own strategy in place of the built-in agents: `my_strategy.py`, or `MODULE:CLASS` of an installed module;
-    several with commas between them, or each with a flag of its own."""
+    """Your own strategy instead of the built-in agents: `my_strategy.py`, or `MODULE:CLASS` of an installed module. For
+    several, use commas, a TOML list or the flag repeatedly."""
     strategy_parameters: str = ""
     """Parameters of your own strategy: `fast=20,slow=60`; `tradetui parameters` changes them while it trades."""
     strategy_time_max_ms: Annotated[float, Field(ge=1, le=600_000)] = 1_000.0
-    """Your own strategy says nothing at a step for which it needs longer."""
+    """Time limit of your own strategy per step; a step that takes longer gives no signal."""
     window_steps: Annotated[int, Field(ge=8, le=252)] = 64
     """Length of a pattern and of the live window, in market steps."""
     warping_window_fraction: Annotated[float, Field(ge=0, le=1)] = 0.1
     """Sakoe-Chiba band as a fraction of the window."""
     gpu: bool = False
-    """Run the batch DTW kernel on a CUDA device where there is one; `tradetui doctor` checks it."""
-    headlines: str = "sample"
+    """Run the batch DTW kernel on a CUDA device if there is one; `tradetui doctor` checks it."""
+    headlines: Annotated[str, Field(repr=False)] = "sample"
     """`sample` (headlines written for this project), or the URL or file of an RSS or Atom feed."""
     starting_cash: Annotated[float, Field(gt=0)] = 1_000_000.0
-    """Cash at the start, in the quote currency."""
+    """Initial cash, in the quote currency."""
     account: Literal["margin", "spot"] = "margin"
-    """A `spot` account sells only what it holds, as in a live market if not set; at another venue as that says."""
+    """A `spot` account cannot sell short. It is the default for a live market; an outside venue's own type applies."""
     starting_holdings: str = ""
-    """What the account holds at the start beside cash, and at which price: `BTCUSDT=0.5@60000,ETHUSDT=2@3000`."""
+    """Initial holdings in addition to cash, with their prices: `BTCUSDT=0.5@60000,ETHUSDT=2@3000`."""
     batch_max: Annotated[int, Field(ge=1, le=256)] = 256
-    """Proposals in one message and round when batching is on."""
+    """Maximum number of proposals per message and round when batching is on."""
     batch_wait_ms: Annotated[float, Field(ge=0, le=1_000)] = 5.0
-    """Longest time that a batch waits for more proposals."""
+    """Maximum time that a batch waits for more proposals."""
     batch_policy: BatchPolicy = BatchPolicy.ADAPTIVE
-    """When a batch is sent, with batching on: `timer`, `adaptive` (as timer, but at once when idle), or `off`."""
+    """When a batch is sent if batching is on: `timer`, `adaptive` (like `timer`, but at once when idle), or `off`."""
     link: str = ""
-    """Injected between nodes and gateway: `delay=4ms,jitter=1ms,loss=0.5%`, or by pair `0-1:delay=40ms;1-2:loss=1%`."""
+    """Injected network faults between nodes and gateway: `delay=4ms,jitter=1ms,loss=0.5%`, or per pair
+    `0-1:delay=40ms;1-2:loss=1%`."""
     http_port: Annotated[int, Field(ge=0, le=65_000)] = 0
     """Node k serves plain HTTP on loopback at this port + k, for Prometheus; 0: HTTP/3 only."""
     quic: Literal["aioquic", "qh3"] = "aioquic"
-    """What carries the links of nodes and gateway: `aioquic`, or `qh3` (extra `fast`), for less processor time."""
+    """QUIC library of nodes and gateway: `aioquic`, or `qh3` (extra `fast`), which uses less CPU time."""
     congestion_control: Literal["reno", "cubic"] = "reno"
-    """Congestion control of QUIC; qh3 always uses cubic."""
+    """QUIC congestion control; qh3 always uses cubic."""
     orders_in_flight: Annotated[int, Field(ge=1, le=64)] = 8
-    """Most orders that wait for the venue at once, with parallel orders on."""
+    """Maximum number of orders awaiting the venue's response when parallel orders are on."""
     election_timeout_ms: Annotated[float, Field(ge=50, le=60_000)] = 600.0
     """A leader that is silent for this long is replaced (randomised up to twice as long)."""
     fast_path: bool = False
     """Byzantine decisions in two message delays, with 4 or 5 nodes; limits are then checked after the vote."""
     checkpoint_interval_entries: Annotated[int, Field(ge=0, le=1_000_000)] = 4_096
-    """Nodes certify their state and truncate their logs every this many entries; 0: logs grow without end."""
+    """Log entries between checkpoints, at which nodes certify their state and truncate their logs; 0: never."""
     recording_mb_max: Annotated[int, Field(ge=0, le=1_000_000)] = 500
-    """A recording of so many megabytes drops its older half, which takes half as much again meanwhile; 0: no limit."""
+    """At this size the recording drops its older half, which briefly needs 50 % more disk space. 0 turns the recorder
+    off: no replay, report or alerts."""
     gateway_protocol: Literal["binance", "fix", "ccxt"] = "binance"
     """Protocol between gateway and venue: `binance` (Spot WebSocket API), `fix` (4.4), or `ccxt` (extra `ccxt`)."""
-    venue_address: str = ""
-    """A venue in place of the session's own: `wss://HOST:PORT/PATH` (binance), `tls://HOST:PORT` (fix), `ws://` and
-    `tcp://` without encryption, `EXCHANGE:sandbox` (ccxt). Beyond this machine only a sandbox, with `--live`."""
+    venue_address: Annotated[str, Field(repr=False)] = ""
+    """Outside venue to use instead of the embedded one: `wss://HOST:PORT/PATH` (binance), `tls://HOST:PORT` (fix),
+    `ws://` or `tcp://` without encryption, `EXCHANGE` or `EXCHANGE:sandbox` (ccxt). A venue on another machine needs
+    `--live` and must be a sandbox or the exchange of `market`."""
     venue_keys: str = ""
-    """File of mode 0600 with that venue's keys as JSON (api_key, secret); empty: the environment variables
+    """JSON file of mode 0600 with the outside venue's keys (api_key, secret); empty: use the environment variables
     TRADETUI_VENUE_API_KEY and TRADETUI_VENUE_API_SECRET."""
     fix_sender: Annotated[str, Field(pattern=r"^[!-~]{1,64}$")] = "GATEWAY"
-    """Our name in the FIX session (SenderCompID)."""
+    """SenderCompID of the FIX session."""
     fix_target: Annotated[str, Field(pattern=r"^[!-~]{1,64}$")] = "TRADETUI"
-    """The venue's name in the FIX session (TargetCompID); the session's own venue takes this one."""
+    """TargetCompID of the FIX session; the embedded venue adopts it."""
     fix_logon: Literal["signature", "password", "none"] = "signature"
-    """What a FIX venue knows us by: `signature` (as tradetui's venue does), `password` (with Username), or `none`."""
+    """FIX authentication: `signature` (as tradetui's venue expects), `password` (with Username), or `none`."""
     fix_heartbeat_s: Annotated[int, Field(ge=1, le=3_600)] = 1
-    """Seconds between heartbeats of the FIX session; many venues want 30."""
+    """Heartbeat interval of the FIX session; many venues require 30."""
     fix_reset: bool = False
-    """Begin at message number 1 with each FIX Logon (ResetSeqNumFlag)."""
+    """Reset sequence numbers to 1 at each FIX Logon (ResetSeqNumFlag)."""
     fix_questions: str = "orders,trades,positions,securities"
-    """What a FIX venue answers about the account, beside the status of one order; leave out what it does not."""
+    """Account requests that the FIX venue supports in addition to order status; omit those that it does not."""
     fix_order_fields: str = ""
-    """What every FIX order carries beside its terms, such as `1=ACCOUNT,21=1`."""
+    """Extra fields for every FIX order, such as `1=ACCOUNT,21=1`."""
     venue_latency_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
-    """Injected delay of every answer of the venue; shown beside every result."""
+    """Injected delay of every venue response; shown with every result."""
     venue_jitter_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
-    """Injected: up to this much random delay on top; shown beside every result."""
+    """Injected: maximum random delay added to `venue_latency_ms`; shown with every result."""
     venue_reject_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of new orders that the venue rejects; shown beside every result."""
+    """Injected: fraction of new orders that the venue rejects; shown with every result."""
     venue_drop_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of requests to the venue, or of its answers, that are lost; shown beside every result."""
+    """Injected: fraction of venue requests or responses that are lost; shown with every result."""
     venue_disconnect_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of requests on which the venue drops the connection; shown beside every result."""
+    """Injected: fraction of requests on which the venue drops the connection; shown with every result."""
     venue_cancel_on_disconnect: bool = False
     """The venue cancels the gateway's open orders when the connection drops."""
     venue_halts: str = ""
@@ -166,13 +200,13 @@ class Settings(BaseSettings):
     venue_depth_notional: Annotated[float, Field(gt=0)] = 250_000.0
     """Depth of each level of the modelled liquidity, in the quote currency."""
     reconcile_interval_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
-    """Seconds between comparisons of journal and venue; 0: only after a reconnect or a change of leader."""
+    """Interval between reconciliations of journal and venue; 0: only after a reconnect or a change of leader."""
     order_rate_max_s: Annotated[int, Field(ge=1, le=1_000_000)] = 5_000
-    """Most orders a second; a node vetoes any beyond, by its own clock."""
+    """Maximum number of orders per second; a node vetoes the excess, by its own clock."""
     var_budget_fraction: Annotated[float, Field(gt=0, le=10)] = 0.10
     """A node vetoes an order that takes value at risk (one step, 97.5 %) beyond this fraction of equity."""
     daily_loss_fraction_max: Annotated[float, Field(gt=0, le=1)] = 0.25
-    """After a loss of this fraction of equity since the start of the UTC day, a node only lets positions be reduced."""
+    """After losing this fraction of equity since the start of the UTC day, a node only allows reducing positions."""
     clock_skew_max_ms: Annotated[float, Field(gt=0, le=60_000)] = 1_000.0
     """A node vetoes proposals whose time differs from its own clock by more than this."""
     kill_after_link_loss_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
@@ -182,23 +216,40 @@ class Settings(BaseSettings):
     fault_overlimit_node: Annotated[int, Field(ge=-1, le=9)] = -1
     """Injected fault: while this node leads, it proposes an order beyond the limits in every decision; -1: none."""
     restart_delay_ms: Annotated[float, Field(ge=0, le=60_000)] = 500.0
-    """How long the supervisor waits before it restarts a process that died."""
-    on_alert: Annotated[str, Field(exclude=True)] = ""
-    """Who is told when the swarm needs a person: a command, run without a shell, which gets the alert as JSON on
-    standard input, or the `https://…` to which it is posted; see docs/operations.md."""
+    """Delay before the supervisor restarts a process that died."""
+    on_alert: Annotated[str, Field(exclude=True, repr=False)] = ""
+    """Where alerts go: a command, run without a shell, that receives the alert as JSON on standard input, or a webhook
+    URL to which it is posted; see docs/operations.md."""
     alert_rate_max_minute: Annotated[int, Field(ge=1, le=60)] = 6
-    """Most alerts a minute that `on_alert` gets; the rest are counted."""
+    """Maximum number of alerts per minute sent to `on_alert`; the rest are only counted."""
     keys: Annotated[str, Field(exclude=True)] = ""
-    """Keys of your own in the monitor: `inject_fault=F,next_row=down n`; docs/monitor.md has the names."""
-    kept_sessions: Annotated[int, Field(ge=0)] = 10
+    """Your own key bindings in the monitor: `inject_fault=F,next_row=down n`; docs/monitor.md lists the names."""
+    kept_sessions: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 10
     """Stopped sessions to keep under TRADETUI_HOME; each start removes older ones and names them. 0 keeps all.
     Sessions that traded at an outside venue are never removed this way."""
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _normalise(cls, value: Any, info: ValidationInfo) -> Any:
+        assert info.field_name is not None
+        if cls.model_fields[info.field_name].annotation is str:
+            value = as_text(info.field_name, value)
+        if isinstance(value, str):
+            if len(value) > VALUE_CHARACTERS_MAX:
+                raise ValueError(f"is longer than {VALUE_CHARACTERS_MAX:,} characters, the limit for a setting")
+            if re.search(r"[\0\ud800-\udfff]", value):
+                raise ValueError("contains a NUL character or bytes that are not UTF-8")
+        return value
+
+    @field_serializer(*URL_SETTINGS)
+    def _mask(self, value: str) -> str:
+        return mask_url(value)
 
     @field_validator("toggles")
     @classmethod
     def _toggles_parse(cls, value: str) -> str:
         parse_toggles(value)
-        return value
+        return value.replace("optimized", "optimised")  # earlier releases must be able to read the session
 
     @model_validator(mode="after")
     def _fast_path_fits(self) -> Settings:
@@ -209,7 +260,7 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _rules_have_lots(self) -> Settings:
         if self.lot_sizes and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(f"lot_sizes needs rules {RULES_OF_OWN_UNITS}, the session is to have rules {self.rules}")
+            raise ValueError(f"lot_sizes needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}")
         return self
 
     @field_validator("rules")
@@ -221,9 +272,9 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _one_market(self) -> Settings:
         if self.market and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(f"market needs rules {RULES_OF_OWN_UNITS}, the session is to have rules {self.rules}")
+            raise ValueError(f"market needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}")
         if self.market and self.data != type(self).model_fields["data"].default:
-            raise ValueError(f"market = {self.market!r} and data = {self.data!r}: a session trades one of them")
+            raise ValueError(f"market = {self.market!r} and data = {self.data!r}: set only one of them")
         return self
 
     @field_validator("market", "step")
@@ -241,7 +292,7 @@ class Settings(BaseSettings):
     @classmethod
     def _address_is_plain(cls, value: str) -> str:
         if value and not re.fullmatch(r"https?://[^/?#@\s]+/?", value):
-            raise ValueError("want http://HOST:PORT or https://HOST")
+            raise ValueError("expected http://HOST:PORT or https://HOST")
         return value
 
     @field_validator("pace")
@@ -273,8 +324,8 @@ class Settings(BaseSettings):
     @field_validator("data", "patterns", "venue_keys")
     @classmethod
     def _path_absolute(cls, value: str) -> str:
-        # every process of the swarm must find the same file, and whoever looks at the session from another folder
-        return str(Path(value).expanduser().resolve()) if value and value not in SHIPPED_MARKETS else value
+        # Every process must find the same file, whatever its working directory.
+        return str(absolute_path(value)) if value and value not in SHIPPED_MARKETS else value
 
     @field_validator("on_alert")
     @classmethod
@@ -327,17 +378,17 @@ class Settings(BaseSettings):
         return value
 
     def all_values(self) -> dict[str, Any]:
-        """By name, with `on_alert`: others are not shown that (`model_dump`), for a web address is often a secret."""
+        """Return every setting by name, secrets included. Use `model_dump` for anything that is shown or recorded."""
         return {name: getattr(self, name) for name in type(self).model_fields}
 
     @property
     def wanted_units(self) -> Wanted:
-        """What decides the ticks and lots of a new session."""
+        """The inputs that determine the tick and lot sizes of a new session."""
         held = sum(amount * price for _, amount, price in parse_holdings(self.starting_holdings))
         return Wanted(self.starting_cash + held, parse_lots(self.lot_sizes), together=self.rules < RULES_OF_OWN_UNITS)
 
     def open_market(self) -> OpenedMarket:
-        """Ask the exchange of `market` for all that a session keeps of it. Raises MarketDataError."""
+        """Fetch the instruments and history of `market` from its exchange. Raises MarketDataError."""
         from core.market.live.live_market import parse_market
         from core.market.live.opening import open_market
 
@@ -350,26 +401,25 @@ class Settings(BaseSettings):
 
     @property
     def answer_timeout_ms(self) -> float:
-        """After this time without an answer from the venue, an order is in doubt, and the gateway asks about it."""
+        """Time without a venue response after which an order is in doubt and the gateway requests its status."""
         return 5_000 + 2 * (self.venue_latency_ms + self.venue_jitter_ms)
 
     @property
     def gateway_drain_s(self) -> float:
-        """How long a stopping gateway waits for the venue's answers to orders on the wire, and then to its questions
-        about those that got none."""
+        """How long a stopping gateway waits for responses to orders in flight, and then to its status requests."""
         return 2 * self.answer_timeout_ms / 1e3
 
     def captions(self) -> tuple[str, ...]:
-        """Settings that must stand beside every result made under them."""
+        """Describe the settings that must be shown with every result."""
         found = []
         if self.strategy:
             found.append(f"strategy {', '.join(source.name for source in strategy_sources(self.strategy))}")
         if self.market and not self.venue_address:
             found.append("paper orders")
         if self.market_address:
-            found.append(f"prices of {self.market_address}")
+            found.append(f"prices of {mask_url(self.market_address)}")
         if self.venue_address:
-            found.append(f"venue {self.venue_address}")
+            found.append(f"venue {mask_url(self.venue_address)}")
         if self.venue_latency_ms:
             found.append(f"venue latency {self.venue_latency_ms:g} ms (injected)")
         if self.venue_jitter_ms:
@@ -408,8 +458,48 @@ class Settings(BaseSettings):
         return tuple(found)
 
 
+def as_text(name: str, value: Any) -> Any:
+    """Convert a TOML number, list or table to the text that a flag would give. Other values are returned unchanged."""
+    if name in _PAIRS and isinstance(value, dict):
+        value = [f"{key}={_item(each)}" for key, each in _flattened(value)]
+    if name in _SEPARATORS and isinstance(value, list | tuple):
+        return _SEPARATORS[name].join(map(_item, value))
+    if name == "on_alert" and isinstance(value, list | tuple):
+        return shlex.join(map(_item, value))
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if type(value) in (int, float):
+        return f"{_item(value)}/s" if name == "pace" else _item(value)
+    return value
+
+
+def _flattened(table: dict[str, Any]) -> list[tuple[str, Any]]:
+    """Undo TOML's reading of `BRK.B = 1` and `my_strategy.fast = 20` as nested tables."""
+    pairs = []
+    for key, value in table.items():
+        inner = value if isinstance(value, dict) else None
+        pairs += [(key, value)] if inner is None else [(f"{key}.{name}", each) for name, each in inner.items()]
+    return pairs
+
+
+def _item(value: Any) -> str:
+    if type(value) in (int, float):
+        return format(Decimal(repr(value)), "f")
+    if isinstance(value, str | os.PathLike):
+        return str(value)
+    raise ValueError("expected only strings and numbers in the list or table")
+
+
+def shown_value(name: str, value: Any) -> Any:
+    """Return the value of setting `name` with its secrets masked. An alert command is masked entirely."""
+    if name == "on_alert" and value:
+        is_url = isinstance(value, str) and re.match(r"https?://", value)
+        return mask_url(value, whole_path=True) if is_url else MASK
+    return mask_url(value) if isinstance(value, str) else value
+
+
 def parse_holdings(text: str) -> tuple[tuple[str, float, float], ...]:
-    """`BTCUSDT=0.5@60000,ETHUSDT=2@3000` as (symbol, amount, price). Raises ValueError naming the bad part."""
+    """Parse `BTCUSDT=0.5@60000,ETHUSDT=2@3000` as (symbol, amount, price). Raises ValueError naming the bad part."""
     found = []
     for part in filter(None, text.split(",")):
         symbol, _, held = part.strip().rpartition("=")
@@ -419,47 +509,61 @@ def parse_holdings(text: str) -> tuple[tuple[str, float, float], ...]:
         except ValueError:
             numbers = 0.0, 0.0
         if not symbol or not all(0 < number < math.inf for number in numbers):
-            raise ValueError(f"{part!r} is no holding; want SYMBOL=AMOUNT@PRICE")
+            raise ValueError(f"invalid holding {part!r}: expected SYMBOL=AMOUNT@PRICE")
         found.append((symbol, *numbers))
     return tuple(found)
 
 
 def parse_alert_target(text: str) -> str:
-    """A web address, or a command whose program is found from any folder. Raises ValueError."""
+    """Return a webhook URL, or a command whose program is found from any folder.
+
+    Raises ValueError, whose message never quotes `text`.
+    """
     text = text.strip()
-    if re.match(r"https?:", text):
-        parts = urlsplit(text)
-        if not parts.hostname or not text.isascii() or re.search(r"[\s\x00-\x20]", text):
-            raise ValueError("want a command, or https://HOST/PATH")
+    if re.match(r"(?i)https?:|\w+://", text):
+        scheme, _, rest = text.partition(":")
+        text = f"{scheme.lower()}:{rest}"
+        if not _is_webhook(text):
+            raise ValueError("expected a command, or https://HOST/PATH")
         return text
     words = shlex.split(text)
     if any(re.match(r"\d?>|<|\|\|?$|&&$|;$", word) for word in shlex.split(text, posix=False)):
-        raise ValueError(f"the command runs without a shell; for one, write: sh -c {shlex.quote(text)}")
+        raise ValueError("the command runs without a shell; to use one, write: sh -c 'COMMAND'")
     if "/" in "".join(words[:1]):
-        words[0] = str(Path(words[0]).expanduser().resolve())
+        words[0] = str(absolute_path(words[0]))
         return shlex.join(words)
     return text
 
 
+def _is_webhook(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+    except ValueError:
+        return False
+    return parts.scheme in ("http", "https") and bool(parts.hostname) and bool(re.fullmatch(r"[!-~]+", text))
+
+
 def parse_halts(text: str) -> tuple[tuple[str, int, int], ...]:
-    """`AAPL:100-120,MSFT:300-310` as (symbol, first step, last step). Raises ValueError naming the bad part."""
+    """Parse `AAPL:100-120,MSFT:300-310` as (symbol, first step, last step). Raises ValueError naming the bad part."""
     found = []
     for part in filter(None, text.split(",")):
         symbol, _, steps = part.strip().rpartition(":")
         first, _, last = steps.partition("-")
         if not (symbol and first.isdecimal() and last.isdecimal() and int(first) <= int(last)):
-            raise ValueError(f"{part!r} is not a halt; must be SYMBOL:FIRST-LAST in market steps")
+            raise ValueError(f"invalid halt {part!r}: expected SYMBOL:FIRST-LAST in market steps")
         found.append((symbol, int(first), int(last)))
     return tuple(found)
 
 
 def read_text(path: Path) -> str:
-    """A file that a person wrote: UTF-8, or UTF-16 with its byte-order mark, as some editors save it.
+    """Read a settings file: UTF-8, or UTF-16 with a byte order mark, as some editors save it.
 
-    Raises ConfigError that says why it cannot be read, and what to do.
+    Raises ConfigError with the cause and the remedy.
     """
     try:
-        data = path.read_bytes()
+        data = bounded.read_bytes(path, FILE_BYTES_MAX, "a settings file")
+    except bounded.LimitError as error:
+        raise ConfigError(str(error)) from None
     except FileNotFoundError:
         raise ConfigError(f"{path} does not exist") from None
     except OSError as error:
@@ -473,29 +577,41 @@ def read_text(path: Path) -> str:
 
 
 def read_toml(path: Path) -> dict[str, Any]:
-    """The same, as its values. Raises ConfigError."""
+    """Read and parse a TOML file. Raises ConfigError."""
     return _parsed(path, read_text(path))
 
 
 def _parsed(path: Path, text: str) -> dict[str, Any]:
     try:
-        return tomllib.loads(text)
+        return bounded.parse_toml(text, path)
+    except bounded.LimitError as error:
+        raise ConfigError(str(error)) from None
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(f"{path} is not valid TOML: {error}") from None
+        raise ConfigError(f"{path} is not valid TOML: {bounded.shorten(error, 200)}") from None
+
+
+def _validated(values: Mapping[str, Any]) -> Settings:
+    """Build settings from outside values. Raises ValidationError or ConfigError."""
+    if len(values) > NAMES_MAX:
+        raise ConfigError(f"more than {NAMES_MAX:,} settings are given; is this a settings file?")
+    # pydantic-settings would take `_env_file` and the like for its own options, and read the files that they name.
+    if reserved := [name for name in values if name.startswith("_")]:
+        raise ConfigError(_no_such_setting(reserved[0]))
+    return Settings(**values)
 
 
 def load_settings(config_file: Path | None = None, **flags: Any) -> Settings:
-    """Resolve the settings. `flags` that are None were not given.
+    """Resolve the settings from flags, environment and file. Flags that are None are ignored.
 
     Raises ConfigError naming every bad setting with its value, or the file that cannot be read.
     """
     given = {name: value for name, value in flags.items() if value is not None}
     written = {} if config_file is None else read_toml(config_file)
     environment = {name.upper() for name in os.environ}
-    # What is given here comes before the environment, which comes before the file.
+    # Arguments of Settings override the environment, so drop the file's values that the environment must override.
     from_file = {k: v for k, v in written.items() if f"{ENVIRONMENT_PREFIX}{k.upper()}" not in environment}
     try:
-        settings = Settings(**(from_file | given))
+        settings = _validated(from_file | given)
     except ValidationError as error:
         raise ConfigError(explain(error)) from None
     if settings.market and "account" not in settings.model_fields_set:
@@ -504,14 +620,14 @@ def load_settings(config_file: Path | None = None, **flags: Any) -> Settings:
 
 
 def read_settings(path: Path, *, to_run: bool = True) -> Settings:
-    """The settings that a session resolved to, as `write_settings` left them; the environment of today has no say.
+    """Read a session's settings as `write_settings` stored them. The current environment is ignored.
 
-    Raises ConfigError naming every bad setting with its value, or the file that cannot be read. Whoever only looks at
-    the session (not `to_run`) is warned of what another release wrote, and reads the rest.
+    Raises ConfigError naming every bad setting with its value, or the file that cannot be read. Unless `to_run` is set,
+    names and choices that this release does not know only cause a warning.
     """
     text = read_text(path)
     written = _parsed(path, text)
-    if text and not text.endswith("\n"):  # what is left of the last line may be a value of its own: 1 of 1000
+    if text and not text.endswith("\n"):  # a truncated value can still be valid: 1 instead of 1000
         raise ConfigError(f"{path} was cut short; start a new session")
     try:
         if to_run:
@@ -525,15 +641,17 @@ def read_settings(path: Path, *, to_run: bool = True) -> Settings:
 
 
 def _stored(written: Mapping[str, Any]) -> Settings:
-    """Values that are given come before the environment's, so all are given. Who names no rules is of release 0.1, and
-    who names no reading trades what the first reader made of the data."""
-    from net.consensus.certificate import FIRST_RULES  # it brings cryptography, which `--help` does without
+    """Build settings from stored values. Every setting is passed explicitly, which overrides the environment.
 
-    return Settings(**(Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values() | dict(written)))
+    A session without `rules` comes from release 0.1, and one without `data_reading` needs that release's reader.
+    """
+    from net.consensus.certificate import FIRST_RULES  # imports cryptography, which `--help` does not need
+
+    return _validated(Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values() | dict(written))
 
 
 def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
-    """What this release knows of a session's settings, and in words what it does not: names, and choices of a name.
+    """Return the stored settings that this release knows, and a description of unknown names and choices.
 
     Raises ValidationError for other bad values.
     """
@@ -544,8 +662,8 @@ def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
         if not unknown:
             raise
     settings = _stored({name: value for name, value in written.items() if name not in unknown})
-    listed = ", ".join(f"{name} = {written[name]!r}" for name in written if name in unknown)
-    return settings, f"this release does not know {listed}: left aside"
+    listed = ", ".join(_assignment(name, written[name]) for name in written if name in unknown)
+    return settings, f"this release does not know {bounded.shorten(listed, 400)}: left aside"
 
 
 _OF_ANOTHER_RELEASE: Final = {"extra_forbidden", "literal_error", "enum"}
@@ -553,29 +671,56 @@ _OF_ANOTHER_RELEASE: Final = {"extra_forbidden", "literal_error", "enum"}
 
 @functools.cache
 def _warn_once(text: str) -> None:
-    """On standard error, unless the program that reads the session says otherwise."""
+    """Log a warning, which goes to standard error unless the calling program configures logging."""
     logging.getLogger("tradetui").warning(text)
 
 
 def explain(error: ValidationError) -> str:
-    """What was wrong with which setting, a line each."""
+    """Describe each invalid setting in one short line without secrets."""
     lines = []
-    for problem in error.errors():
-        name = ".".join(str(part) for part in problem["loc"]) or "settings"
+    for problem in error.errors()[:PROBLEMS_SHOWN]:
+        name = ".".join(str(part) for part in problem["loc"])
+        given = problem["input"]
+        reason = problem["msg"].removeprefix("Value error, ")
+        reason = bounded.shorten(mask_text(reason, given if isinstance(given, str) else ""), 400)
         if problem["type"] == "extra_forbidden":
-            nearest = get_close_matches(name, Settings.model_fields, 1)
-            hint = f"did you mean {nearest[0]}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
-            lines.append(f"{name}: there is no such setting; {hint}")
-        else:
-            lines.append(f"{name} = {problem['input']!r}: {problem['msg'].removeprefix('Value error, ')}")
+            lines.append(_no_such_setting(name))
+        else:  # without a name, the input is every setting
+            lines.append(f"{_assignment(name, given)}: {reason}" if name else reason)
+    if error.error_count() > PROBLEMS_SHOWN:
+        lines.append(f"and {error.error_count() - PROBLEMS_SHOWN:,} more invalid settings")
     return "\n".join(lines)
 
 
+def _assignment(name: str, value: Any) -> str:
+    return f"{bounded.shorten(name)} = {bounded.shorten(mask_text(repr(shown_value(name, value))), 160)}"
+
+
+def _no_such_setting(name: str) -> str:
+    name = bounded.shorten(name)
+    nearest = get_close_matches(name, Settings.model_fields, 1)
+    hint = f"did you mean {nearest[0]}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
+    return f"{name}: there is no such setting; {hint}"
+
+
+def toml_value(value: object) -> str:
+    """Format a number or a boolean as TOML, and anything else as a TOML string."""
+    if isinstance(value, bool | int | float):
+        return json.dumps(value)
+    # TOML allows neither JSON's surrogate pairs nor a raw DEL.
+    return json.dumps(str(value), ensure_ascii=False).replace("\x7f", "\\u007f")
+
+
 def write_settings(settings: Settings, path: Path) -> None:
-    """Write every setting, with its docstring, as TOML."""
+    """Write every setting with its docstring as TOML. The file has mode 0600 because it can hold secrets.
+
+    Raises ConfigError if the file would be too large to read back.
+    """
     lines = ["# The settings this session resolved to."]
     for name, field in Settings.model_fields.items():
-        value = getattr(settings, name)
-        text = json.dumps(value)
-        lines += ["", f"# {' '.join((field.description or '').split())}", f"{name} = {text}"]
-    path.write_text("\n".join(lines) + "\n", encoding="utf-8")
+        description = " ".join((field.description or "").split())
+        lines += ["", f"# {description}", f"{name} = {toml_value(getattr(settings, name))}"]
+    text = "\n".join(lines) + "\n"
+    if len(text.encode()) > FILE_BYTES_MAX:
+        raise ConfigError(f"the settings take more than {bounded.size_text(FILE_BYTES_MAX)}, the limit for their file")
+    write_private(path, text)

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import json
-import os
 import re
-import secrets
 import tomllib
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,7 +10,20 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, explain, load_settings, read_text
+from core.runtime.masking import mask_text
+from core.runtime.private_file import PRIVATE, write_private
+from core.runtime.settings import (
+    ENVIRONMENT_PREFIX,
+    ConfigError,
+    Settings,
+    explain,
+    load_settings,
+    read_text,
+    toml_value,
+)
+from net import bounded
+
+_BEFORE_COMMENT = re.compile(r"""(?:"(?:[^"\\]|\\.)*+"|'[^']*+'|[^"'#])*+(?=#)""")
 
 
 def with_text(settings: Settings, name: str, text: str) -> Settings:
@@ -42,6 +52,8 @@ def overridden(path: Path, changes: Mapping[str, object]) -> tuple[str, ...]:
 def write_changes(path: Path, changes: Mapping[str, object]) -> None:
     """Set these values in the file, which is made where it is missing; everything else in it stays as it is.
 
+    A new file, and one that holds a secret, gets mode 0600; any other keeps its mode.
+
     Raises ConfigError where the result would not be valid, or the file is written in a way that cannot be edited here;
     OSError where it cannot be written. The file is then as it was.
     """
@@ -49,60 +61,40 @@ def write_changes(path: Path, changes: Mapping[str, object]) -> None:
     after = _edited(before, changes)
     _check(path, before, after, changes)
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    try:
-        temporary.write_text(after, encoding="utf-8")
-        if path.exists():
-            os.chmod(temporary, path.stat().st_mode & 0o777)
-        load_settings(temporary)
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
+    holds_secret = bool(tomllib.loads(after).get("on_alert")) or mask_text(after) != after
+    mode = path.stat().st_mode & 0o777 if path.exists() and not holds_secret else PRIVATE
+    write_private(path, after, mode, check=load_settings)
 
 
 def _edited(text: str, changes: Mapping[str, object]) -> str:
-    lines = text.splitlines()
+    lines = re.split(r"\r?\n", text.removesuffix("\n").removesuffix("\r")) if text else []
     added: list[str] = []
     for name, value in changes.items():
-        line = f"{name} = {_toml(value)}"
+        line = f"{name} = {toml_value(value)}"
         at = next((k for k, each in enumerate(lines) if re.match(rf"\s*{re.escape(name)}\s*=", each)), None)
         if at is None:
             meaning = " ".join((Settings.model_fields[name].description or name).split())
             added += ["", f"# {meaning}", line]
         else:
             lines[at] = line + _comment(lines[at])
-    # The file has no tables, so what is added may stand at its end.
-    return "\n".join([*lines, *(added if lines else added[1:])]) + "\n"
+    # After a table header, a new line would belong to that table.
+    end = next((k for k, each in enumerate(lines) if re.match(r"\s*\[[\w. ]+\]", each)), len(lines))
+    gap = [""] if added and end < len(lines) else []
+    return "\n".join([*lines[:end], *(added if end else added[1:]), *gap, *lines[end:]]) + "\n"
 
 
 def _comment(line: str) -> str:
-    """The comment behind a value, with the blanks before it; empty where there is none."""
-    for at, character in enumerate(line):
-        if character == "#" and _is_whole(line[:at]):
-            return line[len(line[:at].rstrip()) :]
-    return ""
-
-
-def _is_whole(text: str) -> bool:
-    """Whether this is an assignment already, so that a `#` behind it is no part of a string."""
-    try:
-        return bool(tomllib.loads(text))
-    except tomllib.TOMLDecodeError:
-        return False
-
-
-def _toml(value: object) -> str:
-    if isinstance(value, bool | int | float):
-        return json.dumps(value)
-    return json.dumps(str(value), ensure_ascii=False)
+    """Return the comment after a value, with the blanks before it; empty if there is none."""
+    code = _BEFORE_COMMENT.match(line)
+    return line[len(code[0].rstrip()) :] if code else ""
 
 
 def _check(path: Path, before: str, after: str, changes: Mapping[str, object]) -> None:
     """Exactly the changes were made."""
     try:
-        old: dict[str, Any] = tomllib.loads(before)
-        new = tomllib.loads(after)
-    except tomllib.TOMLDecodeError as error:
+        old: dict[str, Any] = bounded.parse_toml(before, "it")
+        new = bounded.parse_toml(after, "it")
+    except (tomllib.TOMLDecodeError, bounded.LimitError) as error:
         raise ConfigError(f"config file {path} cannot be edited here: {error}; edit it by hand") from None
     want = old | {
         name: value if isinstance(value, bool | int | float) else str(value) for name, value in changes.items()

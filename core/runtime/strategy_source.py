@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import importlib.util
 import re
+from collections import Counter
 from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
@@ -63,15 +64,23 @@ class StrategySource:
         return whole.digest()
 
 
+def absolute_path(text: str) -> Path:
+    """Resolve a path from the settings. Raises ValueError for an unknown `~user` or a loop of symbolic links."""
+    try:
+        return Path(text).expanduser().resolve()
+    except (RuntimeError, OSError) as error:
+        raise ValueError(f"the path cannot be resolved: {error}") from None
+
+
 def strategy_sources(text: str) -> tuple[StrategySource, ...]:
     """Reads the setting: one strategy, or several with commas between them. Raises ValueError for what is none, or
     where two have one name.
     """
     found = tuple(strategy_source(part.strip()) for part in text.split(",")) if text else ()
-    labels = [source.label for source in found]
-    copies = [file.name for file in {source.file for source in found} if file is not None]
-    for name in (*labels, *copies):
-        if max(labels.count(name), copies.count(name)) > 1:
+    labels = Counter(source.label for source in found)
+    copies = Counter(file.name for file in {source.file for source in found} if file is not None)
+    for name, count in (*labels.items(), *copies.items()):
+        if count > 1:
             raise ValueError(f"two strategies are called {name}: rename one")
     return found
 
@@ -82,7 +91,7 @@ def strategy_source(text: str) -> StrategySource:
     if not colon or text.endswith(".py"):
         place, class_name = text, ""
     if place.endswith(".py") and (not class_name or class_name.isidentifier()):
-        return StrategySource(Path(place).expanduser().resolve(), "", class_name)
+        return StrategySource(absolute_path(place), "", class_name)
     if class_name.isidentifier() and all(part.isidentifier() for part in place.split(".")):
         return StrategySource(None, place, class_name)
     raise ValueError(f"must be {FORMS}")
