@@ -173,6 +173,10 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
         "Claim": "core.model.messages.Claim",
         "LABEL_CHARACTERS_MAX": "core.model.messages.LABEL_CHARACTERS_MAX",
     },
+    "core.cycle": {
+        "Agreement": "core.node.former_node.Agreement",
+        "Cycle": "core.node.former_node.Cycle",
+    },
     "core.faults": {
         "CAPTIONS": "core.model.records.CAPTIONS",
         "Fault": "core.model.records.Fault",

@@ -1,4 +1,4 @@
-"""Import paths of release 0.1 go on working after the modules have moved.
+"""Keeps programs working that were written against release 0.1: import paths, moved methods and argument order.
 
 A program written against that release imports `core.live` or `net.raft`. One finder, asked only after Python's own,
 knows where each module went, and answers with the very same module object. Where a module was divided, or a name had
@@ -7,13 +7,19 @@ to change because two modules became one, the old path is a small module that ha
 
 from __future__ import annotations
 
+import functools
+import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from types import CodeType, ModuleType
-from typing import Any, Final
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+
+_Class = TypeVar("_Class", bound=type[Any])
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
 
 MOVED: Final = {
     "net.admission": "net.transport.admission",
@@ -93,6 +99,13 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
 """Names that went elsewhere than their module."""
 
 
+class _Forwarding(ModuleType):
+    def __setattr__(self, name: str, value: object) -> None:
+        # Importing the module `core.memory.verdict` must not hide the function of that name in its package.
+        if not (isinstance(value, ModuleType) and callable(getattr(self, name, None))):
+            super().__setattr__(name, value)
+
+
 class FormerNames:
     """A finder and loader (`importlib.abc`) for the modules of one table."""
 
@@ -116,7 +129,7 @@ class FormerNames:
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """The module of today; or one that forwards, where names went elsewhere or old paths lie below it."""
         if spec.name in self._elsewhere or spec.name in self._packages:
-            forwarding = ModuleType(spec.name)
+            forwarding = _Forwarding(spec.name)
             forwarding.__dict__["__getattr__"] = forward(self._moved[spec.name], self._elsewhere.get(spec.name))
             return forwarding
         module = import_module(self._moved[spec.name])
@@ -151,3 +164,61 @@ def forward(module: str, elsewhere: Mapping[str, str] | None = None) -> Callable
 def install(moved: Mapping[str, str], elsewhere: Mapping[str, Mapping[str, str]]) -> None:
     """Have imports of this process find these, behind everything that Python finds by itself."""
     sys.meta_path.append(FormerNames(moved, elsewhere))
+
+
+def delegated(
+    part: str, method: Callable[Concatenate[Any, _Arguments], _Result]
+) -> Callable[Concatenate[Any, _Arguments], _Result]:
+    """Return a method that calls `method` on the attribute `part`, for a class whose method moved there."""
+
+    @functools.wraps(method)
+    def call(self: Any, /, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result:
+        return method(getattr(self, part), *args, **kwargs)
+
+    return call
+
+
+def former_arguments(
+    start: str,
+    former: str,
+    *,
+    when: Callable[[tuple[Any, ...], dict[str, Any]], bool],
+    retired: Mapping[str, Any] | None = None,
+    convert: Callable[[dict[str, Any]], dict[str, Any]] = dict,
+) -> Callable[[_Class], _Class]:
+    """Return a class decorator that makes the constructor accept the argument order of release 0.1 as well.
+
+    Args:
+        start: The first parameter at which the two orders differ.
+        former: The parameters of release 0.1 from that position on, separated by spaces.
+        when: Tells whether a call was written for release 0.1. It receives the positional arguments from that position
+            on, and the keyword arguments.
+        retired: The defaults of parameters that no longer exist.
+        convert: Turns the arguments of such a call, by name, into the current ones.
+    """
+
+    def decorate(cls: _Class) -> _Class:
+        initialise = cls.__init__
+        kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
+        current = list(inspect.signature(initialise).parameters.values())[1:]
+        position = [each.name for each in current].index(start)
+        by_name = {each.name: each.replace(kind=kind) for each in current}
+        by_name |= {name: inspect.Parameter(name, kind, default=value) for name, value in (retired or {}).items()}
+        signature = inspect.Signature([*current[:position], *(by_name[name] for name in former.split())])
+
+        def accept_both(self: Any, *args: Any, **kwargs: Any) -> None:
+            if when(args[position:], kwargs):
+                args, kwargs = (), convert(signature.bind(*args, **kwargs).arguments)
+            initialise(self, *args, **kwargs)
+
+        accept_both.__doc__ = initialise.__doc__
+        vars(accept_both)["accepted_signatures"] = inspect.Signature(current), signature
+        cls.__init__ = accept_both
+        return cls
+
+    return decorate
+
+
+def first_is_not(kind: type[Any]) -> Callable[[tuple[Any, ...], dict[str, Any]], bool]:
+    """Return the usual `when` of `former_arguments`: the first argument does not have the inserted parameter's type."""
+    return lambda args, _: bool(args) and not isinstance(args[0], kind)

@@ -17,6 +17,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, Static
 
 from core.model.spans import DEPTH, MEANING, NAMES
+from net.former_names import former_arguments
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS, Key
 
 Section = tuple[str, Sequence[tuple[str, str]]]
@@ -105,6 +106,13 @@ def _columns(groups: Groups) -> Table:
     return table
 
 
+@former_arguments(
+    "mode",
+    "name id classes",
+    when=lambda args, _: (
+        bool(args) and (args[0] not in SCREENS or not all(isinstance(each, Mapping) for each in args[1:]))
+    ),
+)
 class HelpScreen(ModalScreen[None]):
     BINDINGS: ClassVar[list[BindingType]] = [
         # before others: what is typed right behind it belongs to the search
@@ -115,9 +123,17 @@ class HelpScreen(ModalScreen[None]):
         Binding("k", "scroll(-1)", "up"),
     ]
 
-    def __init__(self, mode: str = "monitor", groups: Groups = KEY_GROUPS) -> None:
+    def __init__(
+        self,
+        mode: str = "monitor",
+        groups: Groups = KEY_GROUPS,
+        *,
+        name: str | None = None,
+        id: str | None = None,
+        classes: str | None = None,
+    ) -> None:
         """`mode` is the screen under it; `groups`: the keys as they are, with one's own."""
-        super().__init__()
+        super().__init__(name, id, classes)
         self._mode = mode
         self._groups = groups
 

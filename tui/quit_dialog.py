@@ -26,13 +26,13 @@ class QuitDialog(ModalScreen[Answer]):
         Binding("c,escape,q", "answer('cancel')", "cancel"),
     ]
 
-    def __init__(self, owns_swarm: bool, may_stop: bool, swarm: SwarmSnapshot) -> None:
+    def __init__(self, owns_swarm: bool, may_stop: bool, swarm: SwarmSnapshot | None = None) -> None:
         """`may_stop`: this monitor may end the swarm; else the choice is not there. `swarm`: as it is now."""
         super().__init__()
-        self._has_stopped = swarm.phase.startswith("stopped")
+        self._has_stopped = swarm is not None and swarm.phase.startswith("stopped")
         self._owns_swarm = owns_swarm and not self._has_stopped
         self._may_stop = may_stop and not self._has_stopped
-        self._trading = swarm.trading
+        self._trading = TradingState.ACTIVE if swarm is None else swarm.trading
 
     def compose(self) -> ComposeResult:
         is_trading = self._trading == TradingState.ACTIVE

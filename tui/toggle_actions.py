@@ -11,14 +11,15 @@ from tui.messages import (
     KeyAnswered,
     KeyFailed,
 )
-from tui.monitor_base import MonitorBase, said_of
+from tui.monitor_base import said_of
+from tui.trading_actions import TradingActions
 
 KEYS_WAITING = 32
 """Toggle keys sent and not yet answered; more are refused rather than queued without end."""
 
 
-class ToggleActions(MonitorBase):
-    """Toggle keys, and `C`."""
+class ToggleActions(TradingActions):
+    """Toggle keys, and `C`. Includes the kill switch, as in release 0.1."""
 
     def action_press(self, key: str) -> None:
         if len(self._asked) >= KEYS_WAITING:

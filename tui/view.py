@@ -24,6 +24,7 @@ from core.model.spans import INDEX, ROOT
 from core.model.toggles import Toggles
 from core.tracing.cycle_trace import SwarmTrace
 from core.tracing.stacks import FlameFrame
+from net.former_names import first_is_not, former_arguments
 from tui.figures import bar_scale
 
 WINDOW_CYCLES = 200
@@ -69,6 +70,12 @@ class ProfileShown:
     """Where it was taken in A and in B; the flame is then B's."""
 
 
+@former_arguments(
+    "is_experiment_elsewhere",
+    "results message_rates equity trace trace_note instrument ladder quotes ladder_note profile heat"
+    " histogram_cycles percentiles",
+    when=first_is_not(bool),
+)
 @dataclass(frozen=True, slots=True)
 class View:
     """Everything that the panels draw."""
@@ -130,6 +137,8 @@ class View:
     percentiles: dict[str, Percentiles] = field(default_factory=dict)
     """By span, over the cycles of this sitting under the present toggles, without those in numpy unless there are no
     others; kept up only while a screen shows them."""
+    equity: tuple[float, ...] = ()
+    """Equity sampled once per second, oldest first."""
 
     @property
     def silent_s(self) -> float:
@@ -219,7 +228,7 @@ def _end_ns(record: CycleRecord) -> int:
 
 
 class _Rates:
-    """What is known only from one second to the next: messages a second by node, and silent strategies."""
+    """What is known only from one second to the next: message rates by node, equity, and silent strategies."""
 
     def __init__(self) -> None:
         self._at_ns = 0
@@ -227,6 +236,7 @@ class _Rates:
         self._seconds: deque[dict[int, NodeSecond]] = deque(maxlen=NODE_HISTORY_S)
         self.seconds: tuple[dict[int, NodeSecond], ...] = ()
         self.messages: dict[int, float] = {}
+        self.equity: tuple[float, ...] = ()
         self._asked = self._answered = self._failures = self._failed_at = 0
         self.strategies_silent = self.strategies_mended = False
 
@@ -248,6 +258,8 @@ class _Rates:
             if count >= self._counts.get(node, count + 1)
         }
         self._at_ns, self._counts = snapshot.taken_ns, counts
+        if snapshot.cycles_total:
+            self.equity = (*self.equity[1 - HISTORY_S :], snapshot.equity)
         self._seconds.append(
             {
                 node.node: NodeSecond(self.messages.get(node.node), node.lag_entries)
@@ -360,6 +372,7 @@ class ViewBuilder:
             is_experiment_elsewhere=self._is_experiment_elsewhere,
             results=tuple(each for each in experiments if not each.running),
             message_rates=self._rates.messages,
+            equity=self._rates.equity,
             node_seconds=self._rates.seconds,
             strategies_silent=self._rates.strategies_silent,
             trace=trace,

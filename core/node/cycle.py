@@ -18,7 +18,14 @@ from core.node.faults import beyond_limits
 from core.node.live_prices import LivePrices, StepMissedError
 from core.node.opinions import Opinions
 from core.runtime.settings import Settings
-from core.state.entries import DecisionBatch, OpenDecision, SignedOpinions, encode_decisions, encode_reports
+from core.state.entries import (
+    DecisionBatch,
+    OpenDecision,
+    ReportBatch,
+    SignedOpinions,
+    encode_decisions,
+    encode_reports,
+)
 from core.state.limits import reduces_only
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
@@ -106,6 +113,9 @@ class Cycle:
                 await self._execute(accepted, toggles)
         return self._finish(step, toggles, started_ns, before, (epoch, term), decided, accepted)
 
+    def _take_reports(self) -> ReportBatch | None:
+        return self._orders.take_reports(self._state.last_report)
+
     async def _answer_others(self) -> None:
         """Between two stages: in a large market each takes long, and heartbeats are due all the time."""
         if time.perf_counter() - self._answered_s < ANSWER_INTERVAL_S:
@@ -187,7 +197,7 @@ class Cycle:
         bars = self._bars_of(proposals)
         opinions = await self._ask(step, proposals, bars, first=reports)
         payloads = []
-        if reports and (reported := self._orders.take_reports(self._state.last_report)) is not None:
+        if reports and (reported := self._take_reports()) is not None:
             payloads.append(encode_reports(reported, toggles.serialization))
         index, vetoes = self._state.judge_limits(proposals, bars)
         batch = DecisionBatch(step, self._node, proposals, opinions, index, b"" if overlimit else vetoes, bars)

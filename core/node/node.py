@@ -26,6 +26,7 @@ from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle
 from core.node.execution import OrderFlow
 from core.node.faults import EquivocatingWire, FaultyWire, contrary
+from core.node.former_node import FormerNodeMethods
 from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.leader import Leader
@@ -60,7 +61,7 @@ STEPS_AHEAD_MAX = 256
 """Beyond the newest decision: a node that judged a proposal of the far future would leave its own present behind."""
 
 
-class Node:
+class Node(FormerNodeMethods):
     """Puts the parts of one node together and runs them; see `run_node_process` for its life."""
 
     def __init__(self, node: int, session: Session, listen: str | None = None, *, compiles: bool = False) -> None:

@@ -15,10 +15,12 @@ from core.analysis.experiment_log import read_experiments
 from core.analysis.statistics import by_toggles
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
+from core.model.orders import OrderState
 from core.model.records import CycleRecord, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
+from net.former_names import former_arguments
 
 CYCLES_READ = 20_000
 """The latest cycles of a recording; a longer one is cut, and the report says so."""
@@ -27,6 +29,24 @@ CYCLES_MIN = 20
 """Under one value of the toggles; with fewer, intervals mean nothing."""
 
 
+def _with_order_counts(values: dict[str, Any]) -> dict[str, Any]:
+    """Count the finished orders from the cycle records, as release 0.1 did."""
+
+    def count(cycles: Sequence[CycleRecord]) -> dict[str, int]:
+        return {
+            OrderState.FILLED: sum(record.orders_filled for record in cycles),
+            OrderState.REJECTED: sum(record.orders_rejected for record in cycles),
+        }
+
+    return {**values, "orders_ended": count(values["cycles"]), "all_orders_ended": count(values["end"].cycles)}
+
+
+@former_arguments(
+    "orders_ended",
+    "experiments_damaged",
+    when=lambda args, named: isinstance(args[0], int) if args else "orders_ended" not in named,
+    convert=_with_order_counts,
+)
 @dataclass(frozen=True, slots=True)
 class Evidence:
     """One session's data. `cycles` is what ran under `toggles`, warm-up taken out (`warmed_up`)."""

@@ -15,6 +15,7 @@ from core.report.profile import Profile, Verdict, make_profile, summary_of_all, 
 from core.report.profit import EquityCurve
 from core.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, recommendations
 from core.report.reference import ReferenceProfile, known_flaws, reference_profile
+from net.former_names import former_arguments
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,15 @@ class ComparedSpan:
     verdict: Verdict
 
 
+@former_arguments(
+    "experiments",
+    "recommendations gpu compared flaws",
+    when=lambda args, named: (
+        "experiments" not in named
+        and len(args) + len(named.keys() & {"recommendations", "gpu", "compared", "flaws"}) == 4
+    ),
+    convert=lambda values: {**values, "experiments": ()},
+)
 @dataclass(frozen=True, slots=True)
 class Report:
     evidence: Evidence

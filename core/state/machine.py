@@ -53,6 +53,7 @@ from net.consensus.certificate import FIRST_RULES
 from net.consensus.epoch import SwitchError, SwitchOrder, check_switch, decode_change, decode_switch
 from net.consensus.membership import Membership, MembershipError, byzantine_quorum, encode_membership
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
+from net.former_names import first_is_not, former_arguments
 from net.identity import verify_signature
 from net.messages import ENDS_EPOCH, Committed, EntryKind, Mode
 
@@ -71,6 +72,12 @@ JUDGED_INDICES_MAX: Final = 64
 """Entries between the state that a proposal was judged on and the proposal itself; one beyond is denied."""
 
 
+@former_arguments(
+    "parameters",
+    "switch_order decisions_committed decisions_denied orders_closed results last_report applied_index"
+    " open_decisions memberships_before chain",
+    when=first_is_not(dict),
+)
 @dataclass(slots=True)
 class SwarmState:
     """Everything that the log decides. One per node; the gateway holds one too."""

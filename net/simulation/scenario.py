@@ -16,6 +16,7 @@ from typing import Any
 from net.consensus.membership import Member, Membership, MembershipError
 from net.consensus.replica.core import Replica
 from net.consensus.settings import ConsensusSettings
+from net.former_names import former_arguments
 from net.messages import Mode
 from net.simulation.byzantine import CENSORED, Adversary, Censor, SwitchForger, WitnessAdversary
 from net.simulation.byzantine_fast import FastAdversary
@@ -42,6 +43,12 @@ STALE_READS = 75
 STALE_READ_INTERVAL_S = 0.02
 
 
+@former_arguments(
+    "liars",
+    "liars members twins fast reads",
+    # The fifth argument was `reads` and is now `censors`, which means nothing without liars.
+    when=lambda args, named: len(args) == 5 and not args[0] and not named,
+)
 @dataclass(frozen=True, slots=True)
 class Kind:
     """What sort of cluster: its first mode, what changes while it runs, and who lies."""

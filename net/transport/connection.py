@@ -9,6 +9,7 @@ of after the draining period. Packets are aioquic's affair here; who reads and b
 from __future__ import annotations
 
 import ssl
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -51,15 +52,20 @@ _VERSIONS: Final = frozenset(QuicConfiguration(is_client=False).supported_versio
 class LinkConnection(QuicConnection):
     """A QUIC connection with the few extra doors that a link needs. Times are seconds of `time.monotonic`."""
 
+    packets_read_short = 0
+    packets_built_short = 0
+    """Packets that took the fast path, which only the subclasses in `net.transport.one_rtt` have."""
+
     def __init__(
         self,
         *,
         configuration: QuicConfiguration,
-        ack_delay_s: float,
+        ack_delay_s: float = 0.001,
         original_destination_connection_id: bytes | None = None,
         retry_source_connection_id: bytes | None = None,
         session_ticket_fetcher: tls.SessionTicketFetcher | None = None,
         session_ticket_handler: tls.SessionTicketHandler | None = None,
+        token_handler: Callable[[bytes], None] | None = None,
     ) -> None:
         super().__init__(
             configuration=configuration,
@@ -67,6 +73,7 @@ class LinkConnection(QuicConnection):
             retry_source_connection_id=retry_source_connection_id,
             session_ticket_fetcher=session_ticket_fetcher,
             session_ticket_handler=session_ticket_handler,
+            token_handler=token_handler,
         )
         # aioquic's own 1 ms makes a packet of nearly every acknowledgement.
         self._ack_delay = ack_delay_s

@@ -6,6 +6,7 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Literal, Protocol
 
+from net.former_names import first_is_not, former_arguments
 from net.frozen import dataclass
 from net.transport.udp import LinkModels
 from net.wire.kinds import CodecKind
@@ -13,6 +14,7 @@ from net.wire.kinds import CodecKind
 QuicLibrary = Literal["aioquic", "qh3"]
 
 
+@former_arguments("quic", "links", when=first_is_not(str))
 @dataclass(frozen=True, slots=True)
 class TransportSettings:
     """Every knob of an endpoint; the defaults are for nodes on one machine or in one data centre."""

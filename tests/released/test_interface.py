@@ -34,8 +34,12 @@ FORMER_BASES = (
     "net.replica_log.ReplicaLog",
     "net.replica_ordering.ReplicaOrdering",
 )
+# The default is still 127.0.0.1, except on a machine whose loopback has no IPv4 address.
+LOOPBACK = "core.venue.settings.VenueSettings(host)"
 ACCEPTED = {
+    "0.2": {LOOPBACK},
     "0.1": {
+        LOOPBACK,
         # Release 0.2 changed these defaults, and only one value can be the default.
         "setting batch_max",
         "core.config.Settings(batch_max)",
@@ -45,6 +49,13 @@ ACCEPTED = {
         # These were passed on to aioquic's `close`, which the class now inherits.
         "net.quic_connection.LinkConnection.close(arguments)",
         "net.quic_connection.LinkConnection.close(named)",
+        # A replay refuses these four calls as before, now with one method that takes any arguments.
+        "core.replay.Replay.change_trading(reason)",
+        "core.replay.Replay.change_trading(state)",
+        "core.replay.Replay.kill_node(node)",
+        "core.replay.Replay.set_fault(fault)",
+        "core.replay.Replay.set_fault(node)",
+        "core.replay.Replay.set_toggles(toggles)",
     },
 }
 """Differences from each release that are deliberate. Give the reason for each, and list it in docs/interface.md."""
@@ -56,10 +67,11 @@ def test_nothing_of_a_release_is_removed_or_changed(release: str) -> None:
     found = interface.breaks(interface.read(FOLDER / f"{release}-interface.json.xz"))
     accepted = ACCEPTED.get(release, set())
     inside_bases = tuple(f"{base}{sign}" for base in FORMER_BASES for sign in ".(")
-    assert {
+    unexpected = {
         name: why for name, why in found.items() if name not in accepted and not name.startswith(inside_bases)
-    } == {}
-    assert accepted <= found.keys()
+    }
+    assert unexpected == {}
+    assert accepted <= found.keys(), "an accepted difference no longer exists"
 
 
 RELEASED = """

@@ -9,12 +9,19 @@ from dataclasses import dataclass, field
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
 from core.model.records import CycleRecord, MarketStatus, Severity, VenueState
 from core.state.signed_changes import TradingState
+from net.former_names import former_arguments
 from tui.figures import age, clock, plain
 from tui.help_texts import SCREENS
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, fit, row_of
 
 
+@former_arguments(
+    "choosing",
+    "replaying read_only may_export owns_swarm operator started",
+    # The first four are flags in both orders, so only the fifth tells them apart.
+    when=lambda args, _: len(args) > 4 and not isinstance(args[4], bool),
+)
 @dataclass(frozen=True, slots=True)
 class Mode:
     """What the screen itself is doing; beside the swarm's state it decides what the keys do."""

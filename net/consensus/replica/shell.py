@@ -81,7 +81,7 @@ class Core(Protocol):
 
     def read_index(self, request_id: int, now: float) -> list[Effect]: ...
 
-    def change_membership(self, change: bytes, now: float, rules_known: Mapping[int, int]) -> list[Effect]: ...
+    def change_membership(self, change: bytes, now: float, rules_known: Mapping[int, int] = ...) -> list[Effect]: ...
 
     def next_deadline(self) -> float | None: ...
 
@@ -180,7 +180,8 @@ class ReplicaShell:
 
     def change_membership(self, change: bytes, rules_known: Mapping[int, int] = MappingProxyType({})) -> None:
         """Raises `MembershipError` where the change is not allowed."""
-        self._ask(lambda: self._core.change_membership(change, self._clock(), rules_known), MembershipError)
+        rules = (rules_known,) if rules_known else ()  # a core written for release 0.1 has no such parameter
+        self._ask(lambda: self._core.change_membership(change, self._clock(), *rules), MembershipError)
 
     def _drain(self) -> None:
         if not self._inbox:  # the clock has asked for it

@@ -180,6 +180,7 @@ class _Laggard:
     heard_at: float
     asked_at: float
     """When the last piece went to it: a lost one is offered again, however often the peer is heard otherwise."""
+    reached: int
 
 
 class Laggards:
@@ -210,7 +211,7 @@ class Laggards:
             return laggard.checkpoint
         self._forget_silent(now)
         if len(self._laggards) < self._limit or peer in self._laggards:
-            self._laggards[peer] = _Laggard(stable, now, now)
+            self._laggards[peer] = _Laggard(stable, now, now, stable.index)
         return stable
 
     def heard_from(self, peer: int, now: float) -> None:
@@ -222,6 +223,19 @@ class Laggards:
     def forget_all(self) -> None:
         """The log is cut behind a newer checkpoint: whoever still lags is sent that one."""
         self._laggards = {}
+
+    def has_reached(self, peer: int, index: int, now: float) -> None:
+        """Record that `peer` holds everything up to `index`. Kept for release 0.1, like `kept_from`."""
+        laggard = self._laggards.get(peer)
+        if laggard is not None:
+            laggard.heard_at = now
+            laggard.reached = max(laggard.reached, index)
+
+    def kept_from(self, index: int, now: float) -> int:
+        """Return how far the log may be cut, at most to `index`, and forget the peers that have reached `index`."""
+        self._forget_silent(now)
+        self._laggards = {peer: each for peer, each in self._laggards.items() if each.reached < index}
+        return min((each.reached for each in self._laggards.values()), default=index)
 
     def _forget_silent(self, now: float) -> None:
         self._laggards = {peer: each for peer, each in self._laggards.items() if now < each.heard_at + self._silence_s}

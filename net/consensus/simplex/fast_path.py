@@ -289,6 +289,7 @@ class FastBftCore(BftCore):
     """
 
     state_type = FastBftState
+    vote_phase = FastBftState.vote_phase
     views_type = FastBftViews
     voting_type = FastBftVoting
 

@@ -65,7 +65,6 @@ class ReadingConnection(LinkConnection):
     Round trips are measured at most once a millisecond, and the idle timer is up to `IDLE_TIMER_GRAIN_S` early.
     """
 
-    packets_read_short = 0
     _one_rtt: OneRtt | None = None
     _plain = False
     """Whether it is known that nothing but stream data and acknowledgements is to be said, so that no packet need ask.

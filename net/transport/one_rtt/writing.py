@@ -54,8 +54,6 @@ class SteadyConnection(ReadingConnection):
     most 16,384 packets back.
     """
 
-    packets_built_short = 0
-
     # What may give the connection something else to say than stream data
 
     def send_stream_data(self, stream_id: int, data: bytes, end_stream: bool = False) -> None:
