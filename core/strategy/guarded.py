@@ -29,6 +29,7 @@ from core.model.records import OwnParameter, Severity, StrategyStatus
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
+from core.strategy import trial
 from core.strategy.load import (
     FAULT_CHARACTERS_MAX,
     StrategyError,
@@ -42,7 +43,10 @@ from core.strategy.load import (
 from core.strategy.tradetui import Market, Parameter, Strategy, Switch, Targets
 
 START_MAX_S: Final = 120.0
-"""For `Strategy.start` and the imports of the file; nodes wait for it before they trade."""
+"""For the import of the file, and again for `Strategy.start`; nodes wait for both before they trade."""
+IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
+"""Above the limit of the check before the start, so that a strategy which passed there is not stopped here."""
+CPU_POLL_S: Final = 0.25
 QUICK_S: Final = 0.005
 """Processor time of a call below which the next one runs on the event loop, unless it waited for something."""
 ALARM_S: Final = 0.05
@@ -138,6 +142,11 @@ class _Thread(threading.Thread):
         """End the running call at its next line of Python. Where none runs, the next one must not be hit."""
         if self.is_busy:
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self.ident or 0), ctypes.py_object(_StoppedError))
+
+    def cpu_s(self) -> float:
+        """Return this thread's CPU time, or 0 on systems that have no clock for another thread, such as macOS."""
+        clock_of = getattr(time, "pthread_getcpuclockid", None)
+        return time.clock_gettime(clock_of(self.ident)) if clock_of else 0.0
 
     def line(self, source: StrategySource) -> int | None:
         """The line of the strategy that runs now."""
@@ -242,15 +251,16 @@ class GuardedStrategy:
         `parameters`: those that the session began with. `keys`: free ones, of which its switches take the first.
         """
 
-        def begin() -> Strategy:
-            strategy = load_strategy(self._source)()
+        def begin(kind: type[Strategy]) -> Strategy:
+            strategy = kind()
             self._parameters = parameters_of(type(strategy), self._prefix)
             self._take(strategy, parameters)
             strategy.start(history)
             return strategy
 
         try:
-            strategy = await self._call(begin, START_MAX_S, "start")
+            kind = await self._call(partial(load_strategy, self._source), START_MAX_S, "the import", IMPORT_CPU_MAX_S)
+            strategy = await self._call(partial(begin, kind), START_MAX_S, "start")
             switches = described(type(strategy), Switch).items()
             self._switches = {key: switch for switch, key in zip(switches, keys, strict=False)}
             self.strategy, self._is_quick = strategy, False  # its first call may import and compile
@@ -322,7 +332,7 @@ class GuardedStrategy:
             self.parts = ((name, times[0], times[1]), *((f"{name}/{part}", a, b) for part, a, b in parts))
         self._pass_on_prints(tell=question.leads)
 
-    async def _call(self, work: Callable[[], Any], limit_s: float, what: str) -> Any:
+    async def _call(self, work: Callable[[], Any], limit_s: float, what: str, cpu_limit_s: float | None = None) -> Any:
         """Raises StrategyError."""
         if self._thread.is_busy:
             line = self._thread.line(self._source)
@@ -333,17 +343,28 @@ class GuardedStrategy:
         loop = asyncio.get_running_loop()
         call = _Call(work, loop, loop.create_future())
         self._thread.calls.put(call)
-        done, _ = await asyncio.wait({call.done}, timeout=limit_s)
-        if not done:
+        if exceeded := await self._wait(call, limit_s, cpu_limit_s):
             line = self._thread.line(self._source)
             self._thread.interrupt()
-            raise StrategyError(sentence(self._source, line, f"{what} took more than {limit_s:g} s and was stopped"))
+            raise StrategyError(sentence(self._source, line, f"{what} took more than {exceeded} and was stopped"))
         answer, error = call.done.result()
         if isinstance(error, StrategyError):
             raise error
         if error is not None:
             raise StrategyError(told(self._source, error))
         return answer
+
+    async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float | None) -> str:
+        """Wait for the call. Return the limit that it exceeded, in words, or an empty string."""
+        if cpu_limit_s is None:
+            await asyncio.wait({call.done}, timeout=limit_s)
+        else:
+            deadline_s, began_cpu_s = call.loop.time() + limit_s, self._thread.cpu_s()
+            while not call.done.done() and call.loop.time() < deadline_s:
+                if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
+                    return f"{cpu_limit_s:g} s of CPU time"
+                await asyncio.wait({call.done}, timeout=CPU_POLL_S)
+        return "" if call.done.done() else f"{limit_s:g} s"
 
     def _checked(self, answer: Sequence[NDArray[np.float64] | str], market: Market) -> Targets:
         """What was answered, where it can be traded. Raises StrategyError."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import importlib
 import sys
+import time
 import traceback
 import types
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -18,7 +20,10 @@ from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.strategy import tradetui
 from core.strategy.tradetui import Parameter, Strategy, Switch
+from core.strategy.trial import POLL_S, run_trial, serve_trial
+from net.bounded import MIB, LimitError, read_bytes
 
+FILE_BYTES_MAX: Final = 4 * MIB
 FAULT_CHARACTERS_MAX: Final = 300
 AHEAD: Final = "; the last column is the present step, nothing of the future is there"
 
@@ -36,6 +41,8 @@ def load_strategy(source: StrategySource) -> type[Strategy]:
         module = importlib.import_module(source.module) if source.file is None else _module_of(source.file)
     except OSError as error:
         raise StrategyError(f"{source.file}: {error.strerror}") from None
+    except LimitError as error:
+        raise StrategyError(f"{error}; load data from another file in start()") from None
     except BaseException as error:
         raise StrategyError(told(source, error)) from None
     return _class_in(module, source)
@@ -79,18 +86,39 @@ def _module_of(file: Path) -> types.ModuleType:
     module = types.ModuleType(f"tradetui_strategy_{file.stem}")
     module.__file__ = str(file)
     sys.modules[module.__name__] = module
-    exec(compile(file.read_bytes(), str(file), "exec"), module.__dict__)
+    exec(compile(read_bytes(file, FILE_BYTES_MAX, "a strategy file"), str(file), "exec"), module.__dict__)
     return module
 
 
 def check_strategies(settings: Settings) -> None:
     """Refuse before anything starts what no node could load, or parameters that there are not: raises ConfigError."""
+    with contextlib.closing(_checking(settings)) as steps:
+        for _ in steps:
+            time.sleep(POLL_S)
+
+
+async def check_strategies_async(settings: Settings) -> None:
+    """Do what `check_strategies` does without blocking the event loop."""
+    with contextlib.closing(_checking(settings)) as steps:
+        for _ in steps:
+            await asyncio.sleep(POLL_S)
+
+
+def _checking(settings: Settings) -> Generator[None, None, None]:
+    arguments = (settings.strategy, settings.strategy_parameters)
+    if sources := strategy_sources(settings.strategy):
+        yield from run_trial(__name__, arguments, sources)
+    else:
+        _check(lambda _: None, *arguments)
+
+
+def _check(importing: Callable[[int], None], strategies: str, parameters: str) -> None:
     known: dict[str, Parameter[Any]] = {}
     switches = agents = 0
-    for source, prefix in with_prefixes(strategy_sources(settings.strategy)):
+    for index, (source, prefix) in enumerate(with_prefixes(strategy_sources(strategies))):
+        importing(index)
         try:
-            with contextlib.redirect_stdout(sys.stderr):
-                strategy = load_strategy(source)
+            strategy = load_strategy(source)
         except StrategyError as error:
             raise ConfigError(f"--strategy: {error}") from None
         own = parameters_of(strategy, prefix)
@@ -111,7 +139,7 @@ def check_strategies(settings: Settings) -> None:
         raise ConfigError(f"--strategy: {switches} switches in all; there are keys for {len(SWITCH_OF_KEY)}")
     if agents > AGENTS_MAX:
         raise ConfigError(f"--strategy: {agents} agents in all; there is room for {AGENTS_MAX}")
-    for name, value in parse_parameters(settings.strategy_parameters).items():
+    for name, value in parse_parameters(parameters).items():
         if name not in known:
             there = f"there are {', '.join(known)}" if known else "there are none"
             raise ConfigError(f"strategy_parameters: no parameter is called {name}; {there}")
@@ -167,3 +195,7 @@ def sentence(source: StrategySource, line: int | None, what: str) -> str:
     place = source.file.name if source.file is not None else source.module
     plain = without_controls(" ".join(what.split()))[:FAULT_CHARACTERS_MAX]
     return f"{place}, line {line}: {plain}" if line else f"{place}: {plain}"
+
+
+if __name__ == "__main__":
+    serve_trial(_check)

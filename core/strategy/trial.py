@@ -1,0 +1,129 @@
+"""Runs the check of a user's strategies in a child process, with limits on the time that an import may take.
+
+Only a process can be stopped inside compiled code, and an import that hangs or crashes then harms neither the command
+nor the monitor. The child's own timers end it, so it never outlives a killed parent for long. Its report is a file: a
+line of JSON before each import, then one with the verdict or, if a timer ended it, faulthandler's stack dump.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import faulthandler
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Generator, Sequence
+from typing import IO, Any, Final
+
+from core.runtime.module_command import module_command
+from core.runtime.settings import ConfigError
+from core.runtime.strategy_source import StrategySource
+from net.bounded import KIB
+
+IMPORT_CPU_MAX_S: Final = 12.0
+IMPORT_MAX_S: Final = 40.0
+"""Elapsed time, for an import that sleeps or waits."""
+POLL_S: Final = 0.02
+PRINTED_BYTES_MAX: Final = 64 * KIB
+REMEDY: Final = "move slow work into start()"
+
+_START_MAX_S: Final = 20.0
+"""Added to the parent's own deadline, which matters only if a strategy disables the child's timers."""
+_TIMERS: Final = {signal.SIGPROF: signal.ITIMER_PROF, signal.SIGALRM: signal.ITIMER_REAL}
+
+
+def run_trial(module: str, arguments: Sequence[str], sources: Sequence[StrategySource]) -> Generator[None, None, None]:
+    """Run `module`, which calls `serve_trial`, and yield while it runs. Closing the generator ends the child.
+
+    Raises ConfigError with the child's refusal, or with the place where it was stopped.
+    """
+    request = {"arguments": arguments, "path": list(map(str, sys.path)), "limits_s": (IMPORT_CPU_MAX_S, IMPORT_MAX_S)}
+    deadline_s = time.monotonic() + _START_MAX_S + len(sources) * IMPORT_MAX_S
+    printed = bytearray()
+    with tempfile.TemporaryFile() as report:
+        with subprocess.Popen(
+            [*module_command(module), json.dumps(request | {"report": report.fileno()})],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            pass_fds=[report.fileno()],
+        ) as child:
+            assert child.stdout is not None
+            os.set_blocking(child.stdout.fileno(), False)
+            try:
+                while (code := child.poll()) is None and time.monotonic() < deadline_s:
+                    _drain(child.stdout, printed)
+                    yield
+            finally:
+                child.kill()
+            _drain(child.stdout, printed)
+        report.seek(0)
+        text = report.read().decode(errors="replace")
+    state: dict[str, Any] = {"importing": 0}
+    for line in text.splitlines():
+        if line.startswith("{"):
+            state |= json.loads(line)
+    if printed:
+        cut = f"\n(only the first {PRINTED_BYTES_MAX:,} bytes are shown)\n" if len(printed) > PRINTED_BYTES_MAX else ""
+        sys.stderr.write(printed[:PRINTED_BYTES_MAX].decode(errors="replace") + cut)
+    refusal = state["refusal"] if "refusal" in state else _stopped(sources[state["importing"]], code, text)
+    if refusal:
+        raise ConfigError(refusal)
+
+
+def _drain(pipe: IO[bytes], printed: bytearray) -> None:
+    with contextlib.suppress(BlockingIOError):
+        printed += os.read(pipe.fileno(), PRINTED_BYTES_MAX)
+        del printed[PRINTED_BYTES_MAX + 1 :]
+
+
+def _stopped(source: StrategySource, code: int | None, stack: str) -> str:
+    """Explain why the child gave no verdict. `code` is None if the parent ended it."""
+    place = source.module
+    if source.file is not None:
+        frame = re.search(rf'File "(?:.*/)?{re.escape(source.file.name)}", line (\d+)', stack)
+        place = f"{source.file.name}, line {frame[1]}" if frame else source.file.name
+    if code == -signal.SIGPROF:
+        what = f"took more than {IMPORT_CPU_MAX_S:g} s of CPU time and was stopped; {REMEDY}"
+    elif code is None or code == -signal.SIGALRM:
+        what = f"took more than {IMPORT_MAX_S:g} s and was stopped; {REMEDY}"
+    else:
+        what = f"ended the process ({signal.strsignal(-code) if code < 0 else f'exit code {code}'})"
+    return f"--strategy: {place}: the import {what}"
+
+
+def serve_trial(check: Callable[..., None]) -> None:
+    """In the child: call `check(importing, *arguments)`, report its ConfigError if any, and exit.
+
+    `check` calls `importing(index)` before it imports each strategy, which restarts the timers.
+    """
+    request = json.loads(sys.argv.pop())
+    sys.path += [folder for folder in request["path"] if folder not in sys.path]
+    report = request["report"]
+
+    def write(**values: object) -> None:
+        os.write(report, json.dumps(values).encode() + b"\n")
+
+    def importing(index: int) -> None:
+        write(importing=index)
+        for timer, limit_s in zip(_TIMERS.values(), request["limits_s"], strict=True):
+            signal.setitimer(timer, limit_s)
+
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    for number in _TIMERS:
+        signal.signal(number, signal.SIG_DFL)
+        faulthandler.register(number, report, chain=True)
+    try:
+        check(importing, *request["arguments"])
+    except ConfigError as error:
+        write(refusal=str(error))
+    else:
+        write(refusal="")
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()
+    os._exit(0)  # threads that a strategy started must not keep the child alive
