@@ -19,6 +19,7 @@ import numpy as np
 from core.analysis.designs import EffectEstimate, effects
 from core.bench.sweep_run import Run, SweepSpec, execute, runs_of
 from core.client.recording import STORED_FOR_ALL
+from core.market import sql
 from core.model.spans import ROOT
 from core.runtime.session import SessionError
 
@@ -69,10 +70,10 @@ class SweepFile:
     def __init__(self, path: Path, spec: SweepSpec) -> None:
         """Opens or makes it. Raises SessionError where it is of another specification, or no such file."""
         self._spec = spec
-        self._names = [f'"{factor.name}"' for factor in spec.factors]
+        self._names = [sql.identifier(factor.name) for factor in spec.factors]
         wanted = json.dumps(spec.as_dict(), sort_keys=True)
         try:
-            self._db = duckdb.connect(str(path), config=STORED_FOR_ALL)
+            self._db = sql.connect(path, config=STORED_FOR_ALL)
             self._db.execute("CREATE TABLE IF NOT EXISTS sweep (spec VARCHAR)")
             kept = self._db.execute("SELECT spec FROM sweep").fetchone()
             if kept is not None and kept[0] != wanted:
