@@ -25,13 +25,15 @@ from types import ModuleType
 from typing import Any, Final
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.x509.oid import NameOID
 from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
-from net.storage.files import sync_folder
+from net.bounded import KIB, LimitError, parse_toml, read_bytes, read_text, shorten, size_text
+from net.storage.files import sync_file, sync_folder
 
 ROLES: Final = ("node", "gateway", "operator", "observer")
 MONITOR_ROLES: Final = ("operator", "observer")
@@ -40,6 +42,9 @@ MONITOR_ROLES: Final = ("operator", "observer")
 PUBLIC_KEY_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
 ID_MAX: Final = 2**32 - 1
+ROSTER_BYTES_MAX: Final = 256 * KIB
+"""About 1,500 members."""
+KEY_FILE_BYTES_MAX: Final = 64 * KIB
 
 
 class IdentityError(ValueError):
@@ -246,9 +251,11 @@ class Roster:
         `expires` is an optional TOML date-time with offset. Raises IdentityError that names file and member.
         """
         try:
-            document = tomllib.loads(path.read_text(encoding="utf-8"))
+            document = parse_toml(read_text(path, ROSTER_BYTES_MAX, "a roster"), path)
+        except LimitError as error:
+            raise IdentityError(str(error)) from error
         except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            raise IdentityError(f"{path}: not a TOML roster: {error}") from error
+            raise IdentityError(f"{path}: not a TOML roster: {shorten(error, 200)}") from error
         except OSError as error:
             raise IdentityError(f"{path}: cannot read the roster: {error.strerror}") from error
         members = document.get("member")
@@ -257,11 +264,13 @@ class Roster:
         try:
             return cls([_entry_from_table(table) for table in members])
         except IdentityError as error:
-            raise IdentityError(f"{path}: {error}") from error
+            raise IdentityError(f"{path}: {shorten(error, 300)}") from error
 
     def save(self, path: Path) -> None:
         """Write the roster as TOML; the file is replaced whole or left as it was."""
         text = "\n".join(_entry_as_toml(entry) for entry in self)
+        if len(text.encode()) > ROSTER_BYTES_MAX:
+            raise IdentityError(f"{path} would be larger than {size_text(ROSTER_BYTES_MAX)}, the limit for a roster")
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
         try:
             _write_synced(temporary, text.encode(), 0o644)
@@ -292,10 +301,12 @@ def _read_key_file(path: Path) -> SigningKey:
         mode = stat.S_IMODE(path.stat().st_mode)
         if mode & 0o077:
             raise IdentityError(f"{path}: the key is open to others (mode {mode:04o}); run: chmod 600 {path}")
-        key = serialization.load_pem_private_key(path.read_bytes(), password=None)
+        key = serialization.load_pem_private_key(read_bytes(path, KEY_FILE_BYTES_MAX, "a key file"), password=None)
+    except LimitError as error:
+        raise IdentityError(str(error)) from error
     except OSError as error:
         raise IdentityError(f"{path}: cannot read the key: {error.strerror}") from error
-    except (ValueError, TypeError) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         if isinstance(error, IdentityError):
             raise
         raise IdentityError(f"{path}: no usable private key in it: {error}") from error
@@ -309,7 +320,7 @@ def _write_synced(path: Path, data: bytes, mode: int) -> None:
     with os.fdopen(descriptor, "wb") as file:
         file.write(data)
         file.flush()
-        os.fsync(file.fileno())
+        sync_file(file.fileno())
 
 
 def _check_entry(entry: RosterEntry) -> None:
@@ -371,8 +382,8 @@ def parse_address(text: str) -> tuple[str, int]:
     """`host:port`, or `[IPv6]:port`. Raises IdentityError."""
     host, colon, port = text.rpartition(":")
     host = host[1:-1] if host.startswith("[") and host.endswith("]") else host
-    if not colon or not host or not (port.isascii() and port.isdigit()) or int(port) > 65535:
-        raise IdentityError(f"address {text!r} must be host:port, such as 127.0.0.1:7000 or [::1]:7000")
+    if not colon or not host or not (port.isascii() and port.isdigit()) or len(port) > 20 or int(port) > 65535:
+        raise IdentityError(f"address {shorten(text)!r} must be host:port, such as 127.0.0.1:7000 or [::1]:7000")
     return host, int(port)
 
 

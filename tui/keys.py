@@ -19,6 +19,7 @@ from textual.keys import Keys, format_key, key_to_character
 from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
 from core.runtime.session import sessions_root
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, read_toml
+from net.bounded import KIB, LimitError, read_text, shorten
 from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
 from tui.panel_screen import PanelScreen
@@ -104,15 +105,27 @@ def parse_keys(text: str) -> dict[str, str]:
     return found
 
 
+FILE_BYTES_MAX: Final = 16 * KIB
+
+
 def keys_file() -> Path:
     """Has the keys that were bound last in a monitor: they are a person's, as the theme is, and not a swarm's."""
     return sessions_root().parent / "keys.txt"
 
 
 def remembered_keys(file: Path | None) -> str:
-    """As the setting has them; empty where there are none."""
+    """As the setting has them; empty where there are none. `own_keys` reports a file beyond the limit."""
     try:
-        return file.read_text(encoding="utf-8").strip() if file else ""
+        return _read_keys(file)
+    except ConfigError:
+        return ""
+
+
+def _read_keys(file: Path | None) -> str:
+    try:
+        return read_text(file, FILE_BYTES_MAX, "a key map").strip() if file else ""
+    except LimitError as error:
+        raise ConfigError(f"{error}; remove it") from None
     except (OSError, UnicodeDecodeError):
         return ""
 
@@ -123,11 +136,11 @@ def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
     text = os.environ.get(f"{ENVIRONMENT_PREFIX}KEYS")
     if text is None and config is not None:
         text = read_toml(config).get("keys")
-    if not text and (kept := remembered_keys(keys_file())):
+    if not text and (kept := _read_keys(keys_file())):
         try:
             return parse_keys(kept)
         except ConfigError as error:
-            raise ConfigError(f"{keys_file()}: {error}") from None
+            raise ConfigError(f"{keys_file()}: {shorten(error, 600)}") from None
     return parse_keys(otherwise if text is None else str(text))
 
 

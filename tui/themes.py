@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import tomllib
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 from textual.color import Color, ColorParseError
 from textual.theme import BUILTIN_THEMES, Theme
+
+from net.bounded import KIB, LimitError, parse_toml, read_text, shorten
 
 CALM = Theme(
     name="tradetui",
@@ -66,16 +67,25 @@ COLOURS: Final = (
     "primary", "secondary", "accent", "success", "warning", "error",
     "foreground", "background", "surface", "panel", "boost", "border",
 )  # fmt: skip
+FILE_BYTES_MAX: Final = 16 * KIB
+FILES_MAX: Final = 500
 
 
 def own_themes(folder: Path) -> tuple[list[Theme], list[str]]:
     """Those that a person has put into `folder`, a TOML file each, and what is wrong with the files left out."""
     themes, problems = [], []
-    for file in sorted(folder.glob("*.toml")):
+    files = sorted(folder.glob("*.toml"))
+    if len(files) > FILES_MAX:
+        problems.append(f"{folder} holds {len(files):,} themes; only the first {FILES_MAX:,} by name are read")
+    for file in files[:FILES_MAX]:
         try:
-            themes.append(_theme(file.stem, tomllib.loads(file.read_text(encoding="utf-8"))))
+            if not file.is_file():  # each pipe would delay the start
+                raise ValueError("not a regular file")
+            themes.append(_theme(file.stem, parse_toml(read_text(file, FILE_BYTES_MAX, "a theme"), file)))
+        except LimitError as error:
+            problems.append(str(error))
         except (OSError, ValueError) as error:
-            problems.append(f"{file}: {error}")
+            problems.append(f"{file}: {shorten(error, 300)}")
     return themes, problems
 
 
@@ -100,8 +110,8 @@ def remembered(file: Path | None, color_system: str | None) -> str:
     """The name of the theme to begin with; where none was chosen, one that the terminal can show."""
     if file is None:
         return CALM.name
-    with contextlib.suppress(OSError, UnicodeDecodeError):
-        return file.read_text(encoding="utf-8").strip()
+    with contextlib.suppress(OSError, UnicodeDecodeError, LimitError):
+        return read_text(file, FILE_BYTES_MAX).strip()
     return SIXTEEN.name if color_system == "standard" else CALM.name
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import json
+import io
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf, isfinite, isinf
@@ -22,6 +22,10 @@ from core.analysis.interleaved import (
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, OwnSwitch, Toggles, name_of, word_of
 from core.model.toggles import from_dict as toggles_from_dict
+from net.bounded import MIB, LimitError, parse_json, read_bytes
+
+FILE_BYTES_MAX = 16 * MIB
+LINES_MAX = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,19 +248,49 @@ def _span_from(values: Mapping[str, Any]) -> SpanResult:
 
 def read_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
     """Those that were kept and can be read, oldest first, and how many lines cannot: a full disk or a killed process
-    cut them short. Raises OSError where the file is there and cannot be read.
+    cut them short. Raises OSError where the file is there and cannot be read, or exceeds a limit.
     """
     try:
-        lines = file.read_bytes().splitlines()
+        lines = io.BytesIO(read_bytes(file, FILE_BYTES_MAX, "a log of experiments"))
+    except LimitError as error:
+        raise OSError(f"{error}; move it away or remove its oldest lines") from None
     except FileNotFoundError:
         return [], 0
     found, damaged = [], 0
-    for line in filter(bytes.strip, lines):
+    for number, line in enumerate(filter(bytes.strip, lines)):
+        if number == LINES_MAX:
+            raise OSError(f"{file} has more than {LINES_MAX:,} experiments; move it away or remove its oldest lines")
         try:
-            found.append(dict(json.loads(line)))
+            found.append(dict(parse_json(line)))
         except (ValueError, TypeError):
             damaged += 1
     return found, damaged
+
+
+def read_valid_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
+    """Do what `read_experiments` does, and count JSON that is not a complete experiment as damaged too."""
+    found, damaged = read_experiments(file)
+    valid = list(filter(_is_valid, found))
+    return valid, damaged + len(found) - len(valid)
+
+
+def _is_valid(values: Mapping[str, Any]) -> bool:
+    try:
+        state = from_dict(values)
+        contrasts = values["contrasts"]
+        texts = [state.label, state.failure, *state.keys, *state.captions]
+        texts += [each[name] for each in contrasts for name in ("name", "verdict")]
+        figures = [each[name] for each in contrasts for name in ("ratio", "ratio_lo", "ratio_hi")]
+        figures += state.result.cell_ms if state.result else ()
+        return (
+            isinstance(contrasts, list)
+            and isinstance(values.get("cells", []), list)
+            and all(isinstance(text, str) for text in texts)
+            and all(isinstance(count, int) for count in (state.replicates, state.ended_ns, values.get("cycles", 0)))
+            and all(figure > 0 for figure in figures)
+        )
+    except (AttributeError, LookupError, TypeError, ValueError):
+        return False
 
 
 def _contrast(each: ContrastResult) -> dict[str, Any]:

@@ -20,9 +20,12 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from core.bench.all_plan import Task, tasks_of
 from core.bench.all_run import Say, library_row, run_task
 from core.bench.consensus import bench_consensus, cases_of
+from core.bench.published import FILE_BYTES_MAX
 from core.bench.rows import Row, table_of, write_rows
 from core.runtime.consoles import remarks
 from core.runtime.session import SessionError, machine
+from net.bounded import LimitError, parse_json, read_bytes
+from net.storage.files import sync_file
 
 PEERS = "consensus beside others"
 KERNELS = "pattern libraries"
@@ -40,16 +43,19 @@ class BenchStore:
         self.tasks: dict[str, dict[str, Any]] = {}
         self.head = dict(head)
         try:
-            lines = path.read_text(encoding="utf-8").splitlines(keepends=True)
+            lines = read_bytes(path, FILE_BYTES_MAX, "benchmark results").splitlines(keepends=True)
+            # A line that was cut off when the machine went down is measured again.
+            whole = [dict(parse_json(line, path)) for line in lines if line.endswith(b"\n")]
+            self.tasks = {each["task"]: each for each in whole[1:]}
         except FileNotFoundError:
-            lines = []
-        # A line that was cut off when the machine went down is measured again.
-        whole = [json.loads(line) for line in lines if line.endswith("\n")]
+            whole = []
+        except (ValueError, KeyError, TypeError) as error:
+            cause = error if isinstance(error, LimitError) else f"{path} was not written by `tradetui bench all`"
+            raise SessionError(f"{cause}: delete it, or name another --json") from None
         if whole and {**whole[0], "began": ""} != {**self.head, "began": ""}:
             raise SessionError(f"{path} is of another form, machine or packages: delete it, or name another --json")
         if whole:
             self.head = whole[0]
-            self.tasks = {each["task"]: each for each in whole[1:]}
         path.write_text("".join(json.dumps(each) + "\n" for each in [self.head, *whole[1:]]), encoding="utf-8")
 
     def keep(self, task: str, rows: Sequence[Row], took_s: float, load: float) -> None:
@@ -64,7 +70,7 @@ class BenchStore:
         with self.path.open("a", encoding="utf-8") as file:
             file.write(json.dumps(entry) + "\n")
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
         self.tasks[task] = entry
 
     def rows(self) -> list[Row]:

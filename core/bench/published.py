@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from core.bench.rows import Row
 from core.model.toggles import FIELD_OF_KEY
+from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
 
 BEGIN = "<!-- bench: written by `tradetui bench table --readme`, do not edit -->"
 END = "<!-- /bench -->"
 HEADLINE = "all.cycles_per_s.3ms"
 """The row of all optimisations on against all off."""
+FILE_BYTES_MAX = 4 * MIB
 
 
 class PublishError(ValueError):
@@ -23,13 +24,14 @@ class PublishError(ValueError):
 def read_document(path: Path) -> dict[str, Any]:
     """The JSON that `bench all` wrote. Raises PublishError."""
     try:
-        document = json.loads(path.read_text(encoding="utf-8"))
-        [Row(**row) for row in document["rows"]]
-        document["settings"]["tasks"]
+        document = parse_json(read_bytes(path, FILE_BYTES_MAX, "benchmark results"), path)
+        to_markdown(document)  # fails for every field that is missing or of the wrong type
+    except LimitError as error:
+        raise PublishError(str(error)) from None
     except OSError as error:
         raise PublishError(f"{path}: {error.strerror}") from None
-    except (ValueError, KeyError, TypeError) as error:
-        raise PublishError(f"{path} was not written by `tradetui bench all`: {error}") from None
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise PublishError(f"{path} was not written by `tradetui bench all`: {shorten(error, 200)}") from None
     return dict(document)
 
 
@@ -71,7 +73,12 @@ def _words(field: str) -> str:
 
 def write_readme(path: Path, document: Mapping[str, Any]) -> None:
     """Replace what stands between the marks. Raises PublishError where they are not there once."""
-    text = path.read_text(encoding="utf-8")
+    try:
+        text = read_bytes(path, FILE_BYTES_MAX, "a README").decode()
+    except LimitError as error:
+        raise PublishError(str(error)) from None
+    except UnicodeDecodeError:
+        raise PublishError(f"{path} is not UTF-8 text") from None
     if text.count(BEGIN) != 1 or text.count(END) != 1 or text.index(BEGIN) > text.index(END):
         raise PublishError(f"{path} needs the two marks once each, in order: {BEGIN} and {END}")
     before, after = text[: text.index(BEGIN)], text[text.index(END) + len(END) :]

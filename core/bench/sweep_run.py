@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import os
 import signal
 import socket
@@ -27,6 +28,7 @@ import numpy as np
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.module_command import module_command
 from core.runtime.settings import ConfigError, Settings, load_settings, read_toml
+from net.bounded import shorten
 
 TIMEOUT_S = 1_800.0
 
@@ -164,16 +166,20 @@ def read_spec(path: Path) -> SweepSpec:
     values = read_toml(path)
     unknown = set(values) - _KEYS
     if unknown:
-        raise ConfigError(f"{path}: {', '.join(sorted(unknown))} is unknown; known are {', '.join(sorted(_KEYS))}")
+        raise ConfigError(
+            f"{path}: {shorten(', '.join(sorted(unknown)))} is unknown; known are {', '.join(sorted(_KEYS))}"
+        )
     numbers = {name: values.get(name, default) for name, default in (("cycles", 60), ("replicates", 2), ("seed", 1))}
     for name, value in numbers.items():
         if type(value) is not int or value < (CYCLES_MIN if name == "cycles" else 1 if name == "replicates" else 0):
             raise ConfigError(
-                f"{path}: {name} = {value!r}: must be a whole number ({CYCLES_MIN} cycles, 1 replicate or more)"
+                f"{path}: {name} = {shorten(repr(value))}: must be a whole number "
+                f"({CYCLES_MIN} cycles, 1 replicate or more)"
             )
     spec = SweepSpec(_factors(path, values.get("factors", {})), _settings(path, values.get("settings", {})), **numbers)
-    if len(spec.cells()) * spec.replicates > RUNS_MAX:
-        raise ConfigError(f"{path}: {len(spec.cells()) * spec.replicates:,} runs; at most {RUNS_MAX:,}")
+    runs = math.prod(len(factor.levels) for factor in spec.factors) * spec.replicates
+    if runs > RUNS_MAX:
+        raise ConfigError(f"{path}: {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,}")
     for cell in spec.cells():
         load_settings(**flags_of(spec, cell))
     return spec
@@ -181,7 +187,9 @@ def read_spec(path: Path) -> SweepSpec:
 
 def _settings(path: Path, values: Any) -> dict[str, Any]:
     if not isinstance(values, dict):
-        raise ConfigError(f"{path}: settings = {values!r}: must be a table [settings], such as venue_latency_ms = 3")
+        raise ConfigError(
+            f"{path}: settings = {shorten(repr(values))}: must be a table [settings], such as venue_latency_ms = 3"
+        )
     return values
 
 
@@ -192,10 +200,10 @@ def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
     for name, levels in values.items():
         if name not in ANY_FIELD_OF_KEY and (name not in Settings.model_fields or name in ("toggles", "cycles")):
             raise ConfigError(
-                f"{path}: factor {name!r} is neither a toggle ({' '.join(ANY_FIELD_OF_KEY)}) nor a setting"
+                f"{path}: factor {shorten(name)!r} is neither a toggle ({' '.join(ANY_FIELD_OF_KEY)}) nor a setting"
             )
         if not isinstance(levels, list) or len(levels) < 2 or len({repr(level) for level in levels}) < len(levels):
-            raise ConfigError(f"{path}: factor {name} = {levels!r}: must be two different values or more")
+            raise ConfigError(f"{path}: factor {name} = {shorten(repr(levels))}: must be two different values or more")
         found.append(Factor(name, tuple(levels)))
     return tuple(found)
 

@@ -27,6 +27,7 @@ from core.runtime.session import (
     is_alive,
 )
 from core.runtime.settings import Settings
+from net.bounded import shorten
 from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry, parse_address
 from net.transport.loopback import host_port
 
@@ -101,15 +102,23 @@ class LocalPlace:
         self._full_disk = ""
 
     def open(self) -> tuple[Identity, Roster]:
-        """Raises SessionError when as many monitors are attached as the session has identities for."""
-        name, identity_id = self._take_identity()
-        return Identity.load_or_create(self.session.key_file(name), identity_id), self.session.roster()
+        """Raises SessionError when every identity is taken by another monitor, or the session has no key for one."""
+        roster = self.session.roster()
+        return self._take_identity(roster), roster
 
-    def _take_identity(self) -> tuple[str, int]:
+    def _take_identity(self, roster: Roster) -> Identity:
         role, first, count = (
             ("observer", OBSERVER_ID, OBSERVERS) if self.read_only else ("operator", OPERATOR_ID, OPERATORS)
         )
+        usable = 0
         for k in range(count):
+            key_file, entry = self.session.key_file(f"{role}-{k}"), roster.get(first + k)
+            if entry is None or not key_file.exists():
+                continue
+            identity = Identity.load_or_create(key_file, entry.id)
+            if identity.public_key != entry.public_key:
+                continue
+            usable += 1
             lock = (self.session.directory / "keys" / f"{role}-{k}.lock").open("w", encoding="utf-8")
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -117,8 +126,14 @@ class LocalPlace:
                 lock.close()
                 continue
             self._lock = lock
-            return f"{role}-{k}", first + k
-        raise SessionError(f"{count} {role}s are attached to {self.session.directory}; leave one first")
+            return identity
+        if not usable:
+            watch = "" if self.read_only else ", or watch with `tradetui attach --read-only`"
+            raise SessionError(
+                f"{self.session.directory / 'keys'} holds no {role} key that the roster lists; "
+                f"restore {role}-0.key{watch}"
+            )
+        raise SessionError(f"{usable} {role}s are attached to {self.session.directory}; leave one first")
 
     def first_peers(self) -> dict[int, Address | None]:
         return dict.fromkeys((*self.session.wanted_nodes(), GATEWAY_ID))
@@ -215,7 +230,8 @@ class RemotePlace:
         if found is None:
             listed = ", ".join(f"node {e.id} {_text(e)}" for e in nodes if e.address is not None)
             raise SessionError(
-                f"{roster_file}: no node is listed at {host_port(host, port)} ({listed}); --node N says who listens there"
+                f"{roster_file}: no node is listed at {host_port(host, port)} ({shorten(listed, 400)}); "
+                "--node N says who listens there"
             )
         return found
 

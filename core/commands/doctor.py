@@ -110,6 +110,13 @@ def _data(settings: Settings) -> str:
     return " ".join(filter(None, (understood, unaffordable(market, settings.starting_cash))))
 
 
+def _strategy(settings: Settings) -> str:
+    from core.strategy.load import check_strategies
+
+    check_strategies(settings)
+    return f"{settings.strategy} can be imported"
+
+
 def _clock(_: Settings) -> str:
     """Wall and monotonic clock must advance alike, and finely enough to time microseconds."""
     wall, monotonic = time.time(), time.monotonic()
@@ -199,12 +206,12 @@ def doctor(settings: Settings, console: Console) -> bool:
     table.add_column("")
     table.add_column("finding", overflow="fold")
     healthy = True
-    for name, check in CHECKS:
+    for name, check in (*CHECKS, ("strategy", _strategy)) if settings.strategy else CHECKS:
         try:
             finding, mark = check(settings), Text("ok")
         except (DoctorError, ConfigError) as error:
             finding, mark, healthy = str(error), Text("FAILED", "bold red"), False
-        table.add_row(name, mark, finding)
+        table.add_row(name, mark, Text(finding))
     console.print(table)
     return healthy
 

@@ -15,6 +15,7 @@ import msgspec
 
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
+from net.bounded import KIB, read_text
 from net.transport.endpoint import Endpoint
 from net.transport.http import HttpAnswer, HttpRequest
 
@@ -34,7 +35,7 @@ def load_or_create_token(path: Path) -> str:
         pass
     finally:
         temporary.unlink()
-    return path.read_text(encoding="utf-8").strip()
+    return read_text(path, KIB, "a token").strip()
 
 
 class ControlPages:

@@ -19,7 +19,11 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
+from net.bounded import KIB, LimitError, parse_json, read_bytes
+
 _PEM: Final = "-----BEGIN "
+
+FILE_BYTES_MAX: Final = 64 * KIB
 
 
 class CredentialsError(RuntimeError):
@@ -65,13 +69,15 @@ def load_credentials(path: Path) -> Credentials:
     """Keys from `path`. Raises CredentialsError where it is missing, malformed, or open to others than its owner."""
     try:
         mode = path.stat().st_mode
-        text = path.read_text(encoding="utf-8")
+        data = read_bytes(path, FILE_BYTES_MAX, "a file of API keys")
+    except LimitError as error:
+        raise CredentialsError(str(error)) from None
     except FileNotFoundError:
         raise CredentialsError(f"{path} does not exist yet; the venue writes it when it starts") from None
     if mode & 0o077:
         raise CredentialsError(f"{path} may be read by others (mode {mode & 0o777:o}); chmod 600 it")
     try:
-        values = json.loads(text)
+        values = parse_json(data)
         return Credentials(str(values["api_key"]), str(values["secret"]), str(values.get("passphrase", "")))
     except (ValueError, KeyError, TypeError, AttributeError):
         raise CredentialsError(f"{path} holds no api_key and secret") from None

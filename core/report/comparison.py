@@ -30,6 +30,7 @@ from core.model.spans import NAMES
 from core.model.toggles import Toggles, from_dict
 from core.report.evidence import CYCLES_MIN, read_evidence
 from core.runtime.session import Session, SessionError
+from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
 
 RESAMPLES = 1_000
 
@@ -162,6 +163,11 @@ ROWS = (*NAMES, "untimed")
 CYCLES_KEPT = 1_000
 """The latest of a longer session: more of them would not narrow an interval that drift has widened."""
 
+FILE_BYTES_MAX = 8 * MIB
+FILE_CYCLES_MAX = 5 * CYCLES_KEPT
+FILE_STRATEGY_SPANS_MAX = 256
+"""Spans that a file omits are filled with zeros, so the size of the file alone does not limit the table."""
+
 
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
@@ -212,12 +218,14 @@ def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
     if path.is_dir():
         return _of_session(Session(path.absolute()))
     try:
-        values = json.loads(path.read_text(encoding="utf-8"))
+        values = parse_json(read_bytes(path, FILE_BYTES_MAX, "a kept profile"), path)
         series = _of_file(values, path.name)
     except OSError as error:
         raise SessionError(f"{path}: {error.strerror}; must be a session's directory or a kept profile") from None
-    except (ValueError, KeyError, TypeError) as error:
-        raise SessionError(f"{path} is not a kept profile ({FORMAT}): {error}") from None
+    except LimitError as error:
+        raise SessionError(str(error)) from None
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise SessionError(f"{path} is not a kept profile ({FORMAT}): {shorten(error, 200)}") from None
     return {series.toggles: series}
 
 
@@ -246,6 +254,13 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
     own_names = tuple(values.get("strategy_spans", ()))
     if ROWS[0] not in spans or not set(spans) <= {*ROWS, *own_names}:
         raise ValueError("its spans are not those of a cycle")
+    if len(spans[ROWS[0]]) > FILE_CYCLES_MAX or len(own_names) > FILE_STRATEGY_SPANS_MAX:
+        raise LimitError(
+            f"{name} has more than {FILE_CYCLES_MAX:,} cycles or {FILE_STRATEGY_SPANS_MAX} strategy spans, "
+            "the limits for a kept profile"
+        )
+    if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
+        raise ValueError("its name, captions and span names must be strings")
     # a span that the release which wrote the file did not have yet took no time of its own
     nothing = [0] * len(spans[ROWS[0]])
     own_ms = np.array([spans.get(row, nothing) for row in (*ROWS, *own_names)], np.float64).T / 1e6

@@ -8,13 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
-from zipfile import BadZipFile
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.runtime.settings import Settings
+from core.strategy.pattern_file import read_arrays
 
 PATTERNS: Final = 1_000
 
@@ -96,39 +96,23 @@ def mined_library(path: Path, length: int) -> PatternLibrary:
 
     Raises ValueError that says what is wrong with the file, and what to do.
     """
-    try:
-        with np.load(path, allow_pickle=False) as stored:
-            arrays = {name: stored[name] for name in ("patterns", "forward_return", "instrument", "end_row")}
-            horizon = int(stored["horizon"])
-            # files of earlier versions do not say
-            symbols = tuple(stored["symbols"].tolist()) if "symbols" in stored else ()
-            span_ns = (int(stored["span_ns"][0]), int(stored["span_ns"][1])) if "span_ns" in stored else None
-    except OSError as error:
-        raise ValueError(f"{path} cannot be read ({error.strerror}); write a library with tradetui mine") from error
-    except (KeyError, ValueError, IndexError, TypeError, EOFError, BadZipFile) as error:
-        raise ValueError(f"{path} is not a pattern library; create one with `tradetui mine`") from error
-    patterns = arrays["patterns"]
-    count = len(patterns) if patterns.ndim == 2 else 0
-    if count == 0 or patterns.dtype != np.float32 or not np.isfinite(patterns).all():
-        raise ValueError(f"{path} holds no usable patterns; create it again with tradetui mine")
+    arrays = read_arrays(path)
+    patterns, horizon = arrays["patterns"], int(arrays["horizon"].item())
     if patterns.shape[1] != length or horizon != 1:
         raise ValueError(
             f"{path} has patterns of {patterns.shape[1]} steps and returns after {horizon}; trading wants"
             f" {length} (window_steps) and 1: mine with --window {length} --horizon 1, or set window_steps"
         )
-    returns = arrays["forward_return"]
-    if any(len(array) != count for array in arrays.values()) or not np.isfinite(returns).all():
-        raise ValueError(f"{path} is damaged: its arrays do not belong together; create it again with tradetui mine")
     for array in arrays.values():
         array.setflags(write=False)
     return PatternLibrary(
         patterns=patterns,
-        forward_return=returns.astype(np.float64),
+        forward_return=arrays["forward_return"].astype(np.float64),
         instrument=arrays["instrument"],
         end_row=arrays["end_row"],
         horizon=horizon,
-        symbols=symbols,
-        span_ns=span_ns,
+        symbols=tuple(arrays["symbols"].tolist()) if "symbols" in arrays else (),
+        span_ns=tuple(arrays["span_ns"].tolist()) if "span_ns" in arrays else None,
     )
 
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from aioquic import tls
 
-from net.identity import MONITOR_ROLES, Identity, Roster, RosterEntry
+from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry
 from net.messages import Message
 from net.timers import in_whole_milliseconds
 from net.transport.admission import Admission
@@ -55,7 +55,7 @@ class PeerLinks:
         """
         own = roster.get(identity.id)
         if own is None or own.public_key != identity.public_key:
-            raise ValueError(f"identity {identity.id} with this key is not in the roster; add its public key")
+            raise IdentityError(f"identity {identity.id} with this key is not in the roster; add its public key")
         self.identity = identity
         self.roster = roster
         self.settings = settings

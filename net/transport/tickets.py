@@ -19,9 +19,11 @@ from typing import Final
 import msgpack
 from aioquic import tls
 
+from net.bounded import KIB, read_bytes
 from net.storage.files import sync_folder
 
 TICKETS_MAX: Final = 256
+_FILE_BYTES_MAX: Final = 256 * KIB
 _GIVEN: Final = "given-"
 _HELD: Final = "held-"
 _TICKET_BYTES_MAX: Final = 65_536
@@ -48,7 +50,7 @@ class TicketStore:
 
     def _load(self, path: Path) -> None:
         try:
-            identity, ticket = _from_bytes(path.read_bytes())
+            identity, ticket = _from_bytes(read_bytes(path, _FILE_BYTES_MAX))
         except ValueError:
             path.unlink()
             return
