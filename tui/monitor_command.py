@@ -80,11 +80,15 @@ class WatchedStrategy:
         self.has_changed = False
 
     def _read(self) -> list[bytes]:
-        return [file.read_bytes() for file in self._files]
+        from core.strategy.load import FILE_BYTES_MAX
+
+        # A file beyond the limit need not be read whole: the check refuses it.
+        with contextlib.ExitStack() as stack:
+            return [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
 
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
         """Call `end` once the file has changed; `refuse` with a sentence while it cannot be loaded."""
-        from core.strategy.load import check_strategies
+        from core.strategy.load import check_strategies_async
 
         self.has_changed = False
         while not self.has_changed:
@@ -95,7 +99,7 @@ class WatchedStrategy:
                     continue
                 self._code = code
                 try:
-                    check_strategies(self._settings)
+                    await check_strategies_async(self._settings)
                 except ConfigError as error:
                     refuse(str(error))
                 else:
