@@ -11,6 +11,7 @@ from core.protocols.fix_session import COMP_ID
 from core.venue.liquidity import LiquiditySettings
 from core.venue.order_book import SelfTradePrevention
 from core.venue.rate_limits import LimitSettings
+from net.former_names import first_is_not, former_arguments
 from net.transport.loopback import loopback
 
 PARTS = 1_000_000
@@ -170,6 +171,7 @@ DOCUMENTED_RULES: Final = ConnectionRules(connections_max=1_000, life_s=86_400.0
 """Those of Binance Spot's documentation; how many connections there may be at once it does not say."""
 
 
+@former_arguments("fix_comp_id", "exchange injection sync_journal", when=first_is_not(str))
 @dataclass(frozen=True, slots=True)
 class VenueSettings:
     """The venue process."""
