@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 from pathlib import Path
 
 from net.consensus.membership import INCARNATION_BYTES
-from net.storage.files import sync_folder
+from net.storage.files import sync_file, sync_folder
 from net.storage.log import DurableLog
 from net.storage.records import IncarnationRecord, encode_record
 
@@ -29,7 +28,7 @@ def claim_incarnation(log: DurableLog, marker: Path) -> bool:
         # The record comes first: a crash between the two leaves a log that nobody takes for lost.
         marker.parent.mkdir(parents=True, exist_ok=True)
         with marker.open("wb") as file:
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
     # Also where a process made it that was killed before this: a power cut must not take it away again.
     sync_folder(marker.parent)
     return lost
