@@ -267,32 +267,6 @@ def read_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
     return found, damaged
 
 
-def read_valid_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
-    """Do what `read_experiments` does, and count JSON that is not a complete experiment as damaged too."""
-    found, damaged = read_experiments(file)
-    valid = list(filter(_is_valid, found))
-    return valid, damaged + len(found) - len(valid)
-
-
-def _is_valid(values: Mapping[str, Any]) -> bool:
-    try:
-        state = from_dict(values)
-        contrasts = values["contrasts"]
-        texts = [state.label, state.failure, *state.keys, *state.captions]
-        texts += [each[name] for each in contrasts for name in ("name", "verdict")]
-        figures = [each[name] for each in contrasts for name in ("ratio", "ratio_lo", "ratio_hi")]
-        figures += state.result.cell_ms if state.result else ()
-        return (
-            isinstance(contrasts, list)
-            and isinstance(values.get("cells", []), list)
-            and all(isinstance(text, str) for text in texts)
-            and all(isinstance(count, int) for count in (state.replicates, state.ended_ns, values.get("cycles", 0)))
-            and all(figure > 0 for figure in figures)
-        )
-    except (AttributeError, LookupError, TypeError, ValueError):
-        return False
-
-
 def _contrast(each: ContrastResult) -> dict[str, Any]:
     return {"name": each.contrast.name, **_ratio(each.ratio), "verdict": str(each.verdict)}
 

@@ -1,0 +1,67 @@
+"""Reads a session's experiments for a report, and leaves out those that lack what a report uses."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Any
+
+from pydantic import BaseModel, Field
+
+from core.analysis.experiment_log import read_experiments
+from core.model.toggles import ANY_FIELD_OF_KEY, from_dict
+
+_Positive = Annotated[float, Field(gt=0)]
+
+
+class _Contrast(BaseModel):
+    name: str
+    verdict: str
+    ratio: _Positive
+    ratio_lo: _Positive
+    ratio_hi: _Positive
+
+
+class _Cell(BaseModel):
+    toggles: dict[str, Any]
+    cycle_ms_p50: float
+
+
+class _Span(BaseModel):
+    name: str
+    first_own_ms_p50: float
+    second_own_ms_p50: float
+
+
+class _Experiment(BaseModel):
+    label: str
+    failure: str
+    keys: list[str]
+    captions: list[str]
+    contrasts: list[_Contrast]
+    cells: list[_Cell] = []
+
+
+class _Measured(_Experiment):
+    """An experiment that has contrasts."""
+
+    cells: Annotated[list[_Cell], Field(min_length=2)]
+    spans: list[_Span]
+    cycles: int
+    replicates: int
+
+
+def read_valid_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
+    """Return the usable experiments, oldest first, and the number of other lines. Raises OSError."""
+    found, damaged = read_experiments(file)
+    valid = list(filter(_is_valid, found))
+    return valid, damaged + len(found) - len(valid)
+
+
+def _is_valid(values: dict[str, Any]) -> bool:
+    try:
+        experiment = (_Measured if values.get("contrasts") else _Experiment).model_validate(values, strict=True)
+        for cell in experiment.cells:
+            from_dict(cell.toggles)
+    except (KeyError, TypeError, ValueError):
+        return False
+    return len(experiment.cells) <= 2 or set(experiment.keys) <= ANY_FIELD_OF_KEY.keys()
