@@ -39,6 +39,7 @@ from tui.toggle_actions import ToggleActions
 from tui.tour import TourScreen
 from tui.trading_actions import TradingActions
 from tui.view import View, ViewBuilder
+from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, trading_word
 
 TICK_S = 0.1
@@ -108,6 +109,7 @@ class MonitorApp(
         self._drawn_ns = 0
         self._builder = ViewBuilder()
         self._history = ViewHistory()
+        self._page_filter = PageFilter()
 
     def on_mount(self) -> None:
         if self._theme_file is not None and self._may_export:
@@ -135,6 +137,8 @@ class MonitorApp(
         now_ns = self._clock_ns()
         screen = self.front
         snapshot = self._client.snapshot()
+        if self.is_web:
+            snapshot = self._page_filter(snapshot)
         if self._experiments.running is not None:
             self._experiments.running.saw(snapshot.captions)
         live = self._builder.build(
@@ -282,10 +286,10 @@ class MonitorApp(
             self._say("no settings are written here: this monitor changes nothing")
         elif not isinstance(self.screen, SettingsScreen):
             keys = remembered_keys(self._keys_file)
-            # Whoever has the page of `tradetui serve` must not have the server run a command.
-            session_file = None if self.is_web else self._session_file
             running = self._client.snapshot().settings
-            screen = SettingsScreen(self._config_file, running, name, keys, self._bind_own, session_file)
+            screen = SettingsScreen(
+                self._config_file, running, name, keys, self._bind_own, self._session_file, on_page=self.is_web
+            )
             self.push_screen(screen, self._settings_written)
 
     def _bind_own(self, keys: str) -> None:
@@ -391,7 +395,8 @@ class MonitorApp(
         yield SystemCommand("How to write a report, as text or HTML", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
-        alert = "the setting `on_alert`: who is told of a halt, a lost node, a refused order"
-        yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
+        if not self.is_web:
+            alert = "the setting `on_alert`: who is told of a halt, a lost node, a refused order"
+            yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
         yield SystemCommand("Tour", "the screen in one page", self.action_tour)
         yield SystemCommand("Theme: dark, light or 16 colours", "is remembered", self.action_change_theme)

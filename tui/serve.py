@@ -1,37 +1,102 @@
-"""`tradetui serve`: the monitor in a browser, by textual-serve; each page is a monitor of its own."""
+"""`tradetui serve`: the monitor in a browser. The server is in `tui/web/` and is imported only when it is needed."""
 
 from __future__ import annotations
 
-import re
-import shlex
+import argparse
+import os
+import secrets
+from typing import TYPE_CHECKING, Any, Final
 
-from aiohttp import web
 from rich.console import Console
-from textual_serve.server import Server
 
-from core.runtime.module_command import module_command
-from core.runtime.session import Session
+from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError
+from core.runtime.web_origin import parse_proxies
 
-_FONT_ELSEWHERE = re.compile(r"<link[^>]*fonts\.googleapis\.com[^>]*>")
+if TYPE_CHECKING:
+    from core.runtime.session import Session
 
-
-class _OwnFontServer(Server):
-    """textual-serve's page asks Google for a font that the package has itself, which tells Google of every visit."""
-
-    async def handle_index(self, request: web.Request) -> web.StreamResponse:
-        page = await super().handle_index(request)
-        assert isinstance(page, web.Response)
-        font = f"{self.public_url}/static/fonts/RobotoMono-VariableFont_wght.ttf"
-        style = f'<style>@font-face {{ font-family: "Roboto Mono"; src: url("{font}"); }}</style>'
-        page.text = _FONT_ELSEWHERE.sub(style, page.text or "")
-        return page
+TOKEN_BYTES: Final = 24
 
 
-def serve(session: Session, host: str, port: int, *, control: bool, console: Console) -> None:
-    """Serve until Ctrl-C. Nobody is asked who he is, so pages are read-only unless `control` is given."""
-    command = module_command("tui.commands", "attach", "--session", str(session.directory))
+def add_serve_command(commands: argparse._SubParsersAction[Any]) -> None:
+    parser = commands.add_parser("serve", help="show the monitor of a running swarm in a browser")
+    add_session_argument(parser)
+    parser.add_argument("--host", default="127.0.0.1", help="address to listen on")
+    parser.add_argument("--port", type=int, default=8000, help="TCP port to listen on")
+    parser.add_argument(
+        "--control", action="store_true", help="print a URL with a token; pages opened with it can change the swarm"
+    )
+    parser.add_argument(
+        "--no-token", action="store_true", help="with --control: anybody who reaches the port can change the swarm"
+    )
+    parser.add_argument(
+        "--proxy",
+        action="append",
+        metavar="NAME",
+        help="public name of a reverse proxy or of this machine; may be repeated; overrides the setting serve_proxies",
+    )
+    parser.set_defaults(run=_run)
+
+
+def _run(arguments: argparse.Namespace, console: Console) -> int:
+    if not 0 < arguments.port <= 0xFFFF:
+        raise ConfigError(f"--port {arguments.port}: must be between 1 and 65535")
+    session = running_session(arguments.session)
+    if not arguments.control:  # a read-only page does not start the swarm
+        session.must_run()
+    if arguments.proxy:
+        proxies = ",".join(arguments.proxy)
+    else:
+        proxies = os.environ.get(f"{ENVIRONMENT_PREFIX}SERVE_PROXIES", session.settings().serve_proxies)
+    serve(
+        session,
+        arguments.host,
+        arguments.port,
+        control=arguments.control,
+        console=console,
+        use_token=not arguments.no_token,
+        proxies=proxies,
+    )
+    return 0
+
+
+def serve(
+    session: Session,
+    host: str,
+    port: int,
+    *,
+    control: bool,
+    console: Console,
+    use_token: bool = True,
+    proxies: str = "",
+) -> None:
+    """Serve until Ctrl-C. `proxies` is a list in the format of the setting `serve_proxies`.
+
+    With `control`, pages opened with the printed token can change the swarm; without `use_token`, all pages can.
+    Raises ConfigError for an invalid proxy.
+    """
+    from tui.web.access import Access
+    from tui.web.server import MonitorServer
+
+    try:
+        listed = parse_proxies(proxies)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    token = secrets.token_urlsafe(TOKEN_BYTES) if control and use_token else ""
+    access = Access(host, listed, control, token)
+
     if not control:
-        command.append("--read-only")
-    allowed = "anybody who opens it controls the swarm" if control else "read-only"
-    console.print(f"http://{host}:{port} shows {session.directory.name}, {allowed}; Ctrl-C ends it", highlight=False)
-    _OwnFontServer(shlex.join(command), host=host, port=port, title="tradetui").serve()
+        allowed = "read-only"
+    else:
+        allowed = "with control; read-only without the token" if token else "anybody who opens it controls the swarm"
+    name = {"0.0.0.0": "127.0.0.1", "": "127.0.0.1", "::": "::1"}.get(host, host)
+    url = f"http://{f'[{name}]' if ':' in name else name}:{port}{token and f'/?token={token}'}"
+    lines = [f"{url} shows {session.directory.name}, {allowed}; Ctrl-C ends it"]
+    # Browsers do not send a fragment, so the token stays out of the proxy's access log.
+    lines += [f"through the proxy: {proxy}/{token and f'#token={token}'}" for proxy in listed]
+    if not access.is_loopback:
+        lines.append(f"listening on {host or 'all addresses'} without encryption: anybody who reaches it can watch")
+    console.print("\n".join(lines), highlight=False, markup=False, soft_wrap=True)
+    console.file.flush()
+    MonitorServer(session, host, port, access).serve()

@@ -19,6 +19,7 @@ from textual.widgets.option_list import Option
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.settings_file import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
+from tui.web.privacy import PAGE_SETTINGS
 
 NAME_CELLS = 30
 ALERTS = ("on_alert", "alert_rate_max_minute")
@@ -43,16 +44,19 @@ class SettingsScreen(ModalScreen[str]):
         keys: str = "",
         bind: Callable[[str], None] = lambda keys: None,
         session_file: Path | None = None,
+        on_page: bool = False,
     ) -> None:
         """`running` are the values that the swarm on the screen runs under; empty where they are not known. `first` is
         the setting to begin at. `keys` hold where the file names none; `bind` is given new ones. `session_file`
-        has the settings of the running swarm, where this monitor may change whom it alerts."""
+        has the settings of the running swarm, where this monitor may change whom it alerts. `on_page`: the monitor
+        runs in a browser, so only `PAGE_SETTINGS` are shown and edited."""
         super().__init__()
         self._path = path
         self._runs_with = running
         self._first = first
         self._bind = bind
         self._session_file = session_file
+        self._withheld = Settings.model_fields.keys() - PAGE_SETTINGS if on_page else set()
         self._warned_of: dict[str, object] = {}
         self._problem = ""
         self._searching = False
@@ -61,8 +65,16 @@ class SettingsScreen(ModalScreen[str]):
             self._before = settings_of(path)
         except ConfigError as error:
             self._before = Settings.model_construct()
-            self._problem = f"the file is not valid, defaults are shown: {error}"
-        self._settings = self._before = self._before.model_copy(update={"keys": self._before.keys or keys})
+            self._problem = f"the file is not valid, defaults are shown: {self._explain(error)}"
+        # Withheld values are dropped here, so that no line or validation error can quote them.
+        defaults = {name: Settings.model_fields[name].default for name in self._withheld}
+        self._settings = self._before = self._before.model_copy(update=defaults | {"keys": self._before.keys or keys})
+
+    def _explain(self, error: ConfigError | OSError) -> str:
+        """An error about the file can quote any value in it."""
+        if self._withheld and isinstance(error, ConfigError):
+            return "S in a terminal on the server shows the cause"
+        return str(error)
 
     def compose(self) -> ComposeResult:
         with Vertical() as box:
@@ -84,6 +96,8 @@ class SettingsScreen(ModalScreen[str]):
         value, before = getattr(self._settings, name), getattr(self._before, name)
         line = Text("● " if value != before else "  ")
         line.append(f"{name:<{NAME_CELLS}} ")
+        if name in self._withheld:
+            return line.append("not available in a browser", "dim")
         line.append(_shown(value), "bold" if value != before else "")
         running = self._runs_with.get(name, value)
         if name != "keys" and _shown(running) != _shown(value):
@@ -110,7 +124,11 @@ class SettingsScreen(ModalScreen[str]):
 
     @on(OptionList.OptionSelected)
     def _edit(self) -> None:
-        self._type(_shown(getattr(self._settings, self._chosen())))
+        name = self._chosen()
+        if name in self._withheld:
+            self._say(f"{name} is neither shown nor changed in a browser; use a terminal on the server")
+        else:
+            self._type(_shown(getattr(self._settings, name)))
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """In a value that is being typed, `/` is a letter."""
@@ -145,6 +163,10 @@ class SettingsScreen(ModalScreen[str]):
     def _take(self) -> bool:
         """Take the value that is being typed; False, and said why, where it is not valid."""
         name = self._chosen()
+        if name in self._withheld:  # the cursor can move while a value is being typed
+            self._leave_the_value()
+            self._edit()
+            return False
         try:
             settings = with_text(self._settings, name, self.query_one(Input).value)
             if name == "keys":
@@ -187,7 +209,7 @@ class SettingsScreen(ModalScreen[str]):
             write_changes(self._path, changes)
             variables = overridden(self._path, changes)
         except (ConfigError, OSError) as error:
-            self._say(str(error))
+            self._say(f"not written: {self._explain(error)}" if self._withheld else str(error))
             return
         but = f", but for what the environment says otherwise: {', '.join(variables)}" if variables else ""
         said = f"{', '.join(changes)} written; a swarm started with --config {self._path} runs under it{but}"

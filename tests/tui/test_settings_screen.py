@@ -11,6 +11,7 @@ from textual import events
 from textual.widgets import Input
 
 from core.runtime.settings import Settings, load_settings, read_settings, write_settings
+from core.runtime.settings_file import settings_of
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
@@ -105,7 +106,7 @@ def test_whom_to_alert_holds_for_the_running_swarm_unless_a_web_page_says_it(is_
             await settle(app, pilot)
 
     asyncio.run(session())
-    assert load_settings(tmp_path / "swarm.toml").on_alert == "tell"
+    assert settings_of(tmp_path / "swarm.toml").on_alert == ("" if is_web else "tell")
     assert read_settings(running) == load_settings(nodes=7, on_alert="" if is_web else "tell")
 
 

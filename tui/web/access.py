@@ -1,0 +1,86 @@
+"""Decides from a request's headers whether it is served, and whether its page may change the swarm."""
+
+from __future__ import annotations
+
+import hmac
+import ipaddress
+import socket
+from dataclasses import dataclass, field
+
+from core.runtime.web_origin import WebOrigin, parse_origin
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """The access rules of one server."""
+
+    host: str
+    """The address or name that the server listens on."""
+    proxies: tuple[WebOrigin, ...] = ()
+    control: bool = False
+    token: str = field(default="", repr=False)
+    """Empty: with `control`, every page can change the swarm."""
+
+    @property
+    def is_loopback(self) -> bool:
+        return _is_loopback(self.host.lower())
+
+    def refusal(self, host_header: str, origin_header: str | None) -> str:
+        """Return why the request is refused, or an empty string.
+
+        The port in `Host` is not checked, because a tunnel or a container changes it. `Origin` must name that port,
+        so a page from another port of the same machine is foreign.
+        """
+        host = parse_origin(host_header)
+        if host is None or host.scheme:
+            return "The request has no valid Host header."
+        listed = [proxy for proxy in self.proxies if proxy.name == host.name]
+        if not listed and not self._is_own(host.name):
+            return (
+                f"tradetui serve does not answer to the name {host.name}. If it is your proxy or this machine, add it "
+                "with --proxy or the setting serve_proxies."
+            )
+        if origin_header is None:  # browsers send it with every WebSocket, and with every read across origins
+            return ""
+        origin = parse_origin(origin_header)
+        if origin is None or not any(each.covers(origin) for each in (*self.proxies, *self._same_origin(host, listed))):
+            return (
+                "tradetui serve does not accept requests from pages of another origin. If this one is your proxy, add "
+                "it with --proxy or the setting serve_proxies."
+            )
+        return ""
+
+    def read_only_reason(self, token: str) -> str:
+        """Return why a page that presents `token` is read-only, or an empty string if it has control."""
+        if not self.control:
+            return "Read-only: tradetui serve was started without --control."
+        if not self.token or hmac.compare_digest(token.encode(errors="replace"), self.token.encode()):
+            return ""
+        cause = "the token is wrong or from an earlier start" if token else "this page was opened without the token"
+        return f"Read-only: {cause}. To control the swarm, open the URL that tradetui serve printed."
+
+    def _is_own(self, name: str) -> bool:
+        """DNS rebinding needs a name that somebody else resolves, so addresses and our own names are safe."""
+        if _is_loopback(name) or name == self.host.lower():
+            return True
+        return not self.is_loopback and (_address(name) is not None or name == socket.gethostname().lower())
+
+    def _same_origin(self, host: WebOrigin, listed: list[WebOrigin]) -> list[WebOrigin]:
+        """Return the origins, beyond the proxies' own, of a page that was loaded from `host`."""
+        if any(not proxy.scheme and proxy.port is None for proxy in listed):
+            return [host]
+        if listed and host.port is None:  # the proxy may have dropped its port, which does not make it port 80
+            return []
+        return [host._replace(scheme="http")] if self._is_own(host.name) else []
+
+
+def _address(name: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        return ipaddress.ip_address(name.strip("[]"))
+    except ValueError:
+        return None
+
+
+def _is_loopback(name: str) -> bool:
+    address = _address(name)
+    return name == "localhost" or (address is not None and address.is_loopback)

@@ -1,0 +1,61 @@
+"""What the monitor withholds from a web page, with or without control."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import replace
+from typing import Final
+
+from core.model.records import EventRow, SwarmSnapshot
+from core.runtime.masking import mask_text
+
+PAGE_SETTINGS: Final = frozenset(
+    {
+        *("nodes", "step", "pace", "cycles", "lot_sizes", "toggles", "rules", "durability", "keys"),
+        *("pattern_count", "strategy_time_max_ms", "window_steps", "warping_window_fraction", "gpu"),
+        *("starting_cash", "account", "starting_holdings", "batch_max", "batch_wait_ms", "batch_policy"),
+        *("link", "quic", "congestion_control", "orders_in_flight", "election_timeout_ms", "fast_path"),
+        *("checkpoint_interval_entries", "fix_heartbeat_s", "fix_reset", "fix_questions"),
+        *("venue_latency_ms", "venue_jitter_ms", "venue_reject_rate", "venue_drop_rate", "venue_disconnect_rate"),
+        *("venue_cancel_on_disconnect", "venue_halts", "venue_spread_bps", "venue_depth_notional"),
+        *("reconcile_interval_s", "order_rate_max_s", "var_budget_fraction", "daily_loss_fraction_max"),
+        *("clock_skew_max_ms", "kill_after_link_loss_s", "fault_equivocate_node", "fault_overlimit_node"),
+        "restart_delay_ms",
+    }
+)
+"""The settings that a page may see and edit. A new setting is withheld until it is listed here. List none that can
+hold a secret, names code, a file or an address, opens a port, silences alerts or deletes records."""
+
+_ALERT_FAILURES: Final = ("on_alert", "alerts go on as before")
+"""Prefixes of the recorder's events that can quote the alert command or its address."""
+
+
+class PageFilter:
+    """Removes the alert command and the secrets of URLs from snapshots, also from those of an older release's swarm."""
+
+    def __init__(self) -> None:
+        self._events: tuple[EventRow, ...] = ()
+        self._filtered: tuple[EventRow, ...] = ()
+
+    def __call__(self, snapshot: SwarmSnapshot) -> SwarmSnapshot:
+        if snapshot.events is not self._events:  # events are rare, snapshots are not
+            self._events, self._filtered = snapshot.events, tuple(map(_filtered, snapshot.events))
+        return replace(
+            snapshot,
+            events=self._filtered,
+            captions=tuple(map(_masked, snapshot.captions)),
+            phase=_masked(snapshot.phase),
+            trading_reason=_masked(snapshot.trading_reason),
+            settings={name: value for name, value in snapshot.settings.items() if name in PAGE_SETTINGS},
+        )
+
+
+def _filtered(event: EventRow) -> EventRow:
+    if event.text.startswith(_ALERT_FAILURES):
+        return replace(event, text="sending alerts has a problem; a monitor in a terminal shows the details")
+    return replace(event, text=_masked(event.text))
+
+
+@functools.lru_cache(maxsize=1024)
+def _masked(text: str) -> str:
+    return mask_text(text)

@@ -1,0 +1,194 @@
+"""The HTTP and WebSocket server of `tradetui serve`. Each page has a monitor process of its own."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import html
+import logging
+import secrets
+import shlex
+from pathlib import Path
+from string import Template
+from typing import Final, NamedTuple
+
+from aiohttp import WSCloseCode, hdrs, web
+from aiohttp.typedefs import Handler
+from textual_serve.server import Server, to_int
+
+from core.runtime.module_command import module_command
+from core.runtime.session import OBSERVERS, OPERATORS, Session
+from tui.web.access import Access
+from tui.web.monitor_process import EXIT_TIMEOUT_S, MonitorProcess
+
+READ_ONLY_PAGES_MAX: Final = OBSERVERS - 1
+"""The recorder needs one observer identity."""
+CONTROL_PAGES_MAX: Final = OPERATORS - 1
+"""`tradetui kill` needs one operator identity."""
+MESSAGE_BYTES_MAX: Final = 64 * 1024
+RELOAD_WAIT_S: Final = 0.5
+"""A page that is reloaded can connect just before its old monitor has ended."""
+
+_PROTOCOL: Final = "tradetui"
+_TOKEN_PROTOCOL: Final = "token."
+_POLICY: Final = "default-src 'self'; style-src 'self' 'unsafe-inline'; base-uri 'none'; frame-ancestors 'none'"
+_HEADERS: Final = {
+    "Content-Security-Policy": _POLICY,
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+    "X-Frame-Options": "DENY",
+}
+
+
+class _OpenPage(NamedTuple):
+    read_only: bool
+    monitor: asyncio.Task[None]
+
+
+class MonitorServer(Server):
+    """textual-serve's server, with access checks, a limit on pages, and a page that loads nothing from other hosts."""
+
+    def __init__(self, session: Session, host: str, port: int, access: Access) -> None:
+        command = module_command("tui.commands", "attach", "--session", str(session.directory))
+        super().__init__(shlex.join(command), host=host, port=port, title="tradetui", public_url=".")
+        self._session = session
+        self._access = access
+        self._page = Template(Path(__file__).with_name("page.html").read_text(encoding="utf-8"))
+        self._pages: dict[web.WebSocketResponse, _OpenPage] = {}
+        """A page counts until its process has ended."""
+
+    def initialize_logging(self) -> None:
+        """textual-serve would log every URL, and local variables in tracebacks. Both can hold the token."""
+        logging.basicConfig(level=logging.WARNING, format="%(message)s")
+        logging.getLogger("aiohttp.access").disabled = True
+
+    async def on_startup(self, app: web.Application) -> None:
+        """Omit textual-serve's banner, whose URL has no token."""
+
+    async def on_shutdown(self, app: web.Application) -> None:
+        await asyncio.gather(*(_close(page, "tradetui serve was stopped.") for page in self._pages))
+        await asyncio.gather(*(each.monitor for each in self._pages.values()))
+
+    async def _make_app(self) -> web.Application:
+        app = web.Application(middlewares=[self._refuse_foreign])
+        app.add_routes(
+            [
+                web.get("/", self._index),
+                web.get("/ws", self.handle_websocket),
+                web.static("/static", self.statics_path),
+            ]
+        )
+        app.on_response_prepare.append(_add_headers)
+        app.on_shutdown.append(self.on_shutdown)
+        return app
+
+    @web.middleware
+    async def _refuse_foreign(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        if refusal := self._access.refusal(request.headers.get(hdrs.HOST, ""), request.headers.get(hdrs.ORIGIN)):
+            return web.Response(status=403, text=f"{refusal}\n")
+        return await handler(request)
+
+    async def _index(self, request: web.Request) -> web.Response:
+        nonce = secrets.token_urlsafe()
+        page = self._page.substitute(
+            notice=html.escape(self._access.read_only_reason(_token(request))),
+            font_size=to_int(request.query.get("fontsize", "16"), 16),
+            nonce=nonce,
+        )
+        policy = f"{_POLICY}; script-src 'self' 'nonce-{nonce}'"
+        headers = {"Content-Security-Policy": policy, "Cache-Control": "no-store"}
+        return web.Response(text=page, content_type="text/html", headers=headers)
+
+    async def handle_websocket(self, request: web.Request) -> web.WebSocketResponse:
+        reason = self._access.read_only_reason(_token(request))
+        read_only = bool(reason)
+        page = web.WebSocketResponse(heartbeat=15, protocols=[_PROTOCOL], max_msg_size=MESSAGE_BYTES_MAX)
+        # A refusal is sent over the socket: browsers hide the response to a failed handshake from the page.
+        await page.prepare(request)
+        if self._lack_of_room(read_only):
+            await asyncio.sleep(RELOAD_WAIT_S)
+        if refusal := self._lack_of_room(read_only):
+            await _close(page, refusal, WSCloseCode.TRY_AGAIN_LATER)
+            return page
+        width, height = to_int(request.query.get("width", ""), 80), to_int(request.query.get("height", ""), 24)
+        monitor = asyncio.create_task(self._run_monitor(page, reason, width, height))
+        self._pages[page] = _OpenPage(read_only, monitor)
+        monitor.add_done_callback(lambda _: self._pages.pop(page))
+        await asyncio.shield(monitor)  # a cancelled request must not leave its process behind
+        return page
+
+    def _lack_of_room(self, read_only: bool) -> str:
+        """Return why no further page of this kind can open, or an empty string."""
+        kind, limit = ("read-only pages", READ_ONLY_PAGES_MAX) if read_only else ("control pages", CONTROL_PAGES_MAX)
+        if sum(each.read_only == read_only for each in self._pages.values()) >= limit:
+            return f"{limit} {kind} are already open, which is the limit. Close one and try again."
+        role, count, reserved = ("observer", OBSERVERS, 0) if read_only else ("operator", OPERATORS, 1)
+        taken = sum(_is_locked(self._session.directory / "keys" / f"{role}-{k}.lock") for k in range(count))
+        if taken + reserved >= count:
+            return f"The session has reached its limit of {role}s. Close another monitor or page and try again."
+        return ""
+
+    async def _run_monitor(self, page: web.WebSocketResponse, reason: str, width: int, height: int) -> None:
+        """Connect `page` to a new monitor until either ends. `reason` says why it is read-only, if it is."""
+        read_only = bool(reason)
+        monitor = MonitorProcess(
+            f"exec {self.command}{' --read-only' if read_only else ''}",
+            write_bytes=page.send_bytes,
+            write_str=page.send_str,
+            close=lambda: asyncio.sleep(0),  # `_close_after` does it, with a reason
+            download_manager=self.download_manager,
+        )
+        await monitor.start(width, height)
+        closing = asyncio.create_task(self._close_after(monitor, page))
+        try:
+            with contextlib.suppress(ConnectionError):
+                await page.send_json(["notice", reason])
+                await self._process_messages(page, monitor)
+        except (AssertionError, AttributeError, LookupError, OverflowError, RecursionError, TypeError, ValueError):
+            await _close(page, "The page sent an invalid message.", WSCloseCode.UNSUPPORTED_DATA)
+        finally:
+            # A read-only monitor has nothing to restore, and its place is needed at once after a reload.
+            await monitor.end(0.0 if read_only else EXIT_TIMEOUT_S)
+            await closing
+
+    async def _close_after(self, monitor: MonitorProcess, page: web.WebSocketResponse) -> None:
+        """The monitor's error text can quote settings, so it goes to the server's terminal and not to the page."""
+        if await monitor.wait() == 0:
+            sentence = "The monitor was closed."
+        elif self._session.running() is None:
+            sentence = "The swarm is not running. Start it with tradetui attach on the server."
+        else:
+            sentence = "The monitor failed. The terminal of tradetui serve shows why."
+        await _close(page, sentence)
+
+
+def _token(request: web.Request) -> str:
+    for protocol in map(str.strip, request.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "").split(",")):
+        if protocol.startswith(_TOKEN_PROTOCOL):
+            return protocol.removeprefix(_TOKEN_PROTOCOL)
+    return request.query.get("token", "")
+
+
+def _is_locked(path: Path) -> bool:
+    """Whether a process holds this identity's lock (see `core.client.place.LocalPlace`)."""
+    try:
+        with path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
+async def _close(page: web.WebSocketResponse, sentence: str, code: int = WSCloseCode.OK) -> None:
+    """Close the socket; the page then shows `sentence`."""
+    if not page.closed:
+        with contextlib.suppress(ConnectionError):
+            await page.send_json(["ended", sentence])
+            await page.close(code=code, message=sentence.encode()[:123])
+
+
+async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
+    for name, value in _HEADERS.items():
+        response.headers.setdefault(name, value)
