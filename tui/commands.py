@@ -50,6 +50,7 @@ from core.runtime.settings import ConfigError
 from tui.command_parser import CommandParser
 from tui.completion import add_completion_command
 from tui.monitor_command import attach_elsewhere, must_have_terminal, open_monitor
+from tui.serve import add_serve_command
 from tui.settings_flags import add_settings_flags, settings_of
 
 DESCRIPTION = (
@@ -191,12 +192,7 @@ def _add_sitting_commands(commands: _Commands) -> None:
     add_session_argument(experiment, "a new swarm", word=False)
     add_settings_flags(experiment)
     experiment.set_defaults(run=_experiment)
-    served = commands.add_parser("serve", help="show the monitor of a running swarm in a browser")
-    add_session_argument(served)
-    served.add_argument("--host", default="127.0.0.1", help="address to listen on")
-    served.add_argument("--port", type=int, default=8000, help="TCP port to listen on")
-    served.add_argument("--control", action="store_true", help="allow browsers to change the swarm; there is no log-in")
-    served.set_defaults(run=_serve)
+    add_serve_command(commands)
     replay = commands.add_parser("replay", help="open the monitor on a recording")
     add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
     replay.add_argument("--speed", type=float, default=1.0, metavar="X", help="playback speed; 0 stands still")
@@ -333,16 +329,6 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
 
         passed = doctor_market(settings, console) and passed
     return 0 if passed else 1
-
-
-def _serve(arguments: argparse.Namespace, console: Console) -> int:
-    from tui.serve import serve
-
-    session = running_session(arguments.session)
-    if not arguments.control:  # a page that only looks on does not start it
-        session.must_run()
-    serve(session, arguments.host, arguments.port, control=arguments.control, console=console)
-    return 0
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
