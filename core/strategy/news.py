@@ -2,35 +2,30 @@
 
 from __future__ import annotations
 
-import calendar
+import asyncio
 import csv
-import html
-import io
 import re
 import threading
 import time
-import urllib.error
 import urllib.parse
 import urllib.request
-import zlib
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from email.message import Message
 from http import HTTPStatus
 from importlib import resources
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
-import feedparser
 import numpy as np
 from numpy.typing import NDArray
 
+from core.runtime.masking import mask_text, mask_url
+from core.strategy.feed_parser import DOCUMENT_BYTES_MAX, FeedEntry, parse_entries, unpacked
+from net import bounded
+from net.former_names import forward
+
 SAMPLE_CAPTION: Final = "sample headlines (written for this project, not historical)"
-
-TEXT_CHARACTERS_MAX: Final = 300
-
-DOCUMENT_BYTES_MAX: Final = 4 << 20
 
 QUEUE_MAX: Final = 256
 
@@ -144,12 +139,13 @@ class RssHeadlines:
         """Raises ValueError for an address of another scheme, or an interval, timeout or age that is not positive."""
         scheme = urllib.parse.urlsplit(address).scheme
         if len(scheme) > 1 and scheme not in ("http", "https"):  # one letter is a Windows drive
-            raise ValueError(f"news address {address!r}: must be http://, https:// or the path of a file")
+            raise ValueError(f"news address {mask_url(address)!r}: must be http://, https:// or the path of a file")
         if min(interval_s, timeout_s, age_max_s) <= 0:
             raise ValueError(
                 f"news: interval {interval_s} s, timeout {timeout_s} s and age {age_max_s} s must be positive"
             )
-        self.caption = f"headlines from {address}"
+        self._shown = mask_url(address)
+        self.caption = f"headlines from {self._shown}"
         self._address = address
         self._is_file = len(scheme) <= 1
         self._timeout_s = timeout_s
@@ -160,6 +156,8 @@ class RssHeadlines:
         self._clock = clock
         self._unix_clock = unix_clock
         self._has_read = False
+        self._parsed: tuple[int, str] | None = None
+        """Hash of the last document that was parsed, and why it was refused, if it was."""
         self._validators: dict[str, str] = {}
         """Headers that ask for the document only where it has changed since."""
         self._queue: deque[tuple[float, tuple[str, ...], str]] = deque(maxlen=QUEUE_MAX)
@@ -175,7 +173,7 @@ class RssHeadlines:
             waiting = list(self._queue)
             self._queue.clear()
         oldest = self._clock() - self._age_max_s
-        return [Headline(step, tags, text, self._address) for came, tags, text in waiting if came >= oldest]
+        return [Headline(step, tags, text, self._shown) for came, tags, text in waiting if came >= oldest]
 
     def take_events(self) -> list[str]:
         with self._lock:
@@ -192,32 +190,43 @@ class RssHeadlines:
             try:
                 entries = self._read()
             except Exception as error:
-                # what a stranger's server and document make of the libraries is theirs: the thread must outlive it
-                reason = str(error) or type(error).__name__
+                # The thread must survive whatever an outside server makes the libraries raise.
+                reason = bounded.shorten(mask_text(str(error) or type(error).__name__, self._address), 300)
                 with self._lock:
                     self._events.append(
-                        f"news: {self._address} cannot be read: {reason}; next try in {self._interval_s:g} s"
+                        f"news: {self._shown} cannot be read: {reason}; next try in {self._interval_s:g} s"
                     )
             else:
                 self._take(entries)
             self._closed.wait(self._interval_s)
 
     def _read(self) -> list[FeedEntry]:
-        """The entries; none where the document is as it was."""
+        """Return the entries, or none if the document has not changed."""
         if self._is_file:
-            with Path(self._address).open("rb") as file:
-                return parse_entries(unpacked(file.read(DOCUMENT_BYTES_MAX + 1)))
-        try:
-            data, headers = _download(self._address, self._timeout_s, self._validators)
-        except urllib.error.HTTPError as error:
-            error.close()
-            if error.code == HTTPStatus.NOT_MODIFIED:
-                return []
-            raise
-        entries = parse_entries(unpacked(data, headers.get("Content-Encoding", "")), headers.get("Content-Type", ""))
+            return self._parse(unpacked(bounded.read_bytes(Path(self._address), DOCUMENT_BYTES_MAX, "a feed")))
+        response = asyncio.run(_download(self._address, self._timeout_s, self._validators))
+        if response is None:
+            return []
+        data, headers = response
+        entries = self._parse(unpacked(data, headers.get("Content-Encoding", "")), headers.get("Content-Type", ""))
         asked = {"If-None-Match": headers.get("ETag"), "If-Modified-Since": headers.get("Last-Modified")}
         self._validators = {name: value for name, value in asked.items() if value}
         return entries
+
+    def _parse(self, document: bytes, content_type: str = "") -> list[FeedEntry]:
+        """Parse each version of the document once, so that an expensive one is not paid for at every poll."""
+        version = hash((document, content_type))
+        if self._parsed is None or self._parsed[0] != version:
+            try:
+                entries = parse_entries(document, content_type)
+            except ValueError as error:
+                self._parsed = version, str(error)
+            else:
+                self._parsed = version, ""
+                return entries
+        if self._parsed[1]:
+            raise ValueError(self._parsed[1])
+        return []
 
     def _take(self, entries: Sequence[FeedEntry]) -> None:
         oldest_s = self._unix_clock() - (max(LATE_S, self._age_max_s) if self._has_read else self._age_max_s)
@@ -232,114 +241,42 @@ class RssHeadlines:
         while len(self._seen) > SEEN_MAX:
             del self._seen[next(iter(self._seen))]
         with self._lock:
-            for title in fresh:
+            for title in fresh[-QUEUE_MAX:]:
                 tags = tuple(symbol for symbol, pattern in self._patterns if pattern.search(title))
                 self._queue.append((self._clock(), tags, title))
 
 
-@dataclass(frozen=True, slots=True)
-class FeedEntry:
-    """An entry of a feed: its title, safe to show, and its date, Unix time, where it has one."""
+async def _download(address: str, timeout_s: float, more: Mapping[str, str]) -> tuple[bytes, Mapping[str, str]] | None:
+    """Return the body, cut off just beyond `DOCUMENT_BYTES_MAX`, and the headers; None for 304 Not Modified.
 
-    title: str
-    dated_s: float | None
-
-
-def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
-    """The entries of an RSS or Atom document that have a title, oldest first.
-
-    `content_type` is the HTTP header, which may name the characters' encoding. Raises ValueError when the document is
-    no feed.
+    `more` are request headers. `timeout_s` bounds the whole download, including redirects and headers.
     """
-    if not document.strip():
-        raise ValueError("the document is empty")
-    # Without a charset the header would say ASCII: then the document knows better.
-    headers = {"content-type": content_type} if "charset=" in content_type.lower() else {}
-    # As a stream: of bytes feedparser thinks that they may name a file.
-    # Titles alone are read, and as text: what would make whole pages safe takes minutes for some of them.
-    parsed: Any = feedparser.parse(
-        io.BytesIO(document), response_headers=headers, resolve_relative_uris=False, sanitize_html=False
-    )
-    if not parsed.entries and (parsed.bozo or not parsed.version):
-        raise ValueError(f"no RSS or Atom feed ({parsed.get('bozo_exception', 'no entries')})")
-    entries = [FeedEntry(_title(entry), _date(entry)) for entry in reversed(parsed.entries)]
-    return [entry for entry in entries if entry.title]
+    import aiohttp  # slow to import, and only a feed at a URL needs it
 
-
-def parse_titles(document: bytes) -> list[str]:
-    """The titles alone; raises as `parse_entries`."""
-    return [entry.title for entry in parse_entries(document)]
-
-
-def _title(entry: Any) -> str:
-    text = entry.get("title") or ""
-    if "html" in (entry.get("title_detail") or {}).get("type", ""):
-        text = html.unescape(_TAG.sub("", _BREAK.sub(" ", _without_comments(text))))
-    return clean(text)
-
-
-def _without_comments(text: str) -> str:
-    parts, at = [], 0
-    while (begin := text.find("<!--", at)) >= 0 and (end := text.find("-->", begin + 4)) >= 0:
-        parts.append(text[at:begin])
-        at = end + 3
-    return "".join((*parts, text[at:]))
-
-
-def _date(entry: Any) -> float | None:
-    """When it was published, else when it was changed last."""
-    for name in ("published_parsed", "updated_parsed"):
-        if name in entry and entry[name] is not None:
-            return float(calendar.timegm(entry[name]))
-    return None
-
-
-# No tag goes on behind another "<": else each of many that never end would be read to the end of the text.
-_BREAK: Final = re.compile(r"<(?:br|/p|/div|/li|/h\d)\b[^<>]*>", re.IGNORECASE)
-_TAG: Final = re.compile(r"</?[a-z][^<>]*>", re.IGNORECASE)
-
-
-def unpacked(data: bytes, encoding: str = "") -> bytes:
-    """A document as it was before gzip or deflate, if it was packed: servers do so unasked, too, and files may be.
-
-    Raises ValueError for one that is cut short, or too large.
-    """
-    if len(data) <= DOCUMENT_BYTES_MAX and (data.startswith(b"\x1f\x8b") or "deflate" in encoding.lower()):
-        is_raw = not data.startswith((b"\x1f\x8b", b"\x78"))  # some take deflate for the bare form
-        unpacker = zlib.decompressobj(-zlib.MAX_WBITS if is_raw else zlib.MAX_WBITS | 32)
-        try:
-            data = unpacker.decompress(data, DOCUMENT_BYTES_MAX + 1)
-        except zlib.error as error:
-            raise ValueError(f"packed, and damaged: {error}") from None
-        if not unpacker.eof and len(data) <= DOCUMENT_BYTES_MAX:
-            raise ValueError("packed, and cut short")
-    if len(data) > DOCUMENT_BYTES_MAX:
-        raise ValueError(f"larger than {DOCUMENT_BYTES_MAX >> 20} MiB")
-    return data
-
-
-def clean(text: str) -> str:
-    """Printable characters only (a title could carry terminal escapes), single spaces, bounded length."""
-    printable = "".join(character if character.isprintable() else " " for character in text[: 4 * TEXT_CHARACTERS_MAX])
-    return " ".join(printable.split())[:TEXT_CHARACTERS_MAX]
-
-
-def _download(address: str, timeout_s: float, more: Mapping[str, str]) -> tuple[bytes, Message]:
-    """At most `DOCUMENT_BYTES_MAX` + 1 bytes, and the headers of the answer; `more` headers of the question.
-
-    `timeout_s` bounds the whole download, not each read of it.
-    """
-    deadline = time.monotonic() + timeout_s
-    request = urllib.request.Request(address, headers={"User-Agent": "tradetui", "Accept-Encoding": "gzip", **more})
-    parts: list[bytes] = []
-    size = 0
-    with urllib.request.urlopen(request, timeout=timeout_s) as answer:
-        while size <= DOCUMENT_BYTES_MAX and (part := answer.read1(1 << 16)):
-            parts.append(part)
-            size += len(part)
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"not finished within {timeout_s:g} s")
-    return b"".join(parts), answer.headers
+    parts = urllib.parse.urlsplit(address)
+    # aiohttp's own `trust_env` would also send the passwords of ~/.netrc.
+    proxy = None if urllib.request.proxy_bypass(parts.hostname or "") else urllib.request.getproxies().get(parts.scheme)
+    headers = {"User-Agent": "tradetui", "Accept-Encoding": "gzip", **more}
+    data = bytearray()
+    try:
+        async with (
+            asyncio.timeout(timeout_s),
+            aiohttp.ClientSession(auto_decompress=False, max_field_size=1 << 16) as session,
+            session.get(address, headers=headers, proxy=proxy) as response,
+        ):
+            if response.status == HTTPStatus.NOT_MODIFIED:
+                return None
+            if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                raise OSError(f"HTTP Error {response.status}: {response.reason}")
+            while len(data) <= DOCUMENT_BYTES_MAX and (part := await response.content.read(1 << 16)):
+                data += part
+            return bytes(data), response.headers
+    except TimeoutError:
+        raise TimeoutError(f"not finished within {timeout_s:g} s") from None
+    except aiohttp.TooManyRedirects:
+        raise OSError("too many redirects") from None
+    except aiohttp.InvalidURL:
+        raise ValueError("invalid URL; percent-encode special characters in a password") from None
 
 
 def _patterns(instruments: Sequence[str], aliases: Mapping[str, Sequence[str]]) -> list[tuple[str, re.Pattern[str]]]:
@@ -401,3 +338,6 @@ class SentimentAggregator:
                     self._sum[row] += score
                     self._weight[row] += 1.0
         return self._sum / (self._weight + self._prior_weight)
+
+
+__getattr__ = forward("core.strategy.feed_parser")
