@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import html
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from html import escape
 from typing import TypeAlias
+
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import one_line
 
 # The policy makes the browser refuse any request, whatever a text in the report may hold.
 _POLICY = "default-src 'none'; style-src 'unsafe-inline'"
@@ -40,6 +43,23 @@ figure { margin: 1rem 0; } figure svg { max-width: 100%; height: auto; }
 
 _VERDICTS = frozenset(("CRITICAL", "HIGH", "MEDIUM", "ACCEPTABLE", "NEGLIGIBLE"))
 
+_CODE = re.compile(r"`([\w-][\w .,:=/-]*)`")
+"""A command in backquotes. Outside text can contain backquotes too, so only harmless characters count as code."""
+_MARKUP = re.compile(r"[\\`*\[\]<|~$]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])")
+"""Markdown's inline syntax, with entities and GitHub's formulas. An underscore between two letters is literal."""
+_BLOCK_MARK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=[#>+=-]))")
+"""The position before a character that would start a heading, quotation or list."""
+
+
+def safe_text(text: str) -> str:
+    """Prepare any text of a report: one line, no control characters, URLs masked."""
+    return mask_text(one_line(text))
+
+
+def escape(text: str) -> str:
+    """Escape text for HTML."""
+    return html.escape(safe_text(text))
+
 
 def to_html(document: Document, plots: Mapping[str, str]) -> str:
     """The page; `plots` are `<svg>` elements by the name that a `Figure` gives. Every text is escaped."""
@@ -51,7 +71,7 @@ def to_html(document: Document, plots: Mapping[str, str]) -> str:
     title = escape(f"{document.title}: {document.subtitle}")
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
-        f'<meta http-equiv="Content-Security-Policy" content="{escape(_POLICY)}">'
+        f'<meta http-equiv="Content-Security-Policy" content="{html.escape(_POLICY)}">'
         f"<title>{title}</title><style>{_STYLE}</style>"
     )
     page = "\n".join(body)
@@ -72,9 +92,8 @@ def _html_block(block: Block, plots: Mapping[str, str]) -> str:
 
 
 def _inline(text: str) -> str:
-    """Escaped, with what stands between backquotes as code."""
-    parts = escape(text).split("`")
-    return "".join(f"<code>{part}</code>" if k % 2 and k < len(parts) - 1 else part for k, part in enumerate(parts))
+    """Escape a sentence for HTML, with commands in backquotes as code."""
+    return _CODE.sub(r"<code>\1</code>", escape(text))
 
 
 def _table(table: ReportTable) -> str:
@@ -97,20 +116,20 @@ def _table(table: ReportTable) -> str:
 
 def to_markdown(document: Document) -> str:
     """The whole document without its plots."""
-    parts = [f"# {document.title}", f"*{_as_it_is(document.subtitle)}*"]
+    parts = [f"# {_as_it_is(document.title)}", f"*{_as_it_is(document.subtitle)}*"]
     for section in document.sections:
-        parts.append(f"## {section.title}")
+        parts.append(f"## {_as_it_is(section.title)}")
         parts += [_markdown_block(block) for block in section.blocks if not isinstance(block, Figure)]
     return "\n\n".join(parts) + "\n"
 
 
 def _markdown_block(block: Headline | Paragraph | Items | ReportTable) -> str:
     if isinstance(block, Headline):
-        return f"**{block.text}**"
+        return f"**{_sentence(block.text)}**"
     if isinstance(block, Paragraph):
-        return block.text
+        return _sentence(block.text)
     if isinstance(block, Items):
-        return "\n".join(f"- {item}" for item in block.items)
+        return "\n".join(f"- {_sentence(item)}" for item in block.items)
     words = {*range(block.text_columns), *block.wrapped}
     rules = ["---" if k in words else "--:" for k in range(len(block.columns))]
     lines = [block.columns, tuple(rules), *block.rows]
@@ -119,9 +138,15 @@ def _markdown_block(block: Headline | Paragraph | Items | ReportTable) -> str:
 
 
 def _as_it_is(text: str) -> str:
-    """Names of files, markets and sessions are in it: none of their characters marks anything up."""
-    # between two letters an underscore is only that
-    return re.sub(r"([\\`*\[\]<|~]|(?<![^\W_])_|_(?![^\W_]))", r"\\\1", text)
+    """Escape text for Markdown, so that none of its characters marks anything up."""
+    return _MARKUP.sub(r"\\\g<0>", safe_text(text))
+
+
+def _sentence(text: str) -> str:
+    """Escape a sentence for Markdown, but keep commands in backquotes as code."""
+    parts = _CODE.split(safe_text(text).strip())
+    escaped = "".join(f"`{part}`" if k % 2 else _MARKUP.sub(r"\\\g<0>", part) for k, part in enumerate(parts))
+    return _BLOCK_MARK.sub(r"\1\\", escaped)
 
 
 # The blocks of a document, from which HTML and Markdown are written.

@@ -6,6 +6,7 @@ import io
 import logging
 import shlex
 import sys
+import warnings
 from collections.abc import Callable
 from importlib.util import find_spec
 from typing import Any
@@ -13,8 +14,10 @@ from typing import Any
 import numpy as np
 
 from core.model.spans import ROOT
+from core.report.layout import safe_text
 from core.report.profile import Verdict
 from core.report.report import Report
+from net.bounded import shorten
 
 INK = "#1b1f24"
 FAINT = "#c9d1d9"
@@ -28,7 +31,12 @@ COLOURS = {
     Verdict.NEGLIGIBLE: "#8a929b",
 }
 SPANS_SHOWN = 14
+LABEL_CHARACTERS_MAX = 60
 STYLE: dict[Any, Any] = {
+    # Names are text, never formulas, whatever the user's matplotlibrc says.
+    "text.parse_math": False,
+    "text.usetex": False,
+    "axes.formatter.use_mathtext": False,
     "svg.fonttype": "none",
     "svg.hashsalt": "tradetui",
     "font.family": "sans-serif",
@@ -72,7 +80,8 @@ def draw(report: Report) -> dict[str, str]:
         "projections": 1.0 + 0.42 * len(report.optimisations),
     }
     found = {}
-    with mpl.rc_context(STYLE):
+    with mpl.rc_context(STYLE), warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph .* missing")  # the browser draws the text, with its own fonts
         for name, plot in plots.items():
             figure = Figure(figsize=(8.6, heights[name]), layout="constrained")
             plot(figure, report)
@@ -134,8 +143,9 @@ def _ranking(figure: Any, report: Report) -> None:
     low = np.maximum(share - np.array([row.low for row in rows]) * 100, 0.0)
     high = np.maximum(np.array([row.high for row in rows]) * 100 - share, 0.0)
     axes.barh(
-        [row.name for row in rows],
+        range(len(rows)),
         share,
+        tick_label=[_label(row.name) for row in rows],
         xerr=(low, high),
         color=[COLOURS[row.verdict] for row in rows],
         error_kw={"ecolor": INK, "elinewidth": 0.9, "capsize": 2},
@@ -144,6 +154,10 @@ def _ranking(figure: Any, report: Report) -> None:
         _beside(axes, row.high * 100, k, f"{row.exclusive_share:.1%}")
     axes.set_xlabel("exclusive share of wall time, %")
     axes.margins(x=0.12)
+
+
+def _label(name: str) -> str:
+    return shorten(safe_text(name), LABEL_CHARACTERS_MAX)
 
 
 def _beside(axes: Any, x: float, y: float, text: str) -> None:
@@ -160,7 +174,7 @@ def _trace(figure: Any, report: Report) -> None:
         axes.barh(k, step.ms, left=at, color=colour)
         _beside(axes, at + step.ms, k, f"{step.ms:.2f} ms")
         at += step.ms
-    axes.set_yticks(range(len(steps)), [step.name for step in steps])
+    axes.set_yticks(range(len(steps)), [_label(step.name) for step in steps])
     axes.invert_yaxis()
     axes.set_xlabel("ms of the mean cycle")
     axes.margins(x=0.12)
@@ -177,7 +191,7 @@ def _projections(figure: Any, report: Report) -> None:
             axes.plot((m.low, m.high), (k, k), color=MEASURED, linewidth=1.5)
             axes.plot(m.ratio, k, "o", color=MEASURED, markersize=5)
     axes.axvline(1.0, color=FAINT, linewidth=1)
-    axes.set_yticks(range(len(rows)), [each.name for each in rows])
+    axes.set_yticks(range(len(rows)), [_label(each.name) for each in rows])
     axes.set_xscale("log")
     ticks = [
         tick

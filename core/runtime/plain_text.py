@@ -7,12 +7,20 @@ import sys
 import unicodedata
 from typing import Any, Final, TextIO, cast
 
-_CONTROLS: Final = re.compile(r"[^\n\t -~\u00a0-\U0010ffff]")
+from core.runtime.masking import mask_text
+
+_CONTROLS: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+"""Control characters except newline and tab, and those that reverse the direction of the text after them."""
 
 
 def without_controls(text: str) -> str:
-    """`text` without control characters but newline and tab: a terminal would obey the others."""
+    """Remove the control characters that a terminal would act on; newline and tab stay."""
     return text if text.isprintable() else _CONTROLS.sub("", text)
+
+
+def one_line(text: str) -> str:
+    """Remove control characters, and replace line breaks and tabs with spaces. The result can be encoded as UTF-8."""
+    return re.sub(r"[\n\t\u2028\u2029]", " ", without_controls(text)).encode(errors="replace").decode()
 
 
 def plain(text: str) -> str:
@@ -31,21 +39,19 @@ def age(seconds: float) -> str:
 
 
 class _PlainStream:
-    """Passes on all but control characters."""
+    """Removes control characters and masks the secrets of URLs."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
 
     def write(self, text: str) -> int:
-        return self._stream.write(without_controls(text))
+        return self._stream.write(mask_text(without_controls(text)))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
 
 
 def write_plain_errors() -> None:
-    """Keep control characters out of the log that standard error goes to, tracebacks included: people read it on a
-    terminal.
-    """
+    """Keep control characters and the secrets of URLs out of the log on standard error, tracebacks included."""
     if not isinstance(sys.stderr, _PlainStream):
         sys.stderr = cast(TextIO, _PlainStream(sys.stderr))
