@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import html
 import json
 import os
+import re
 import shlex
 import signal
 import time
@@ -23,10 +25,12 @@ from typing import IO, Final
 from core.analysis.drift import DriftTracker
 from core.client.alerts import FAILED, HALTED, Alert, alerts
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
+from core.runtime.masking import mask_text
 from core.runtime.module_command import environment_of
-from core.runtime.plain_text import plain
+from core.runtime.plain_text import one_line, plain
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError
+from core.runtime.web_request import post_request
 
 STANDS_LOOKS: Final = 3
 """A node that is killed is back within a second or two: what is over by the third look calls nobody."""
@@ -166,7 +170,10 @@ class Alerter:
             message = await self._waiting.get()
             try:
                 body = self._body(message)
-                failure = await (post(self._target, body) if is_web_address(self._target) else run(self._target, body))
+                if is_web_address(self._target):
+                    failure = await post(self._target, body | {"text": chat_text(str(body["text"]))})
+                else:
+                    failure = await run(self._target, body)
                 self._say(f"on_alert: {failure}" if failure else "")
             finally:
                 self._waiting.task_done()
@@ -181,7 +188,7 @@ class Alerter:
         alert = message.alert
         more = f" ({message.left_out:,} more alerts before it)" if message.left_out else ""
         return {
-            "text": f"tradetui {self._session}: {alert.text}{more}",
+            "text": one_line(mask_text(f"tradetui {self._session}: {alert.text}{more}")),
             "severity": str(alert.severity),
             "session": self._session,
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
@@ -225,6 +232,15 @@ class SessionAlerter:
         """As `Alerter.close`."""
         if self._alerter is not None:
             await self._alerter.close()
+
+
+def chat_text(text: str) -> str:
+    """Escape `text` so that Slack, Mattermost and Discord find no mention, disguised link or image in it.
+
+    `&`, `<` and `>` become entities, as Slack requires. Mentions and Markdown links have no escape that all three
+    accept, so a zero-width space breaks them.
+    """
+    return re.sub(r"@(?=\w)|\](?=[(\[:])", "\\g<0>\u200b", html.escape(text, quote=False))
 
 
 def is_web_address(target: str) -> bool:
@@ -272,16 +288,14 @@ class _NoDetour(urllib.request.HTTPRedirectHandler):
 async def post(address: str, body: dict[str, object]) -> str:
     """POST `body` as JSON to this address and no other, redirects and proxies included; why that failed, or nothing."""
     opener = urllib.request.build_opener(_NoDetour, urllib.request.ProxyHandler({}))
-    request = urllib.request.Request(
-        address, json.dumps(body).encode(), {"Content-Type": "application/json"}, method="POST"
-    )
 
     def send() -> None:
+        request = post_request(address, json.dumps(body).encode(), "application/json")
         with opener.open(request, timeout=TIMEOUT_S) as answer:
             answer.read(1)
 
     try:
         await asyncio.to_thread(send)
     except (OSError, HTTPException, ValueError) as error:
-        return f"the web address did not take it: {error or type(error).__name__}"
+        return f"the web address did not take it: {mask_text(str(error), address) or type(error).__name__}"
     return ""

@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.runtime.consoles import remarks
+from core.runtime.masking import mask_text
+from core.runtime.web_request import post_request
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
 INTERVAL_S = 0.5
 
 TIMEOUT_S = 5.0
+
+RESPONSE_BYTES_MAX = 1 << 20
 
 TOLD_EVERY_S = 10.0
 
@@ -51,7 +55,8 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
     client = SwarmClient(session, owns_swarm=False, read_only=True, push_interval_s=INTERVAL_S)
     name, sent = session.directory.name, 0
     began = told = time.monotonic()
-    traces, metrics = Collector(f"{endpoint}/v1/traces"), Collector(f"{endpoint}/v1/metrics")
+    base, mark, query = endpoint.partition("?")
+    traces, metrics = (Collector(f"{base.rstrip('/')}/v1/{kind}{mark}{query}") for kind in ("traces", "metrics"))
     backlog, marks, durations = TraceBacklog(), dict[int, int](), CycleDurations()
     began_ns, counted, is_told = time.time_ns(), 0, True
     await client.connect()
@@ -121,20 +126,23 @@ class Collector:
         try:
             answer = await asyncio.to_thread(post, self._url, body)
         except urllib.error.HTTPError as error:
-            self.failure = f"{self._url}: {error}"
+            self._fail(error)
             error.close()
             if error.code not in AGAIN:
                 return Outcome.REFUSED
             self._wait(retry_after_s(error.headers.get("Retry-After")))
             return Outcome.AGAIN
-        except (OSError, HTTPException) as error:
-            self.failure = f"{self._url}: {error or type(error).__name__}"
+        except (OSError, HTTPException, ValueError) as error:
+            self._fail(str(error) or type(error).__name__)
             self._wait(None)
             return Outcome.AGAIN
         self._after_s = AGAIN_AFTER_S
         if part := left_out(answer or b""):
-            self.failure = f"{self._url}: {part}"
+            self._fail(part)
         return Outcome.TAKEN
+
+    def _fail(self, reason: object) -> None:
+        self.failure = mask_text(f"{self._url}: {reason}", self._url)
 
     def _wait(self, asked_s: float | None) -> None:
         """Others wait for the same collector: not all of them come back at the same moment."""
@@ -162,6 +170,5 @@ def post(url: str, body: bytes) -> bytes:
     """One OTLP request; returns the answer. Raises OSError where nobody takes it, HTTPException for another answer than
     HTTP.
     """
-    request = urllib.request.Request(url, body, {"Content-Type": "application/x-protobuf"}, method="POST")
-    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
-        return bytes(response.read())
+    with urllib.request.urlopen(post_request(url, body, "application/x-protobuf"), timeout=TIMEOUT_S) as response:
+        return bytes(response.read(RESPONSE_BYTES_MAX))

@@ -36,6 +36,7 @@ from core.model.records import (
     VenueState,
 )
 from core.model.toggles import parse_toggles
+from core.runtime.masking import mask_text
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
 
@@ -119,7 +120,7 @@ class SwarmNews:
 
     def add_events(self, events: Iterable[EventRow]) -> None:
         """Each process tells its whole past at once. Sorted here, as events are rare and snapshots are not."""
-        if fresh := tuple(events):
+        if fresh := tuple(replace(event, text=mask_text(event.text)) for event in events):
             self._events.extend(fresh)
             self._events_by_time = tuple(sorted(self._events, key=attrgetter("time_ns")))
 

@@ -18,6 +18,7 @@ from core.gateway.live_venue import why_kept_here
 from core.market.live.live_market import parse_market
 from core.market.load import load_market
 from core.market.symbol_rules import TRADING, SymbolRules
+from core.runtime.masking import mask_text, mask_url
 from core.runtime.settings import Settings
 
 Finding = tuple[str, bool, str]
@@ -36,7 +37,7 @@ def doctor_venue(settings: Settings, console: Console) -> bool:
     else:
         symbols = load_market(settings.data, None, settings.data_reading, settings.wanted_units).spec.symbols
     findings = asyncio.run(_findings(look_at(settings, symbols), settings))
-    return print_findings(f"tradetui doctor --venue: {settings.venue_address}", findings, console)
+    return print_findings(f"tradetui doctor --venue: {mask_url(settings.venue_address)}", findings, console)
 
 
 def print_findings(title: str, findings: Sequence[Finding], console: Console) -> bool:
@@ -46,7 +47,7 @@ def print_findings(title: str, findings: Sequence[Finding], console: Console) ->
     table.add_column("")
     table.add_column("finding", overflow="fold")
     for name, passed, text in findings:
-        table.add_row(Text(name), Text("ok") if passed else Text("REFUSED", "bold red"), Text(text))
+        table.add_row(Text(name), Text("ok") if passed else Text("REFUSED", "bold red"), Text(mask_text(text)))
     console.print(table)
     return all(passed for _, passed, _ in findings)
 

@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 
 from core.gateway.ccxt_ids import ways_of
 from core.protocols.credentials import Credentials, CredentialsError, load_credentials
+from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError, Settings
@@ -65,11 +66,13 @@ def venue_address(settings: Settings) -> VenueAddress | None:
     if settings.gateway_protocol == "ccxt":
         exchange, _, network = text.partition(":")
         if not exchange.isidentifier() or network not in ("", "sandbox"):
-            raise ConfigError(f"venue_address = {text!r}; with ccxt want EXCHANGE or EXCHANGE:sandbox, as kraken")
+            raise ConfigError(
+                f"venue_address = {mask_url(text)!r}; with ccxt want EXCHANGE or EXCHANGE:sandbox, as kraken"
+            )
         try:
             ways_of(exchange, sandbox=network == "sandbox")
         except ValueError as error:
-            raise ConfigError(f"venue_address = {text!r}: {error}") from None
+            raise ConfigError(f"venue_address = {mask_url(text)!r}: {error}") from None
         return VenueAddress(text, "", exchange=exchange, sandbox=network == "sandbox")
     is_fix = settings.gateway_protocol == "fix"
     schemes = {"tcp": False, "tls": True} if is_fix else {"ws": False, "wss": True}
@@ -87,7 +90,7 @@ def venue_address(settings: Settings) -> VenueAddress | None:
 
 def _bad_address(text: str, schemes: Iterable[str]) -> ConfigError:
     wanted = " or ".join(f"{scheme}://HOST:PORT" for scheme in schemes)
-    return ConfigError(f"venue_address = {text!r}; with this gateway_protocol want {wanted}")
+    return ConfigError(f"venue_address = {mask_url(text)!r}; with this gateway_protocol want {wanted}")
 
 
 def venue_credentials(settings: Settings, session: Session, environment: Mapping[str, str]) -> Credentials:
@@ -119,7 +122,7 @@ def why_kept_here(settings: Settings) -> str:
         return _why_another_exchange(settings, address)
     return (
         f"orders priced from recorded data do not leave this machine, except to an exchange's sandbox, which "
-        f"{address.text} is not"
+        f"{mask_url(address.text)} is not"
     )
 
 
@@ -130,7 +133,7 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
     if exchange == there and not settings.market_address:
         return ""
     prices = settings.market_address or exchange
-    return f"orders priced from {prices} go to no other exchange, which {address.text} is"
+    return f"orders priced from {prices} go to no other exchange, which {mask_url(address.text)} is"
 
 
 def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | None = None) -> None:
@@ -144,7 +147,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
         raise ConfigError(reason)
     where = settings.venue_address
     if not live:
-        raise ConfigError(f"orders would go to {where}, beyond this machine; add --live to allow that")
+        raise ConfigError(f"orders would go to {mask_url(where)}, beyond this machine; add --live to allow that")
     if ask is None:
         if not sys.stdin.isatty():
             raise ConfigError("--live needs a terminal, where you type the address that orders go to")
@@ -154,7 +157,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
     except EOFError:
         typed = ""
     if typed.strip() != where:
-        raise ConfigError(f"{where} was not typed: nothing is started")
+        raise ConfigError(f"{mask_url(where)} was not typed: nothing is started")
 
 
 def give_leave(session: Session, settings: Settings, live: bool) -> None:
@@ -163,7 +166,9 @@ def give_leave(session: Session, settings: Settings, live: bool) -> None:
     if not needs_leave(settings):
         return
     if not live:
-        raise SessionError(f"orders would go to {settings.venue_address}, beyond this machine; nothing is started")
+        raise SessionError(
+            f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started"
+        )
     session.live_file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     descriptor = os.open(session.live_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
@@ -183,4 +188,6 @@ def refuse_without_leave(session: Session, settings: Settings) -> None:
         raise SessionError(reason)
     given = session.live_file.read_text(encoding="utf-8") if session.live_file.exists() else ""
     if given != settings.venue_address:
-        raise SessionError(f"no leave to send orders to {settings.venue_address}: start the session with --live")
+        raise SessionError(
+            f"no leave to send orders to {mask_url(settings.venue_address)}: start the session with --live"
+        )

@@ -17,6 +17,7 @@ from core.model.messages import Control, GatewayReport, application, report_mess
 from core.model.orders import Order, OrderRequest
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
+from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
 from core.state.machine import CLOSED_STATES
 from core.state.signed_changes import TradingState
@@ -77,7 +78,7 @@ class MonitorFeed:
 
     def event(self, severity: Severity, text: str) -> None:
         self._number += 1
-        self._events.append((self._number, EventRow(time.time_ns(), severity, "gateway", text)))
+        self._events.append((self._number, EventRow(time.time_ns(), severity, "gateway", mask_text(text))))
 
     def sent(self, request: OrderRequest) -> None:
         """An order that goes to the venue now."""

@@ -20,6 +20,7 @@ from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.operators import ControlClaims
 from core.runtime.kernel_compiling import KernelSwitch
+from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -101,6 +102,7 @@ class NodeTelemetry:
 
     def event(self, severity: Severity, text: str, source: str | None = None) -> None:
         """Add a line to the event log that monitors show."""
+        text = mask_text(text)
         self._event_number += 1
         self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
 

@@ -19,6 +19,7 @@ from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
+from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 
 _GROUPED: Final = re.compile(r"[-+]?\d{1,3}(,\d{3})+(\.\d+)?")
@@ -96,8 +97,8 @@ def remarks(console: Console) -> Console:
 
 
 def print_error(error: object, console: Console) -> None:
-    """`tradetui: …` on standard error, or to whatever other console results go."""
-    remarks(console).print(Text(f"tradetui: {error}", "bold red"))
+    """`tradetui: …` on standard error, or to whatever other console results go. URLs are masked."""
+    remarks(console).print(Text(mask_text(f"tradetui: {error}"), "bold red"))
 
 
 def show_every_character() -> None:

@@ -8,6 +8,8 @@ import os
 from pathlib import Path
 from typing import Any
 
+from core.runtime.masking import mask_values
+
 
 def output_file(text: str) -> Path:
     """The type of an argument that names a file to write at the end. Raises argparse.ArgumentTypeError, which names
@@ -28,10 +30,10 @@ def add_json_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def write_json(path: Path, document: dict[str, Any]) -> None:
-    """Raises SessionError where it can no longer be written, as on a disk that has become full."""
+    """Write `document` with its URLs masked. Raises SessionError if the file cannot be written, as on a full disk."""
     from core.runtime.session import SessionError
 
     try:
-        path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
+        path.write_text(json.dumps(mask_values(document), indent=1) + "\n", encoding="utf-8")
     except OSError as error:
         raise SessionError(f"--json {path} cannot be written: {error.strerror}") from error
