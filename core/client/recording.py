@@ -20,6 +20,7 @@ import msgspec
 import numpy as np
 
 from core.client.recording_copy import connect_to_read
+from core.client.recording_secrets import mask_state, masked_query
 from core.market import sql
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
@@ -32,6 +33,7 @@ from core.model.records import (
 )
 from core.model.spans import NAMES
 from core.model.toggles import from_dict
+from core.runtime.masking import mask_text
 
 SCALARS = (
     "cycle", "step", "lap", "leader", "epoch", "term", "started_ns", "wall_ms", "untimed_ms", "rounds", "messages",
@@ -255,7 +257,7 @@ class SessionRecording:
         self._db = self._connect(list(paths.values()))
         try:
             for table, path in paths.items():
-                self._db.execute(f"COPY {table} TO {sql.output_file(path)} (FORMAT parquet)")
+                self._db.execute(f"COPY ({masked_query(self._db, table)}) TO {sql.output_file(path)} (FORMAT parquet)")
         except duckdb.Error as error:
             raise RecordingError(f"{self.path} cannot be exported: {' '.join(str(error).split())}") from None
         return list(paths.values())
@@ -282,7 +284,7 @@ class SessionRecording:
             " coalesce((SELECT max(taken_ns) FROM states WHERE taken_ns <= ?), 0) ORDER BY taken_ns",
             (since_ns,),
         ).fetchall()
-        return [(int(taken_ns), tuple(msgpack.unpackb(state)["captions"])) for taken_ns, state in found]
+        return [(int(taken_ns), tuple(map(mask_text, msgpack.unpackb(state)["captions"]))) for taken_ns, state in found]
 
     def order_states(self, since_ns: int) -> list[tuple[int, str]]:
         """Of each order seen since then: the market step that decided it, and its last state."""
@@ -317,7 +319,7 @@ class SessionRecording:
             (at_ns,),
         ).fetchone()
         assert packed is not None
-        state = snapshot_from_dict(msgpack.unpackb(packed[0]))
+        state = snapshot_from_dict(msgpack.unpackb(mask_state(packed[0])))
         cycles = self._cycles(at_ns, keep_cycles)
         events = self._rows(
             "SELECT * FROM events WHERE time_ns <= ? ORDER BY time_ns DESC, rowid DESC LIMIT ?", at_ns, keep_events
@@ -481,5 +483,6 @@ def order_from_dict(row: dict[str, Any]) -> OrderRow:
 
 
 def event_from_dict(row: dict[str, Any]) -> EventRow:
-    """One event as `asdict` wrote it."""
-    return msgspec.convert(row, EventRow)
+    """One event as `asdict` wrote it, with its URLs masked."""
+    event = msgspec.convert(row, EventRow)
+    return replace(event, text=mask_text(event.text))

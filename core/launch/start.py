@@ -20,6 +20,7 @@ from core.market.spec import Instruments
 from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
+from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SupervisorStatus, create_session
@@ -133,9 +134,9 @@ def take_from_exchange(
     try:
         view = asyncio.run(look())
     except (ConnectorError, OSError) as error:
-        raise ConfigError(f"{settings.venue_address}: {error}; `tradetui doctor --venue` says more") from None
+        raise ConfigError(f"{mask_url(settings.venue_address)}: {error}; `tradetui doctor --venue` says more") from None
     if trouble := clock_trouble(view):
-        raise ConfigError(f"{settings.venue_address}: {trouble}")
+        raise ConfigError(f"{mask_url(settings.venue_address)}: {trouble}")
     taken = settings_from(view, settings)
     say(f"the account has {taken.starting_cash:,.2f} {view.symbols[0].quote} {taken.starting_holdings}".rstrip())
     return taken, check_data(taken)
@@ -181,6 +182,6 @@ def _opened(settings: Settings, say: Callable[[str], None] | None) -> OpenedMark
     except MarketDataError as error:
         raise ConfigError(f"--market {error}") from error
     if say is not None:
-        where = "paper orders" if not settings.venue_address else f"orders to {settings.venue_address}"
+        where = "paper orders" if not settings.venue_address else f"orders to {mask_url(settings.venue_address)}"
         say(f"{opened.market.spec.title}; {len(opened.history):,} steps of history; {where}")
     return opened

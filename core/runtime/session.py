@@ -26,6 +26,7 @@ import psutil
 from core.market.spec import Instruments
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
+from core.runtime.masking import mask_text
 from core.runtime.settings import Settings, read_settings, write_settings
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
@@ -362,7 +363,7 @@ def _read_json(path: Path, shape: type[Stored]) -> Stored | None:
 
 
 def _line(severity: Severity, source: str, text: str) -> bytes:
-    values = {"time_ns": time.time_ns(), "severity": severity, "source": source, "text": text}
+    values = {"time_ns": time.time_ns(), "severity": severity, "source": source, "text": mask_text(text)}
     return json.dumps(values).encode() + b"\n"
 
 
