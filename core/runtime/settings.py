@@ -33,6 +33,7 @@ from core.runtime.disk_trouble import explained
 from core.runtime.masking import MASK, mask_text, mask_url
 from core.runtime.private_file import write_private
 from core.runtime.strategy_source import absolute_path, parse_parameters, strategy_sources
+from core.runtime.web_origin import parse_proxies
 from net import bounded
 from net.consensus.batch import BatchPolicy
 from net.consensus.membership import fast_path_possible
@@ -56,7 +57,7 @@ URL_SETTINGS: Final = ("headlines", "market_address", "venue_address")
 _SEPARATORS: Final = {"link": ";"} | dict.fromkeys(
     (
         "data_reading", "lot_sizes", "toggles", "strategy", "strategy_parameters", "starting_holdings",
-        "fix_questions", "fix_order_fields", "venue_halts", "keys",
+        "fix_questions", "fix_order_fields", "venue_halts", "keys", "serve_proxies",
     ),
     ",",
 )  # fmt: skip
@@ -227,6 +228,15 @@ class Settings(BaseSettings):
     kept_sessions: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 10
     """Stopped sessions to keep under TRADETUI_HOME; each start removes older ones and names them. 0 keeps all.
     Sessions that traded at an outside venue are never removed this way."""
+    serve_proxies: Annotated[str, Field(exclude=True)] = ""
+    """Public names under which `tradetui serve` may be opened, such as a reverse proxy's:
+    `https://monitor.example.org,desk.lan:8443`; see docs/serve.md."""
+
+    @field_validator("serve_proxies")
+    @classmethod
+    def _proxies_parse(cls, value: str) -> str:
+        parse_proxies(value)
+        return value
 
     @field_validator("*", mode="before")
     @classmethod
