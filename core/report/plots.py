@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import io
 import logging
-import shlex
-import sys
 import warnings
 from collections.abc import Callable
-from importlib.util import find_spec
 from typing import Any
 
 import numpy as np
@@ -18,6 +15,7 @@ from core.report.layout import safe_text
 from core.report.profile import Verdict
 from core.report.report import Report
 from net.bounded import shorten
+from net.extras import install_command
 
 INK = "#1b1f24"
 FAINT = "#c9d1d9"
@@ -63,10 +61,7 @@ def draw(report: Report) -> dict[str, str]:
         import matplotlib as mpl
         from matplotlib.figure import Figure
     except ImportError:
-        python = shlex.quote(sys.executable)
-        # An environment that uv made has no pip.
-        install = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
-        raise PlotLibraryError(f"the plots of an HTML report need matplotlib: {install} matplotlib") from None
+        raise PlotLibraryError(f"the plots of an HTML report need matplotlib: {install_command('report')}") from None
     plots: dict[str, Callable[[Any, Report], None]] = {"cycles": _cycles, "ranking": _ranking, "trace": _trace}
     if report.optimisations:
         plots["projections"] = _projections
