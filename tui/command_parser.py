@@ -9,6 +9,10 @@ from difflib import get_close_matches
 from itertools import takewhile
 from typing import Any, NoReturn
 
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import without_controls
+from net.bounded import shorten
+
 
 class CommandParser(argparse.ArgumentParser):
     """Sub-commands get parsers of this class too. `groups` has the sub-commands under their headings, for help."""
@@ -37,6 +41,7 @@ class CommandParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         """Ends with code 2 and one line."""
         hint = "" if message.endswith("?") else f"; see `{self.prog} --help`"
+        message = shorten(mask_text(without_controls(message)), 1_000)  # it quotes the arguments
         self.exit(2, f"{self.prog}: {message}{hint}\n")
 
     def format_help(self) -> str:
