@@ -11,13 +11,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
-from core.analysis.experiment_log import read_experiments
 from core.analysis.statistics import by_toggles
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.model.orders import OrderState
 from core.model.records import CycleRecord, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
+from core.report.stored_experiments import read_valid_experiments
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from net.former_names import former_arguments
@@ -113,7 +113,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         recording.close()
     groups = {setting: tuple(found) for setting, found in by_toggles(warmed_up(end.cycles)).items()}
     groups = dict(sorted(groups.items(), key=lambda item: -len(item[1])))
-    experiments, damaged = read_experiments(session.experiments_file)
+    experiments, damaged = read_valid_experiments(session.experiments_file)
     chosen = toggles if toggles is not None else _began_at(experiments, groups) or next(iter(groups), end.toggles)
     cycles = groups.get(chosen, ())
     if len(cycles) < CYCLES_MIN:
