@@ -211,6 +211,8 @@ class Offline:
 
     async def fetch(self, url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
         """In place of ccxt's own."""
+        if url.rstrip("/").endswith(("websockets_token", "websocket_token")):  # bitstamp's and whitebit's
+            return {"token": "token", "user_id": "5", "valid_sec": 60, "websocket_token": "token"}
         self.sent.append((method, url, body or ""))
         path, fields = f"{method} {urlsplit(url).path}", _fields(url, body or "")
         native = EXCHANGES[self.name]
@@ -259,7 +261,7 @@ def _flat(body: str) -> dict[str, str]:
 def _market(exchange: Any, native: str) -> Row:
     ids = {"id": native, "lowercaseId": native.lower(), "baseId": "BTC", "quoteId": "USDT"}
     unified = {"symbol": "BTC/USDT", "base": "BTC", "quote": "USDT", "type": "spot", "spot": True, "active": True}
-    kinds = dict.fromkeys(("margin", "swap", "future", "option", "contract"), False)
+    kinds = dict.fromkeys(("margin", "swap", "future", "option", "contract", "stock"), False)
     steps = {"precision": {"price": "0.01", "amount": "0.00001"}, "limits": {"amount": {}, "price": {}, "cost": {}}}
     info = {"info": {"orderTypes": ["LIMIT", "MARKET", "LIMIT_MAKER"]}}
     market: Row = exchange.safe_market_structure(ids | unified | kinds | steps | info)
@@ -312,7 +314,7 @@ def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[
         mock.patch.object(Client, "connect", connect),
         mock.patch.object(Client, "send", say),
     ]
-    if name in ("bitstamp", "kraken", "kucoin", "mexc"):  # a token comes by a request of its own
+    if name in ("kraken", "kucoin", "mexc"):  # a token comes by a request of its own
         replaced.append(mock.patch.object(kind, "negotiate" if name == "kucoin" else "authenticate", token))
     with tempfile.TemporaryDirectory() as folder:
         settings = GatewaySettings(Path(folder), answer_timeout_ms=2_000)

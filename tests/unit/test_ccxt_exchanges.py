@@ -17,7 +17,7 @@ import ccxt.pro
 from core.gateway.ccxt import CcxtConnector
 from core.gateway.ccxt_exchange import CcxtVenue, new_exchange
 from core.gateway.ccxt_ids import WAYS, id_there, ways_of
-from core.gateway.connector import Refusal, VenueUpdate
+from core.gateway.connector import ConnectorError, Refusal, VenueUpdate
 from core.gateway.live_venue import venue_address
 from core.gateway.settings import GatewaySettings
 from core.model.orders import TimeInForce
@@ -138,6 +138,10 @@ def test_what_is_not_supported_is_refused_by_name_and_reason(address: str, why: 
 
 @pytest.mark.parametrize("name", WAYS)
 def test_a_sandbox_is_there_where_we_say_so(name: str, tmp_path: Path) -> None:
+    if name == "kucoineu" and not hasattr(ccxt.pro, name):  # ccxt 4.5.64 has it, 4.5.98 does not
+        with pytest.raises(ConnectorError, match="knows no exchange 'kucoineu'"):
+            new_exchange(CcxtVenue(name, sandbox=False), lambda: KEYS, GatewaySettings(tmp_path))
+        return
     exchange = getattr(ccxt.pro, name)()
     if ways_of(name).sandbox:
         assert new_exchange(CcxtVenue(name, sandbox=True), lambda: KEYS, GatewaySettings(tmp_path)).id == name
