@@ -78,7 +78,7 @@ lock:
 	$(LOCK) --group dev --constraint requirements.lock --output-file requirements-tests.lock \
 		$$(sed -n 's/^\([a-z0-9.-]*\)==.*/--no-emit-package \1/p' requirements.lock)
 
-$(READY): requirements.lock pyproject.toml
+$(READY): requirements.lock pyproject.toml core/own_packages.py
 	@PYTHON="$(PYTHON)" .ci/install
 
 $(TESTS_READY): requirements-tests.lock $(READY)

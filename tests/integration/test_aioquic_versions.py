@@ -11,6 +11,7 @@ import aioquic
 import pytest
 
 from net.transport.connection import SUPPORTED_AIOQUIC
+from tests.support.installing import ROOT, run, uv
 
 TESTS = (
     "tests/unit/test_one_rtt.py",
@@ -32,11 +33,18 @@ def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Pat
     if installed.returncode:
         pytest.skip(f"pip has no aioquic {version} for this machine: {installed.stderr.strip().splitlines()[-1]}")
     path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH"))))
-    run = subprocess.run(
+    tests = subprocess.run(
         (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-k", "not qh3", *TESTS),
         cwd=Path(__file__).parents[2],
         env=os.environ | {"PYTHONPATH": path},
         capture_output=True,
         text=True,
     )
-    assert run.returncode == 0, run.stdout
+    assert tests.returncode == 0, tests.stdout
+
+
+@pytest.mark.slow
+def test_qh3_completes_a_handshake_beside_the_newest_aioquic(tmp_path: Path) -> None:
+    uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, "aioquic>=1.8,<1.10")
+    pytest_command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "tests/unit/test_qh3_events.py"]
+    assert "1 passed" in run(pytest_command, cwd=ROOT, env=os.environ | {"PYTHONPATH": str(tmp_path)})

@@ -5,16 +5,14 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 import sys
-from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
 
 from tests.integration.package_index import NEWER, offer, serving
+from tests.support.installing import ROOT, environment_on_our_dependencies, packages_of, run, uv
 
-ROOT = Path(__file__).parents[2]
 STRATEGY = """\
 import numpy as np
 from tradetui import Market, Strategy
@@ -29,12 +27,6 @@ INSTALLED = (
     "import importlib.metadata as m, json, re;"
     "print(json.dumps({re.sub('[-_.]+', '-', d.name).lower(): d.version for d in m.distributions()}))"
 )
-
-
-def _run(command: list[str | Path], **options: object) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=280, encoding="utf-8", **options)
-    assert done.returncode == 0, f"{command}: exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
-    return done.stdout
 
 
 def _path_with(name: str, folder: Path) -> str:
@@ -85,17 +77,17 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
 
     with serving(index) as (address, asked):
         environment = _environment(installer, address, tmp_path)
-        _run(["make", ".venv/.ready"], cwd=checkout, env=environment)
-        _run(["make", ".venv/.ready-tests"], cwd=checkout, env=environment)
+        run(["make", ".venv/.ready"], cwd=checkout, env=environment)
+        run(["make", ".venv/.ready-tests"], cwd=checkout, env=environment)
         assert f"/textual/textual-{pinned['textual']}-py3-none-any.whl" in asked
         assert not [path for path in asked if NEWER in path]
 
         # the newer releases are there for whoever does not install from the lock
         pip = ["uv", "pip"] if installer == "uv" else [checkout / ".venv/bin/python", "-m", "pip"]
-        _run([*pip, "install", "--no-deps", "--target", tmp_path / "loose", "textual"], env=environment)
+        run([*pip, "install", "--no-deps", "--target", tmp_path / "loose", "textual"], env=environment)
         assert (tmp_path / f"loose/textual-{NEWER}.dist-info").exists()
 
-    installed = json.loads(_run([checkout / ".venv/bin/python", "-I", "-c", INSTALLED]))
+    installed = json.loads(run([checkout / ".venv/bin/python", "-I", "-c", INSTALLED]))
     assert installed.pop("tradetui")
     assert {name: version for name, version in installed.items() if name in pinned} == pinned
     assert set(installed) - set(pinned) <= {"pip"}  # what venv itself brings
@@ -106,48 +98,48 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
 def test_a_clone_trades_whatever_was_released_since(tmp_path):
     checkout, index = tmp_path / "checkout", tmp_path / "index"
     index.mkdir()
-    _run(["git", "clone", "--quiet", ROOT, checkout])
+    run(["git", "clone", "--quiet", ROOT, checkout])
     text, _ = offer((ROOT / "requirements.lock").read_text(encoding="utf-8"), index, whole=True)
     (checkout / "requirements.lock").write_text(text, encoding="utf-8")
     with serving(index) as (address, asked):
         environment = _environment("uv", address, tmp_path)
-        _run(["make", ".venv/.ready"], cwd=checkout, env=environment)
+        run(["make", ".venv/.ready"], cwd=checkout, env=environment)
         assert not [path for path in asked if NEWER in path]
-    assert "5 cycles in" in _run([checkout / ".venv/bin/tradetui", "run", "--cycles", "5"], env=environment)
+    assert "5 cycles in" in run([checkout / ".venv/bin/tradetui", "run", "--cycles", "5"], env=environment)
 
 
 @pytest.mark.swarm
 def test_wheel_and_source_archive_trade_outside_the_checkout(tmp_path):
     """The wheel is built from the source archive, and installed beside the dependencies that are installed here."""
-    environment = os.environ | {"PATH": _path_with("uv", tmp_path / "bin"), "PYTHONPATH": ""}
+    environment = os.environ | {"PYTHONPATH": ""}
     dist, elsewhere = tmp_path / "dist", tmp_path / "elsewhere"
-    _run([sys.executable, "-m", "hatchling", "build", "--target", "sdist", "--directory", dist], cwd=ROOT)
+    run([sys.executable, "-m", "hatchling", "build", "--target", "sdist", "--directory", dist], cwd=ROOT)
     (archive,) = dist.iterdir()
     shutil.unpack_archive(archive, dist, filter="data")
     source = dist / archive.name.removesuffix(".tar.gz")
-    _run([sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", dist], cwd=source)
+    run([sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", dist], cwd=source)
 
-    _run(["uv", "venv", "--python", sys.executable, elsewhere], env=environment)
-    python = elsewhere / "bin/python"
+    python = environment_on_our_dependencies(elsewhere)
     (wheel,) = dist.glob("*.whl")
-    _run(["uv", "pip", "install", "--python", python, "--no-deps", "--offline", wheel], env=environment)
-    packages = Path(_run([python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))"]).strip())
-    # a path file adds the folder and leaves that folder's own path files out, which lead to the checkout
-    (packages / "dependencies.pth").write_text(str(distribution("numpy").locate_file("")), encoding="utf-8")
+    uv("pip", "install", "--python", python, "--no-deps", "--offline", wheel)
+    packages = packages_of(python)
 
     environment |= {"TRADETUI_HOME": str(tmp_path / "home")}
-    where = _run([python, "-c", "import core; print(core.__path__[0])"], cwd=tmp_path, env=environment)
+    where = run([python, "-c", "import core; print(core.__path__[0])"], cwd=tmp_path, env=environment)
     assert Path(where.strip()) == packages / "_tradetui/core"
 
-    # a project with a `core/` of its own, and a strategy in it
+    # other distributions with our names, and a project with a `core/` of its own and a strategy in it
+    for name in ("core", "kernels", "net", "tui"):
+        (packages / name).mkdir()
+        (packages / name / "__init__.py").write_text("raise ImportError('not this one')\n", encoding="utf-8")
     project = tmp_path / "project"
     (project / "core").mkdir(parents=True)
     (project / "core/__init__.py").write_text("raise ImportError('not this one')\n", encoding="utf-8")
     (project / "mine.py").write_text(STRATEGY, encoding="utf-8")
-    said = _run([python, "-c", "import mine; print(mine.Mine().signals(mine.Market([[1, 2]])))"], cwd=project)
+    said = run([python, "-c", "import mine; print(mine.Mine().signals(mine.Market([[1, 2]])))"], cwd=project)
     assert said == "[1.]\n"
     trade = [elsewhere / "bin/tradetui", "run", "--cycles", "5", "--strategy", "mine.py", "--json", "run.json"]
-    said = _run(trade, cwd=project, env=environment)
+    said = run(trade, cwd=project, env=environment)
     assert "5 cycles in" in said
     spans = json.loads((project / "run.json").read_text(encoding="utf-8"))["spans"]
     assert (spans["mine"]["count"], spans["mine/compare"]["count"]) == (5, 5)

@@ -17,7 +17,7 @@ from kernels import cache
 from tests.integration.dask_cluster import dask_cluster, free_port
 from tests.large_panel import LIMITED, write_panel
 
-distributed = pytest.importorskip("distributed", reason="Dask is not installed: pip install 'tradetui[mining]'")
+distributed = pytest.importorskip("distributed", reason="Dask is not installed: pip install '.[mining]'")
 
 SETTINGS = MiningSettings("us-stocks", window=32, patterns=60, stride=3, iterations=2)
 

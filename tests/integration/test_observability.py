@@ -23,7 +23,7 @@ from tests.integration.swarm import RunningSwarm, running_swarm
 from tests.otlp_receiver import Received, otlp_receiver
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
-pytest.importorskip("opentelemetry.proto", reason="pip install 'tradetui[otel]'")
+pytest.importorskip("opentelemetry.proto", reason="pip install '.[otel]'")
 DASHBOARD = Path(__file__).parents[2] / "docs" / "grafana.json"
 
 

@@ -32,7 +32,7 @@ from tests.running_session import session_that_runs
 from tests.tui.fixtures import FakeSession
 
 trace_service_pb2 = pytest.importorskip(
-    "opentelemetry.proto.collector.trace.v1.trace_service_pb2", reason="pip install 'tradetui[otel]'"
+    "opentelemetry.proto.collector.trace.v1.trace_service_pb2", reason="pip install '.[otel]'"
 )
 
 MS = 1_000_000

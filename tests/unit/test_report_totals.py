@@ -61,7 +61,7 @@ def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
     session, text = recorded_session(tmp_path / "session"), tmp_path / "report.md"
     words = ["report", str(session.directory), "--html", str(tmp_path / "report.html"), "--md", str(text)]
     arguments = build_parser().parse_args(words)
-    with pytest.raises(SessionError, match=r"need matplotlib: .*python.* matplotlib"):
+    with pytest.raises(SessionError, match=r"need matplotlib: .*python.* '?matplotlib"):
         arguments.run(arguments, Console())
     assert text.exists()
 

@@ -1,0 +1,50 @@
+"""A sync uses the strongest call that the system has."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from core.gateway.journal import OrderJournal
+from core.protocols.fix_store import MessageStore
+from net.storage.files import sync_file
+
+
+def _as_on_macos(monkeypatch: pytest.MonkeyPatch, failure: int = 0) -> list[str]:
+    calls: list[str] = []
+
+    def control(descriptor: int, command: int) -> None:
+        calls.append("F_FULLFSYNC")
+        if failure:
+            raise OSError(failure, os.strerror(failure))
+
+    monkeypatch.delattr(os, "fdatasync", raising=False)
+    monkeypatch.setattr(os, "fsync", lambda descriptor: calls.append("fsync"))
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", control)
+    return calls
+
+
+@pytest.mark.parametrize(("failure", "expected"), [(0, ["F_FULLFSYNC"]), (errno.ENOTSUP, ["F_FULLFSYNC", "fsync"])])
+def test_fsync_is_only_for_file_systems_without_a_full_sync(
+    failure: int, expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls = _as_on_macos(monkeypatch, failure)
+    sync_file(0, data_only=True)
+    assert calls == expected
+
+
+def test_a_failed_full_sync_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
+    _as_on_macos(monkeypatch, errno.EIO)
+    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+        sync_file(0)
+
+
+def test_the_order_journal_and_the_fix_store_ask_sqlite_for_a_full_sync(tmp_path: Path) -> None:
+    with closing(OrderJournal(tmp_path)) as journal, closing(MessageStore(tmp_path / "fix")) as store:
+        assert [each._db.execute("PRAGMA fullfsync").fetchone() for each in (journal, store)] == [(1,), (1,)]
