@@ -1,7 +1,7 @@
-"""What a strategy of your own imports: `from tradetui import Market, Strategy, parameter, switch`.
+"""The API for your own strategies: `from tradetui import Market, Strategy, parameter, switch`.
 
-The wheel installs this file as the module `tradetui`, so it imports nothing of ours at its start: a project with a
-`core/` of its own can use it, in its tests too.
+The wheel installs this file as the module `tradetui`. It imports no other part of tradetui when it is loaded, so a
+project that has its own `core/` package can use it, also in its tests.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ Number = TypeVar("Number", bound=float)
 
 
 class Bars(NamedTuple):
-    """Prices and volumes of each step: float64[n, t], the oldest first; the last column is the present step.
+    """Prices and volume per step. Each field is float64[n, t], oldest first; the last column is the latest.
 
-    Where only closes are recorded, all four prices are the close, and the volume is 0.
+    If the data has only closing prices, all four prices equal the close and the volume is 0.
     """
 
     open: NDArray[np.float64]
@@ -51,56 +51,62 @@ class Bars(NamedTuple):
 
 
 class Indicators(NamedTuple):
-    """The usual indicators at the present step: float64[n] each, NaN where the history is too short for one."""
+    """Technical indicators at the current step. Each field is float64[n], NaN while the history is too short."""
 
     ema_fast: NDArray[np.float64]
-    """Exponential mean of 12 steps."""
+    """Exponential moving average of the close, with a span of 12 steps."""
     ema_slow: NDArray[np.float64]
-    """Of 26 steps."""
+    """Exponential moving average of the close, with a span of 26 steps."""
     macd: NDArray[np.float64]
+    """`ema_fast` minus `ema_slow`."""
     macd_signal: NDArray[np.float64]
+    """Exponential moving average of `macd`, with a span of 9 steps."""
     macd_histogram: NDArray[np.float64]
+    """`macd` minus `macd_signal`."""
     rsi: NDArray[np.float64]
-    """Of 14 steps, 0 to 100."""
+    """Relative strength index over 14 steps, from 0 to 100."""
     atr: NDArray[np.float64]
-    """Mean absolute change of 14 steps, quote currency."""
+    """Average true range over 14 steps, computed from closes only, in the quote currency."""
     bollinger_lower: NDArray[np.float64]
-    """Two deviations below the mean of 20 steps."""
+    """Two standard deviations below `bollinger_middle`."""
     bollinger_middle: NDArray[np.float64]
+    """Mean of the last 20 closes."""
     bollinger_upper: NDArray[np.float64]
+    """Two standard deviations above `bollinger_middle`."""
     z_score: NDArray[np.float64]
-    """Distance from the mean of 20 steps, in deviations."""
+    """Distance of the close from the mean of the last 20 closes, in standard deviations."""
     donchian_lower: NDArray[np.float64]
-    """Lowest close of the 20 steps before this one."""
+    """Lowest close of the 20 steps before the current one."""
     donchian_upper: NDArray[np.float64]
+    """Highest close of the 20 steps before the current one."""
     momentum: NDArray[np.float64]
-    """Return over 20 steps."""
+    """Simple return over the last 20 steps."""
     volatility: NDArray[np.float64]
-    """Of the returns of 20 steps, a step."""
+    """Root mean square of the last 20 log returns; per step, not annualised."""
 
 
 class Forecast(NamedTuple):
-    """What followed the patterns of the library that are most like the last steps: float64[n] each."""
+    """The returns that followed the library patterns most similar to the latest prices. Each field is float64[n]."""
 
     expected_return: NDArray[np.float64]
-    """Of the next step, as a fraction."""
+    """Expected return of the next step, as a fraction."""
     deviation: NDArray[np.float64]
-    """Of the returns that followed."""
+    """Standard deviation of the returns that followed the patterns."""
     confidence: NDArray[np.float64]
-    """0 to 1."""
+    """Confidence in the forecast, from 0 to 1."""
 
 
 class Book(NamedTuple):
-    """The best levels of an order book, best first: float64[k, 2] of price and quantity each."""
+    """The top levels of an order book. Each side is float64[k, 2]: price and quantity, best price first."""
 
     bids: NDArray[np.float64]
     asks: NDArray[np.float64]
 
 
 class Market:
-    """What is known at one market step of n instruments, and nothing of what comes after it.
+    """The data available for n instruments at one market step. It contains nothing from later steps.
 
-    No array can be written to. Prices and cash are in the quote currency, quantities in units.
+    All arrays are read-only. Prices and cash are in the quote currency; quantities are in units of the instrument.
     """
 
     def __init__(
@@ -118,27 +124,29 @@ class Market:
         news: ArrayLike | None = None,
         book: Callable[[int], tuple[ArrayLike, ArrayLike]] | None = None,
     ) -> None:
-        """`closes` float64[n, t], the oldest first, is all that a test of a strategy needs.
+        """To test a strategy, pass only `closes`: float64[n, t], oldest first.
 
-        `bars` is called when they are first looked at. `inputs`: of these closes, where they are known already.
+        `bars` is called when the bars are first used. Pass `inputs` if they are already computed for these closes.
         """
         self.closes: NDArray[np.float64] = _locked(closes)
-        """float64[n, t], the oldest first; the last column is the present step."""
+        """Closing prices, float64[n, t], oldest first; the last column is the current step."""
         if self.closes.ndim != 2:
             raise ValueError(f"closes {self.closes.shape}: must be [instruments, steps]")
         n = len(self.closes)
         self.symbols: tuple[str, ...] = tuple(symbols) or tuple(f"S{i}" for i in range(n))
+        """Names of the instruments, in row order."""
         self.positions: NDArray[np.float64] = _locked(np.zeros(n) if positions is None else positions)
-        """float64[n]: units held, negative for short."""
+        """Units held, float64[n]; negative for a short position."""
         self.cash: float = cash
+        """Cash balance in the quote currency."""
         self.step: int = step
-        """Counts from 0 over the whole session."""
+        """Number of the market step, counted from 0 over the whole session."""
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
-        """UTC, at which the present step was complete."""
+        """Time at which the current step ended, in UTC."""
         self.patterns: Forecast = Forecast._make(map(_locked, patterns or (np.zeros(n),) * 3))
-        """Only in a strategy that `needs` them, and only in the node that leads; else all 0."""
+        """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"` and this node is the leader."""
         self.news: NDArray[np.float64] = _locked(np.zeros(n) if news is None else news)
-        """float64[n]: sentiment, -1 to +1. As `patterns`."""
+        """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
         self._make_book = book
         self._make_bars = bars
         self._bars: Bars | None = None
@@ -146,12 +154,12 @@ class Market:
         self._indicators: Indicators | None = None
 
     def __len__(self) -> int:
-        """Instruments."""
+        """Return the number of instruments."""
         return len(self.closes)
 
     @property
     def bars(self) -> Bars:
-        """Open, high, low, close and volume of the steps in `closes`."""
+        """Open, high, low, close and volume for the same steps as `closes`."""
         if self._bars is None:
             closes = self.closes
             found = (
@@ -162,12 +170,12 @@ class Market:
 
     @property
     def volumes(self) -> NDArray[np.float64]:
-        """float64[n, t], as `bars.volume`."""
+        """Traded volume, float64[n, t]; short for `bars.volume`."""
         return self.bars.volume
 
     @property
     def indicators(self) -> Indicators:
-        """RSI, MACD and others at the present step."""
+        """RSI, MACD and other technical indicators at the current step."""
         if self._indicators is None:
             if self._inputs is not None:
                 table = self._inputs.indicators
@@ -181,7 +189,7 @@ class Market:
 
     @property
     def inputs(self) -> AgentInputs:
-        """What the built-in agents look at: `core.strategy.agents.momentum_signal(market.inputs)`."""
+        """Input for the built-in agents, for example `core.strategy.agents.momentum_signal(market.inputs)`."""
         if self._inputs is None:
             with _borrowed_names():
                 from core.strategy.inputs import agent_inputs
@@ -190,9 +198,9 @@ class Market:
         return self._inputs
 
     def book(self, instrument: int) -> Book:
-        """The order book of an instrument, by its place in `symbols`; only in a strategy that `needs` it.
+        """Return the order book of the instrument at this index of `symbols`.
 
-        Raises LookupError where there is none.
+        Raises LookupError if `needs` does not contain `"book"`, or if there is no book for the instrument.
         """
         if self._make_book is None:
             raise LookupError('order books are for strategies with needs = ("book",)')
@@ -200,7 +208,7 @@ class Market:
 
     @property
     def equity(self) -> float:
-        """Cash and positions at the last closes."""
+        """Cash plus the value of all positions at the latest closes."""
         return self.cash + float(self.positions @ self.closes[:, -1])
 
 
@@ -213,7 +221,7 @@ def _borrowed_names() -> AbstractContextManager[None]:
 
 
 def _locked(values: ArrayLike) -> NDArray[np.float64]:
-    """A copy that nobody can write to, or the array itself where that is so already."""
+    """Return a read-only float64 copy of `values`, or `values` itself if it already is such an array."""
     if isinstance(values, np.ndarray) and values.dtype == np.float64 and not values.flags.writeable:
         return values
     copy = np.array(values, np.float64)
@@ -222,7 +230,7 @@ def _locked(values: ArrayLike) -> NDArray[np.float64]:
 
 
 class Switch:
-    """Reads as True or False on a strategy: `if self.fast:`. A test may set it."""
+    """A strategy attribute that reads as True or False: `if self.fast:`. Create it with `switch`; tests may set it."""
 
     def __init__(self, name: str, off: str, on: str) -> None:
         self.name = name
@@ -247,14 +255,16 @@ class Switch:
 
 
 def switch(name: str, *, off: str = "off", on: str = "on") -> Switch:
-    """`fast = switch("vectorised", off="loop", on="numpy")` in the body of a strategy: it gets one of the keys t u v w,
-    and experiments measure it. `off` and `on` are what its two positions are called.
+    """Declare a switch in a strategy class: `fast = switch("vectorised", off="loop", on="numpy")`.
+
+    The switch gets one of the keys t, u, v and w, and experiments can measure its effect. `off` and `on` are the labels
+    of its two positions.
     """
     return Switch(name, off, on)
 
 
 class Parameter(Generic[Number]):
-    """Reads as a number on a strategy: `self.steps`. A test may set it."""
+    """A strategy attribute that reads as a number: `self.steps`. Create it with `parameter`; tests may set it."""
 
     def __init__(self, default: Number, low: float, high: float, name: str = "") -> None:
         self.default = default
@@ -275,11 +285,14 @@ class Parameter(Generic[Number]):
         return self if instance is None else instance.__dict__.get(f"_parameter_{self.name}", self.default)
 
     def __set__(self, instance: object, value: float) -> None:
-        """Raises ValueError for a value that it cannot have."""
+        """Set the value. Raises ValueError if `checked` rejects it."""
         instance.__dict__[f"_parameter_{self.name}"] = self.checked(value)
 
     def checked(self, value: float) -> Number:
-        """`value` as the kind of number that the default is. Raises ValueError for one that it cannot have."""
+        """Return `value` converted to the type of the default.
+
+        Raises ValueError if it is not finite, is out of range, or has a fraction although the default is an integer.
+        """
         kind = type(self.default)
         if not (math.isfinite(value) and self.low <= value <= self.high and kind(value) == value):
             what = "a whole number" if kind is int else "a number"
@@ -288,10 +301,10 @@ class Parameter(Generic[Number]):
 
 
 def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf) -> Parameter[Number]:
-    """`steps = parameter(20, low=2, high=200)` in the body of a strategy: a number that the settings give, and that
-    `tradetui parameters` changes while the swarm trades. It is whole where `default` is.
+    """Declare a numeric parameter in a strategy class: `steps = parameter(20, low=2, high=200)`.
 
-    Raises ValueError for a default that it cannot have.
+    The setting `strategy_parameters` overrides the default, and `tradetui parameters` changes the value while the swarm
+    trades. If `default` is an integer, only integers are accepted. Raises ValueError if `default` is out of range.
     """
     made = Parameter(default, low, high, "default")
     made.checked(default)
@@ -299,40 +312,44 @@ def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf
 
 
 class Targets(NamedTuple):
-    """What `signals` may return in place of the signals alone; each for all instruments, or one for each."""
+    """Signals with position sizes and limit prices, which `Strategy.signals` may return instead of plain signals.
+
+    `sizes` and `limit_prices` are each one number for all instruments, or one number per instrument.
+    """
 
     signals: Any
+    """Target positions from -1 (short) to +1 (long)."""
     sizes: Any = math.nan
-    """Fraction of equity that a full position takes; NaN: as the risk stage finds."""
+    """Size of a full position as a fraction of equity. NaN lets the risk stage choose it."""
     limit_prices: Any = math.nan
-    """Worst price at which an order of this step may be filled; NaN: a little beyond the close."""
+    """Worst price at which an order of this step may fill. NaN sets it slightly beyond the close."""
 
 
 class Strategy:
-    """Inherit from this, and write `signals`."""
+    """Base class for your own strategy. Subclass it and implement `signals`."""
 
     needs: ClassVar[tuple[str, ...]] = ()
-    """What is worked out only for those that ask: `patterns`, `news`, `book`."""
+    """Optional inputs to compute for this strategy: any of `"patterns"`, `"news"` and `"book"`."""
     agents: ClassVar[tuple[str, ...]] = ()
-    """Names of several ideas: `signals` returns a column for each, and memory weighs them by their closed trades."""
+    """Names of sub-strategies. `signals` returns a column for each; the results of closed trades set their weights."""
 
     def start(self, market: Market) -> None:
-        """Called once, before the first step, with all prices before it: the place to fit a model.
+        """Prepare the strategy, for example by fitting a model. Called once, with all prices before the first step.
 
-        Parameters are as the session began with them.
+        Parameters have the values with which the session started.
         """
 
     def signals(self, market: Market) -> Any:
-        """What to hold of each instrument: n numbers from -1 (short) to +1 (long), 0 for nothing; or `Targets`.
+        """Return the target position of each instrument: n numbers from -1 (short) to +1 (long), or `Targets`.
 
-        It must depend on `market`, on what `start` made, on parameters and switches, and on nothing else: nodes join
-        late and pass over steps, so what one of them kept from step to step, the others would not have.
+        0 means no position. The result may depend only on `market`, on what `start` computed, and on parameters and
+        switches. Keep no state between calls: nodes can join late or skip steps, so their states would differ.
         """
         raise NotImplementedError(f"{type(self).__name__} has no signals")
 
     @contextmanager
     def span(self, name: str) -> Iterator[None]:
-        """`with self.span("features"):` times this part of `signals`; it stands in every table, report and trace."""
+        """Time a part of `signals`: `with self.span("features"):`. The span appears in tables, reports and traces."""
         start_ns = time.perf_counter_ns()
         try:
             yield
