@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from core.runtime.masking import mask_text
 from core.strategy.mining_input import closes_of
 from kernels.dtw import z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
@@ -184,8 +185,8 @@ class DaskCluster:
             raise WorkersError(f"--scheduler needs Dask: {install_command('mining')}") from error
         try:
             self._client: Any = self._dask.Client(address, timeout=patience_s, set_as_default=False)
-        except OSError as error:
-            raise WorkersError(f"no Dask scheduler answers at {address}: {error}") from error
+        except (OSError, ValueError) as error:  # ValueError: Dask cannot parse the address
+            raise WorkersError(mask_text(f"no Dask scheduler answers at {address}: {error}", address)) from None
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
         """A bounded number of tasks is with the scheduler at a time: each carries the medoids."""
