@@ -214,7 +214,11 @@ class CcxtConnector:
             placed = await exchange.create_order(symbol, kind, side, amount, price, params)
             if placed.get("status") is not None:
                 return self._messages.update(placed, request.client_order_id)
-            update = await self._query(exchange, request)
+            try:
+                update = await self._query(exchange, request)
+            except ccxt_pro().BaseError as error:
+                # Only the query failed. Passed on, the error would count as a rejection of the order.
+                return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
             return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
         finally:
             self._placing.discard(request.client_order_id)
