@@ -67,8 +67,9 @@ class WebSocketConnection(asyncio.Protocol):
         self.requested_query = ""
         self._bytes_max = REQUEST_BYTES_MAX if isinstance(protocol, ServerProtocol) else ANSWER_BYTES_MAX
         self._transport: asyncio.Transport | None = None
-        self._parts: list[bytes] = []
-        self._parts_bytes = 0
+        self._fragments = bytearray()
+        self._delivers = False
+        """True from a successful handshake until a message is refused: one read may hold frames on either side."""
         self._reason = ""
         self._reading = False
         self._flush_due = False
@@ -137,7 +138,8 @@ class WebSocketConnection(asyncio.Protocol):
         """Say goodbye and close."""
         self._reason = self._reason or reason
         if self.is_open:
-            self._protocol.send_close(1000, reason[:100])
+            # A close frame has room for 123 bytes, not characters.
+            self._protocol.send_close(1000, reason.encode(errors="replace")[:100].decode(errors="ignore"))
             self._flush()
         if self._transport is not None:
             self._transport.close()
@@ -152,34 +154,38 @@ class WebSocketConnection(asyncio.Protocol):
 
     def _take(self, event: object) -> None:
         if isinstance(event, Frame):
-            self._frame(event)
+            if self._delivers:
+                self._frame(event)
         elif isinstance(event, Request):
             assert isinstance(self._protocol, ServerProtocol)
+            if self._protocol.parser_exc is not None or self._protocol.close_rcvd is not None:
+                self.abort("frames before the end of the handshake")
+                return
             response = self._protocol.accept(event)
             self.requested_path, _, self.requested_query = event.path.partition("?")
             below = any(f"{self.requested_path}/".startswith(f"{path}/") for path in self._also)
             if self.requested_path != self._path and not below:
                 response = self._protocol.reject(404, f"no such path; the order interface is {self._path}\n")
             self._protocol.send_response(response)
-            if self.is_open:
-                self._handler.opened(self)
-        elif isinstance(event, Response) and self.is_open:
+        if not isinstance(event, Frame) and self.is_open:
+            self._delivers = True
             self._handler.opened(self)
 
     def _frame(self, frame: Frame) -> None:
         if frame.opcode in (Opcode.TEXT, Opcode.CONT):
-            if frame.fin and not self._parts:
+            if frame.fin and not self._fragments:
                 self._handler.message(self, bytes(frame.data))
                 return
-            self._parts_bytes += len(frame.data)
-            if self._parts_bytes > self._bytes_max:
+            if len(self._fragments) + len(frame.data) > self._bytes_max:
+                self._delivers = False
                 self.abort("message too large")
                 return
-            self._parts.append(bytes(frame.data))
+            self._fragments += frame.data
             if frame.fin:
-                whole, self._parts, self._parts_bytes = b"".join(self._parts), [], 0
+                whole, self._fragments = bytes(self._fragments), bytearray()
                 self._handler.message(self, whole)
         elif frame.opcode is Opcode.BINARY:
+            self._delivers = False
             self.close("binary messages are not part of this protocol")
 
     def _flush(self) -> None:

@@ -193,6 +193,8 @@ Record = (
 )
 
 _UINT64_MAX: Final = (1 << 64) - 1
+_SIGNERS_MAX: Final = 256
+"""Longest array in a witnessed entry. MessagePack allocates what a header claims, at every level of nesting."""
 
 
 def _row(value: Any) -> tuple[Any, ...]:
@@ -213,7 +215,17 @@ _pack: Final = msgpack.Packer(autoreset=True, default=_row).pack
 
 def _entry(fields: Any) -> Entry:
     index, term, kind, payload = fields
+    if type(index) is not int or type(term) is not int or type(payload) is not bytes:
+        raise RecordError("an entry with a field of the wrong type")
     return Entry(index, term, EntryKind(kind), payload)
+
+
+def _checkpoint_certificate(fields: Any) -> CheckpointCertificate:
+    index, digest, signers, signatures = fields
+    numbers, texts = (index, *signers), (digest, *signatures)
+    if any(type(each) is not int for each in numbers) or any(type(each) is not bytes for each in texts):
+        raise RecordError("a checkpoint certificate with a field of the wrong type")
+    return CheckpointCertificate(index, digest, tuple(signers), tuple(signatures))
 
 
 def _certificate(fields: Any) -> Certificate:
@@ -238,7 +250,7 @@ def encode_witness(witness: Certificate, kind: EntryKind, payload: bytes) -> byt
 def decode_witness(payload: bytes) -> tuple[Certificate, EntryKind, bytes]:
     """Undo `encode_witness`; raises `RecordError` on anything else."""
     try:
-        fields, kind, inner = msgpack.unpackb(payload, use_list=False)
+        fields, kind, inner = msgpack.unpackb(payload, use_list=False, max_array_len=_SIGNERS_MAX)
         witness = _certificate(fields)
         if not isinstance(inner, bytes):
             raise RecordError("a witnessed entry without a payload")
@@ -255,7 +267,7 @@ _READERS: Final[dict[RecordKind, tuple[type[Any], dict[int, Callable[[Any], Any]
     RecordKind.VOTE: (VoteRecord, {2: Phase}),
     RecordKind.CERTIFICATE: (CertificateRecord, {0: _certificate}),
     RecordKind.INSTALL: (InstallRecord, {0: _entry, 1: _certificate}),
-    RecordKind.CHECKPOINT: (CheckpointRecord, {1: lambda row: CheckpointCertificate(*row)}),
+    RecordKind.CHECKPOINT: (CheckpointRecord, {1: _checkpoint_certificate}),
     RecordKind.INCARNATION: (IncarnationRecord, {}),
     RecordKind.VIEW: (ViewRecord, {}),
     RecordKind.NULLIFY: (NullifyRecord, {}),
@@ -263,6 +275,13 @@ _READERS: Final[dict[RecordKind, tuple[type[Any], dict[int, Callable[[Any], Any]
 }
 """The class of each kind, and what makes a field of it of what msgpack gives, by the field's place."""
 _KIND_OF: Final = {record: kind for kind, (record, _) in _READERS.items()}
+
+
+@cache
+def _plain_fields(record: Any) -> list[tuple[str, Any]]:
+    """Return name and accepted type of each field that MessagePack decodes without a converter."""
+    accepted = {"int": int, "bool": int, "bytes": bytes, "int | None": int | None}
+    return [(name, accepted[hint]) for name, hint in record.__annotations__.items() if hint in accepted]
 
 
 def encode_record(record: Record) -> bytes:
@@ -279,11 +298,18 @@ def encode_record(record: Record) -> bytes:
 def decode_record(data: bytes) -> Record:
     """Undo `encode_record`; raises `RecordError` naming what is wrong."""
     try:
+        # Skipping allocates nothing, and fails if an array header claims elements that do not exist.
+        scanner = msgpack.Unpacker(max_buffer_size=len(data))
+        scanner.feed(data)
+        scanner.skip()
         kind, *fields = msgpack.unpackb(data, use_list=False)
         record, readers = _READERS[RecordKind(kind)]
         for at, read in readers.items():
             fields[at] = read(fields[at])
         found: Record = record(*fields)
+        for name, expected in _plain_fields(record):
+            if not isinstance(getattr(found, name), expected):
+                raise RecordError(f"{name} has the wrong type")
     except (ValueError, TypeError, IndexError, msgpack.UnpackException) as error:
         raise RecordError(f"a log record of {len(data)} bytes does not decode: {error}") from error
     return found

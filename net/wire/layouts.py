@@ -25,6 +25,8 @@ _HEADER: Final = struct.Struct("<BBH")  # magic, codec, layout
 _CAPNP: Final = struct.Struct("<IIQQ")  # the struct Records of schema.capnp: segment table, root, pointer to the rows
 _BIN: Final = struct.Struct(">BI")  # MessagePack bin 32
 _LIST_MASK: Final = (1 << 35) - 1
+_UNCHECKED_COUNT_MAX: Final = 1_024
+_TEXT_MAX: Final = 65_536
 _CODECS: Final = frozenset(CodecKind)
 _PYTHON_TYPE: Final[dict[str, type]] = {"i": int, "u": int, "f": float, "b": bool, "S": bytes}
 
@@ -204,17 +206,20 @@ def _columns_of(codec: int, data: bytes) -> tuple[int, int]:
 def unpack(data: bytes) -> Any:
     """Plain MessagePack values with every bound in place. Raises WireError.
 
-    The array bound matters: MessagePack allocates what a header claims before it sees the elements, at every level of
-    nesting.
+    MessagePack allocates what an array header claims before it sees the elements, at each of up to 1,024 levels of
+    nesting. Long arrays are therefore read only after a pass without allocation has shown that their elements exist.
     """
     try:
+        try:
+            return msgpack.unpackb(
+                data, max_array_len=_UNCHECKED_COUNT_MAX, max_map_len=COUNT_MAX, max_ext_len=0, max_str_len=_TEXT_MAX
+            )
+        except ValueError:
+            scanner = msgpack.Unpacker(max_buffer_size=len(data))
+            scanner.feed(data)
+            scanner.skip()
         return msgpack.unpackb(
-            data,
-            max_array_len=COUNT_MAX,
-            max_map_len=COUNT_MAX,
-            max_ext_len=0,
-            max_str_len=65_536,
-            max_bin_len=len(data),
+            data, max_array_len=COUNT_MAX, max_map_len=COUNT_MAX, max_ext_len=0, max_str_len=_TEXT_MAX
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError, OverflowError) as error:
         raise WireError(f"malformed MessagePack: {type(error).__name__}") from error
