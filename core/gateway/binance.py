@@ -34,6 +34,7 @@ from core.gateway.connector import (
 )
 from core.gateway.settings import GatewaySettings
 from core.market.live.request_budget import Counted
+from core.market.live.responses import decimal_of, integer_of, symbol_rules_of, time_ms_of
 from core.market.symbol_rules import SymbolRules
 from core.model.book_ladder import Level
 from core.model.orders import OrderRequest
@@ -41,6 +42,7 @@ from core.model.records import OrderState
 from core.model.scale import DecimalScale, MarketScale
 from core.protocols.credentials import Credentials
 from core.protocols.websocket import PATH
+from net.bounded import shorten
 
 TRADES_PAGE: Final = 1_000
 PROCESSING_MS_MAX: Final = 10_000
@@ -157,7 +159,7 @@ class BinanceConnector:
         for instrument, name in enumerate(self._scale.instruments):
             if name not in symbols:
                 raise ConnectorError(f"venue does not trade {name}; is it the venue of this session?")
-            told = SymbolRules.of(symbols[name])
+            told = symbol_rules_of(symbols[name])
             self._refuse_other_units(instrument, told)
             rules.append(told.in_orders_of(self._scale.order_step(instrument)))
         quotes = sorted({each.quote for each in rules})
@@ -166,7 +168,7 @@ class BinanceConnector:
         pairs = [(each.base, each.quote) for each in rules]
         self._rules, before = () if self.replays else tuple(rules), self._messages
         self._messages = BinanceMessages(self._scale, pairs, self._rules, before.prices, before.rates)
-        self.captions = tuple(info.get("captions", ()))
+        self.captions = tuple(map(str, info.get("captions", ())))
 
     def _refuse_other_units(self, instrument: int, rules: SymbolRules) -> None:
         """Our own venue has our units. At an exchange its own count: prices are rounded to its ticks."""
@@ -206,7 +208,7 @@ class BinanceConnector:
         if reply.get("status") != 200:
             return None
         with reading("avgPrice"):
-            return Decimal(reply["result"]["price"])
+            return decimal_of(reply["result"]["price"])
 
     # Orders
 
@@ -264,8 +266,12 @@ class BinanceConnector:
                 return
             if isinstance(reply, NoAnswer) or reply.get("status") != 200:
                 fail(future, ConnectorError(f"replay.advance to step {step}: {error_text(reply)}"))
-            else:
-                future.set_result(reply["result"]["step"])
+                return
+            try:
+                with reading("replay.advance"):
+                    future.set_result(integer_of(reply["result"]["step"], -1))
+            except ConnectorError as error:
+                fail(future, error)
 
         self._client.send(self._client.body("replay.advance", {"step": step}), answered)
         return future
@@ -287,8 +293,8 @@ class BinanceConnector:
             )
         result = result_of(f"order.status of {name}", reply)
         with reading("order.status"):
-            order_id = int(result["orderId"])
-            has_traded = Decimal(result["executedQty"]) > 0
+            order_id = integer_of(result["orderId"])
+            has_traded = decimal_of(result["executedQty"]) > 0
         rows = await self._trades(instrument, {"orderId": order_id}, 0) if has_traded else ()
         with reading("order.status"):
             trades = self._messages.trades_of_order(rows)
@@ -319,7 +325,7 @@ class BinanceConnector:
         """See `AccountHistory.newest_trade_id`."""
         rows = await self._client.ask("myTrades", {"symbol": self._scale.instruments[instrument], "limit": 1})
         with reading("myTrades"):
-            return max((int(row["id"]) for row in rows), default=0)
+            return max((integer_of(row["id"]) for row in rows), default=0)
 
     async def _trades(self, instrument: int, which: Mapping[str, Any], first_id: int) -> list[dict[str, Any]]:
         """Rows of myTrades from `first_id` on, as many pages as there are."""
@@ -348,7 +354,10 @@ class BinanceConnector:
         tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
         with reading("depth"):
             bids, asks = (
-                [(tick.count_nearest(Decimal(p)), lot.count_nearest(Decimal(q))) for p, q in result[side]]
+                [
+                    (integer_of(tick.count_nearest(decimal_of(p))), integer_of(lot.count_nearest(decimal_of(q))))
+                    for p, q in result[side]
+                ]
                 for side in ("bids", "asks")
             )
             return bids, asks
@@ -359,7 +368,9 @@ class BinanceConnector:
         """
 
         async def venue_ms() -> int:
-            return int((await self._client.ask("time", None))["serverTime"])
+            result = await self._client.ask("time", None)
+            with reading("time"):
+                return time_ms_of(result["serverTime"])
 
         later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
         await receive_window_over(venue_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
@@ -371,10 +382,15 @@ class BinanceConnector:
             try:
                 return self._noted(self._messages.order_result(reply["result"], request))
             except UNREADABLE as odd:
-                return NoAnswer(f"the venue answered something that is not an order of this market: {odd!r}")
-        error = reply.get("error", {})
-        code, message = error.get("code", 0), error.get("msg", "")
-        if code in _STATUS_UNKNOWN or reply.get("status", 0) >= 500 or message == _DUPLICATE:
+                return NoAnswer(
+                    f"the venue answered something that is not an order of this market: {shorten(repr(odd))}"
+                )
+        error = reply.get("error") or {}
+        code, message = error.get("code", 0), shorten(error.get("msg", ""), 300)
+        # Only a client error with a code says that the order does not exist.
+        if not (400 <= reply.get("status", 0) < 500 and 0 < abs(code) < 1 << 31):
+            return NoAnswer(f"{shorten(code)} {message} (status {shorten(reply.get('status'))})")
+        if code in _STATUS_UNKNOWN or message == _DUPLICATE:
             return NoAnswer(f"{code} {message}")
         return Refusal(code, message)
 

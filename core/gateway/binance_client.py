@@ -7,19 +7,21 @@ Source: Binance Spot API documentation, "WebSocket API", changelog up to 2026-07
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
 import msgspec
 
-from core.gateway.binance_wire import BANNED, TOO_MANY, UNREADABLE, BinanceWire, Reply, now_ms
+from core.gateway.binance_wire import BANNED, TOO_MANY, BinanceWire, Reply, now_ms
 from core.gateway.connector import ConnectorError, Dialer, NoAnswer
+from core.gateway.connector import reading as reading
 from core.gateway.settings import GatewaySettings
 from core.market.live.request_budget import DOCUMENTED_LIMITS, QUESTIONS_SHARE, WEIGHTS, Counted, RequestBudget
+from core.market.live.responses import time_ms_of
 from core.protocols.credentials import Credentials, signature
 from core.protocols.websocket import PATH, WebSocketConnection
+from net.bounded import shorten
 
 RENEW_AGAIN_S: Final = 2.0
 
@@ -134,7 +136,8 @@ class BinanceClient:
         before = time.time_ns() / 1e6
         result = await self.ask("time", None, wire)
         after = time.time_ns() / 1e6
-        self.clock_skew_ms = result["serverTime"] - (before + after) / 2
+        with reading("time"):
+            self.clock_skew_ms = time_ms_of(result["serverTime"]) - (before + after) / 2
         self.clock_error_ms = (after - before) / 2
 
     async def close(self) -> None:
@@ -279,17 +282,6 @@ class BinanceClient:
             self._owner.lost(reason)
 
 
-@contextlib.contextmanager
-def reading(method: str) -> Iterator[None]:
-    """What cannot be read ends the link with a reason, not the task that keeps it."""
-    try:
-        yield
-    except UNREADABLE as error:
-        raise ConnectorError(
-            f"{method}: the venue answered something that is not a message of this market: {error!r}"
-        ) from error
-
-
 def result_of(method: str, reply: Mapping[str, Any]) -> Any:
     """Raises ConnectorError for an error."""
     if reply.get("status") != 200:
@@ -307,4 +299,4 @@ def error_text(reply: Mapping[str, Any] | NoAnswer) -> str:
     if isinstance(reply, NoAnswer):
         return reply.reason
     error = reply.get("error") or {}
-    return f"{error.get('code')} {error.get('msg')}"
+    return f"{error.get('code')} {shorten(error.get('msg'), 300)}"

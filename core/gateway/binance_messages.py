@@ -10,6 +10,8 @@ from typing import Any, Final
 from core.gateway.commission_rates import CommissionRates
 from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
+from core.gateway.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
+from core.market.live.responses import decimal_of, integer_of
 from core.market.symbol_rules import SymbolRules
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderState
@@ -95,35 +97,39 @@ class BinanceMessages:
 
     def order_result(self, result: dict[str, Any], request: OrderRequest) -> VenueUpdate:
         """The result of order.place or order.cancel."""
-        ts_ns = result["transactTime"] * _MS
+        ts_ns = _ts_ns(result["transactTime"])
         fills = result.get("fills", ())
         trades = tuple(
             self._trade(row["tradeId"], request.instrument, request.side, row, ts_ns, before=before)
             for row, before in _with_filled(fills)
         )
-        return VenueUpdate(
-            request.client_order_id,
-            result["orderId"],
-            request.instrument,
-            _STATES[result["status"]],
-            self._filled(request.instrument, result["executedQty"]),
-            trades,
-            _REASONS.get(result["status"], ""),
-            ts_ns,
+        return checked_update(
+            VenueUpdate(
+                request.client_order_id,
+                result["orderId"],
+                request.instrument,
+                _STATES[result["status"]],
+                self._filled(request.instrument, result["executedQty"]),
+                trades,
+                _REASONS.get(result["status"], ""),
+                ts_ns,
+            )
         )
 
     def status(self, result: dict[str, Any], trades: tuple[VenueTrade, ...]) -> VenueUpdate:
         """A row of order.status or openOrders.status, with the trades that were asked for apart."""
         instrument = self._scale.index[result["symbol"]]
-        return VenueUpdate(
-            result["clientOrderId"],
-            result["orderId"],
-            instrument,
-            _STATES[result["status"]],
-            self._filled(instrument, result["executedQty"]),
-            trades,
-            _REASONS.get(result["status"], ""),
-            result["updateTime"] * _MS,
+        return checked_update(
+            VenueUpdate(
+                result["clientOrderId"],
+                result["orderId"],
+                instrument,
+                _STATES[result["status"]],
+                self._filled(instrument, result["executedQty"]),
+                trades,
+                _REASONS.get(result["status"], ""),
+                _ts_ns(result["updateTime"]),
+            )
         )
 
     def is_ours(self, symbol: str) -> bool:
@@ -139,23 +145,25 @@ class BinanceMessages:
         if event["x"] == "TRADE":
             row = {"qty": event["l"], "price": event["L"], "commission": event["n"], "commissionAsset": event["N"]}
             side = -1 if event.get("S") == "SELL" else 1
-            before, is_maker = Decimal(event["z"]) - Decimal(event["l"]), event.get("m", False)
-            trades = (self._trade(event["t"], instrument, side, row, event["T"] * _MS, is_maker, before),)
-        return VenueUpdate(
-            # A cancel's own id stands in `c`; the order's then stands in `C`.
-            event["C"] or event["c"],
-            event["i"],
-            instrument,
-            _STATES[event["X"]],
-            self._filled(instrument, event["z"]),
-            trades,
-            _REASONS.get(event["X"], ""),
-            event["T"] * _MS,
+            before, is_maker = decimal_of(event["z"]) - decimal_of(event["l"]), event.get("m", False)
+            trades = (self._trade(event["t"], instrument, side, row, _ts_ns(event["T"]), is_maker, before),)
+        return checked_update(
+            VenueUpdate(
+                # A cancel's own id stands in `c`; the order's then stands in `C`.
+                event["C"] or event["c"],
+                event["i"],
+                instrument,
+                _STATES[event["X"]],
+                self._filled(instrument, event["z"]),
+                trades,
+                _REASONS.get(event["X"], ""),
+                _ts_ns(event["T"]),
+            )
         )
 
     def _filled(self, instrument: int, text: str) -> int:
         lot = self._scale.lots[instrument]
-        return lot.count_rounded(text) if self._rules else lot.count(text)
+        return int(decimal_of(text) / lot.step) if self._rules else lot.count(text)
 
     def trades_of_order(self, rows: Sequence[dict[str, Any]]) -> tuple[VenueTrade, ...]:
         """All rows of myTrades of one order, oldest first."""
@@ -164,18 +172,18 @@ class BinanceMessages:
     def account_trade(self, row: dict[str, Any], before: Decimal = _NOTHING) -> AccountTrade:
         """A row of myTrades; `before` it, so much of its order was filled."""
         instrument, side = self._scale.index[row["symbol"]], 1 if row["isBuyer"] else -1
-        trade = self._trade(row["id"], instrument, side, row, row["time"] * _MS, row.get("isMaker", False), before)
-        return AccountTrade(row["orderId"], instrument, side, trade)
+        trade = self._trade(row["id"], instrument, side, row, _ts_ns(row["time"]), row.get("isMaker", False), before)
+        return checked_account_trade(AccountTrade(row["orderId"], instrument, side, trade))
 
     def balances(self, rows: Sequence[Mapping[str, Any]]) -> Balances:
         """The account's `balances`, in whole lots and quanta, and what there is beside."""
-        totals = {row["asset"]: Decimal(row["free"]) + Decimal(row["locked"]) for row in rows}
+        totals = {row["asset"]: decimal_of(row["free"]) + decimal_of(row["locked"]) for row in rows}
         scale, nothing = self._scale, Decimal()
         steps = [(scale.quantum, self._pairs[0][1])]
         steps += [(lot, base) for lot, (base, _) in zip(scale.lots, self._pairs, strict=True)]
         exact = [in_steps(totals.get(asset, nothing), step) for step, asset in steps]
         cash, *lots = (int(count) for count in exact)
-        return Balances(cash, tuple(lots), tuple(count - int(count) for count in exact))
+        return checked_balances(Balances(cash, tuple(lots), tuple(count - int(count) for count in exact)))
 
     def _trade(
         self,
@@ -188,12 +196,12 @@ class BinanceMessages:
         before: Decimal = _NOTHING,
     ) -> VenueTrade:
         scale, asset = self._scale, row.get("commissionAsset")
-        price, fee, pair = Decimal(row["price"]), Decimal(row["commission"]), self._pairs[instrument]
+        price, fee, pair = decimal_of(row["price"]), decimal_of(row["commission"]), self._pairs[instrument]
         quanta = fee_quanta(scale, fee, asset, pair, price)
         lot, tick = scale.lots[instrument], scale.ticks[instrument]
         if not self._rules:
-            return VenueTrade(trade_id, lot.count(row["qty"]), tick.count(row["price"]), quanta, ts_ns)
-        quantity, (base, quote) = Decimal(row["qty"]), pair
+            return checked_trade(VenueTrade(trade_id, lot.count(row["qty"]), tick.count(row["price"]), quanta, ts_ns))
+        quantity, (base, quote) = decimal_of(row["qty"]), pair
         aside = 0
         if fee and asset not in (base, quote):
             worth = fee * self.prices.get(str(asset), Decimal())
@@ -209,9 +217,14 @@ class BinanceMessages:
             bool(is_maker),
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
-        return VenueTrade(trade_id, lots, ticks, quanta + aside, ts_ns, settlement)
+        return checked_trade(VenueTrade(trade_id, lots, ticks, quanta + aside, ts_ns, settlement))
+
+
+def _ts_ns(time_ms: object) -> int:
+    # Checked first, because text or a list would be repeated a million times.
+    return integer_of(time_ms) * _MS
 
 
 def _with_filled(rows: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Any, Decimal]]:
     """Fills of one order, each with what was filled before it."""
-    return zip(rows, accumulate((Decimal(row["qty"]) for row in rows), initial=_NOTHING), strict=False)
+    return zip(rows, accumulate((decimal_of(row["qty"]) for row in rows), initial=_NOTHING), strict=False)

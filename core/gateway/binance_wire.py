@@ -20,7 +20,9 @@ from websockets.uri import parse_uri
 from core.gateway.connector import ConnectorError, NoAnswer
 from core.gateway.settings import GatewaySettings
 from core.market.live.request_budget import Counted, RequestBudget
+from core.market.live.responses import MALFORMED, PAUSE_S_MAX, check_value_count, retry_after_s
 from core.protocols.websocket import ANSWER_BYTES_MAX, WebSocketConnection
+from net.bounded import shorten
 
 PENDING_MAX: Final = 4_096
 MISSED_HEARTBEATS_MAX: Final = 3
@@ -33,7 +35,7 @@ _PAUSE_MS: Final = {TOO_MANY: 60_000}
 _BAN_MS: Final = 120_000
 """Where a refusal does not say until when: the shortest ban that is documented."""
 
-UNREADABLE: Final = (msgspec.DecodeError, ValueError, KeyError, AttributeError, TypeError, IndexError, ArithmeticError)
+UNREADABLE: Final = (msgspec.DecodeError, *MALFORMED)
 """What reading a message that is none raises."""
 
 Reply = dict[str, Any] | NoAnswer
@@ -163,17 +165,19 @@ class BinanceWire:
         if self._is_retired and not self._pending:
             self.close("another connection has taken over")
 
-    def _note_limits(self, reply: Mapping[str, Any]) -> None:
+    def _note_limits(self, reply: Mapping[str, Any], answered: _Pending | None) -> None:
         """What every answer may say of the limits, and how long a refusal asks us to keep still."""
         now_ms = self._clock_ms()
         if limits := reply.get("rateLimits"):
             # Orders that were sent and not answered are not in the exchange's count.
-            self._budget.learn(limits, now_ms, sum(each.is_order for each in self._pending.values()))
+            under_way = sum(each.is_order for each in self._pending.values() if each is not answered)
+            self._budget.learn(limits, now_ms, under_way)
         status = reply.get("status")
         if status in _REFUSED_FOR_A_WHILE:
             error = reply.get("error") or {}
             until_ms = (error.get("data") or {}).get("retryAfter") or now_ms + _PAUSE_MS.get(status, _BAN_MS)
-            self._budget.pause(int(until_ms), Counted.ORDERS if error.get("code") == TOO_MANY_ORDERS else None)
+            until_ms = min(int(until_ms), now_ms + PAUSE_S_MAX * 1_000)
+            self._budget.pause(until_ms, Counted.ORDERS if error.get("code") == TOO_MANY_ORDERS else None)
 
     # ConnectionHandler
 
@@ -187,17 +191,21 @@ class BinanceWire:
         if connection is not self._connection:
             return
         try:
+            check_value_count(data)
             value = msgspec.json.decode(data)
             event = value.get("event")
             if event is not None:
                 self._owner.told(event)
                 return
-            found = self._pending.pop(value.get("id"), None)
-            self._note_limits(value)
+            _check_envelope(value)
+            # The request stays pending until all has been read, so that a lost link still answers it.
+            found = self._pending.get(value.get("id"))
+            self._note_limits(value, found)
         except UNREADABLE as error:
-            connection.abort(f"the venue sent something that is not a message of this protocol: {error!r}")
+            connection.abort(f"the venue sent something that is not a message of this protocol: {shorten(repr(error))}")
             return
         if found is not None:
+            del self._pending[value["id"]]
             found.timer.cancel()
             found.answered(value)
 
@@ -214,15 +222,27 @@ class BinanceWire:
         self._connection = None
         refusal = connection.refusal
         if refusal is not None and refusal.status_code in _REFUSED_FOR_A_WHILE:
-            given = refusal.headers.get("Retry-After", "")
-            pause_ms = int(given) * 1_000 if given.isdecimal() else _PAUSE_MS.get(refusal.status_code, _BAN_MS)
-            self._budget.pause(self._clock_ms() + pause_ms)
+            given = next(iter(refusal.headers.get_all("Retry-After")), "")
+            pause_s = retry_after_s(given, _PAUSE_MS.get(refusal.status_code, _BAN_MS) / 1e3)
+            self._budget.pause(self._clock_ms() + round(pause_s * 1e3))
         if not self._opened.done():
             wait_s = self._budget.paused_ms(self._clock_ms()) / 1e3
             self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}", wait_s))
             self._opened.exception()  # who dialled may have given up already
         self._end(f"link lost: {reason}")
         self._owner.lost(self, reason)
+
+
+def _check_envelope(reply: Mapping[str, Any]) -> None:
+    """Raise ValueError unless a response has a status, and with it a result or an error of the documented types."""
+    status = reply.get("status")
+    if status == 200:
+        if "result" not in reply:
+            raise ValueError("a response without a result")
+        return
+    error = reply.get("error") or {}
+    if type(status) is not int or type(error.get("code", 0)) is not int or type(error.get("msg", "")) is not str:
+        raise ValueError("a response with a malformed status or error")
 
 
 def now_ms() -> int:

@@ -12,15 +12,18 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Final
 
+import aiohttp
+
 from core.gateway.ccxt_ids import ways_of
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
+from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
 from core.market.live.source import SourceError
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 
-_CODE: Final = re.compile(r'"code":\s*"?(-?\d+)')
+_CODE: Final = re.compile(r'"code":\s*"?(-?\d{1,18})')
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +70,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     if local is not None:
         options |= {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False}
         config |= {"enableRateLimit": False, "has": {"fetchCurrencies": False}}
-    exchange = kind(config)
+    exchange = bounded_exchange(kind, config)
     exchange.number = str
     if not exchange.has.get("watchOrders"):
         raise ConnectorError(f"{venue.exchange} has no order stream in ccxt; the gateway needs one")
@@ -139,6 +142,8 @@ class _Request:
     is_on_wire: bool = False
     is_recalled: bool = False
     """Nothing more of it may leave."""
+    status: int = 0
+    """HTTP status of its latest response."""
 
 
 _CURRENT: ContextVar[_Request | None] = ContextVar("ccxt_request", default=None)
@@ -206,10 +211,19 @@ class CcxtRequests:
         except errors.OperationFailed as error:
             return NoAnswer(said(error))
         except errors.BaseError as error:
-            return NoAnswer(said(error)) if _DUPLICATE in str(error) else Refusal(code_of(error), said(error))
+            return Refusal(code_of(error), said(error)) if _is_rejection(error) else NoAnswer(said(error))
         except Exception as error:
             # ccxt and an exchange's odd answers raise anything at all: the order may be there, so it is asked after.
             return NoAnswer(f"the answer is of no use: {said(repr(error))}")
+
+
+def _is_rejection(error: Exception) -> bool:
+    """Return whether a ccxt error shows that the exchange did not take the current request."""
+    request = _CURRENT.get()
+    if _DUPLICATE in str(error) or (request is not None and request.status >= 500):
+        return False
+    # ccxt raises the bare class for a truncated response too, and for any other that it cannot interpret.
+    return type(error).__name__ != "ExchangeError" or (error.__cause__ is None and code_of(error) != 0)
 
 
 _ANSWERED_WITHIN: ContextVar[tuple[asyncio.Timeout | None, float]] = ContextVar("answered_within", default=(None, 0.0))
@@ -237,12 +251,12 @@ def _limit_to(when: float | None) -> None:
 async def _is_over(session: Any, context: types.SimpleNamespace, params: Any) -> None:
     """aiohttp has an answer, or gave up."""
     _limit_to(None)
+    if (request := _CURRENT.get()) is not None and hasattr(params, "response"):
+        request.status = params.response.status
 
 
 def watch_wire(exchange: Any) -> None:
     """From now on the requests of this exchange are known to be on the wire as they get there. Needs a running loop."""
-    import aiohttp
-
     trace = aiohttp.TraceConfig()
     trace.on_request_headers_sent.append(_leaves)
     trace.on_request_end.append(_is_over)

@@ -13,9 +13,11 @@ from typing import Any, Final
 
 from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
+from core.gateway.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.trade_numbers import first_number_after as first_number_after
 from core.gateway.trade_numbers import is_number, number_by_time
 from core.gateway.trade_numbers import number_of as number_of
+from core.market.live.responses import decimal_of
 from core.market.symbol_rules import TRADING, Range, SymbolRules
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderState
@@ -77,17 +79,19 @@ class CcxtMessages:
         # An id that is no number is numbered by the history's own time: another endpoint may round it otherwise.
         rows = [row for row in order.get("trades") or () if is_number(row.get("id"))]
         # All that were filled, or the newest alone.
-        before = Decimal(order.get("filled") or 0) - sum(Decimal(row["amount"]) for row in rows)
+        before = decimal_of(order.get("filled") or 0) - sum(decimal_of(row["amount"]) for row in rows)
         told = self.trades_of_order([{**row, "side": row.get("side") or order.get("side")} for row in rows], before)
-        return VenueUpdate(
-            name,
-            number_of(order["id"]),
-            instrument,
-            self._state(status, filled, self._lots(instrument, order.get("amount"))),
-            filled,
-            tuple(trades or told),
-            _REASONS.get(status, ""),
-            _ts_ns(order),
+        return checked_update(
+            VenueUpdate(
+                name,
+                number_of(order["id"]),
+                instrument,
+                self._state(status, filled, self._lots(instrument, order.get("amount"))),
+                filled,
+                tuple(trades or told),
+                _REASONS.get(status, ""),
+                _ts_ns(order),
+            )
         )
 
     @staticmethod
@@ -101,26 +105,32 @@ class CcxtMessages:
     def trades_of_order(self, rows: Sequence[Mapping[str, Any]], before: Decimal = _NOTHING) -> tuple[VenueTrade, ...]:
         """Trade structures of one order, oldest first; `before` them, so much of it was filled."""
         rows = sorted(rows, key=trade_number)
-        filled = accumulate((Decimal(row["amount"]) for row in rows), initial=before)
+        filled = accumulate((decimal_of(row["amount"]) for row in rows), initial=before)
         return tuple(self.trade(row, before) for row, before in zip(rows, filled, strict=False))
 
     def trade(self, row: Mapping[str, Any], before: Decimal = _NOTHING) -> VenueTrade:
         """A trade structure; `before` it, so much of its order was filled."""
-        instrument, price = self._instrument[row["symbol"]], Decimal(row["price"])
+        instrument, price = self._instrument[row["symbol"]], decimal_of(row["price"])
         if self._rules:
             return self._exact(row, instrument, price, before)
-        return VenueTrade(
-            trade_number(row),
-            self._lots(instrument, row["amount"]),
-            self._scale.ticks[instrument].count_decimal(price),
-            self._fee_quanta(row, price),
-            _ts_ns(row),
+        return checked_trade(
+            VenueTrade(
+                trade_number(row),
+                self._lots(instrument, row["amount"]),
+                self._scale.ticks[instrument].count_decimal(price),
+                self._fee_quanta(row, price),
+                _ts_ns(row),
+            )
         )
 
     def _exact(self, row: Mapping[str, Any], instrument: int, price: Decimal, before: Decimal) -> VenueTrade:
         scale, lot, tick = self._scale, self._scale.lots[instrument], self._scale.ticks[instrument]
         told, (base, _, quote) = row.get("fee") or {}, str(row["symbol"]).partition("/")
-        quantity, fee, asset = Decimal(row["amount"]), Decimal(told.get("cost") or "0"), told.get("currency") or quote
+        quantity, fee, asset = (
+            decimal_of(row["amount"]),
+            decimal_of(told.get("cost") or "0"),
+            told.get("currency") or quote,
+        )
         side = 1 if row["side"] == "buy" else -1
         settlement = Settlement(
             in_steps(side * quantity - (fee if asset == base else 0), lot),
@@ -131,46 +141,51 @@ class CcxtMessages:
             row.get("takerOrMaker") == "maker",
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
-        return VenueTrade(trade_number(row), lots, ticks, self._fee_quanta(row, price), _ts_ns(row), settlement)
+        return checked_trade(
+            VenueTrade(trade_number(row), lots, ticks, self._fee_quanta(row, price), _ts_ns(row), settlement)
+        )
 
     def balances(self, totals: Mapping[str, str | None]) -> Balances:
         """What the account holds of each asset."""
         scale, pairs = self._scale, [symbol.partition("/") for symbol in self.symbols]
         cash, held = totals.get(pairs[0][2]) or "0", [totals.get(base) or "0" for base, _, _ in pairs]
         if not self._rules:
-            lots = [lot.count_rounded(amount) for lot, amount in zip(scale.lots, held, strict=True)]
-            return Balances(self.cash_quanta(cash), tuple(lots))
+            lots = [int(decimal_of(amount) / lot.step) for lot, amount in zip(scale.lots, held, strict=True)]
+            return checked_balances(Balances(self.cash_quanta(cash), tuple(lots)))
         steps = (scale.quantum, *scale.lots)
-        exact = [in_steps(Decimal(amount), step) for amount, step in zip((cash, *held), steps, strict=True)]
+        exact = [in_steps(decimal_of(amount), step) for amount, step in zip((cash, *held), steps, strict=True)]
         quanta, *whole = (int(count) for count in exact)
-        return Balances(quanta, tuple(whole), tuple(count - int(count) for count in exact))
+        return checked_balances(Balances(quanta, tuple(whole), tuple(count - int(count) for count in exact)))
 
     def account_trade(self, row: Mapping[str, Any]) -> AccountTrade:
         """A trade structure of the account's history."""
         side = 1 if row["side"] == "buy" else -1
-        return AccountTrade(number_of(row["order"]), self._instrument[row["symbol"]], side, self.trade(row))
+        return checked_account_trade(
+            AccountTrade(number_of(row["order"]), self._instrument[row["symbol"]], side, self.trade(row))
+        )
 
     def cash_quanta(self, text: str | None) -> int:
         """An amount of the quote currency, to the nearest quantum: other people's exchanges are finer."""
-        return self._scale.quantum.count_nearest(Decimal(text or "0"))
+        return self._scale.quantum.count_nearest(decimal_of(text or "0"))
 
     def _fee_quanta(self, row: Mapping[str, Any], price: Decimal) -> int:
         fee = row.get("fee") or {}
         base, _, quote = str(row["symbol"]).partition("/")
-        return fee_quanta(self._scale, Decimal(fee.get("cost") or "0"), fee.get("currency"), (base, quote), price)
+        return fee_quanta(self._scale, decimal_of(fee.get("cost") or "0"), fee.get("currency"), (base, quote), price)
 
     def _lots(self, instrument: int, text: str | None) -> int:
         lot = self._scale.lots[instrument]
-        return lot.count_rounded(text or "0") if self._rules else lot.count_decimal(Decimal(text or "0"))
+        amount = decimal_of(text or "0")
+        return int(amount / lot.step) if self._rules else lot.count_decimal(amount)
 
 
 def rules_of(name: str, market: Mapping[str, Any]) -> SymbolRules:
-    """What a market structure says of orders; `name` is what we call it. Raises KeyError or ArithmeticError."""
+    """What a market structure says of orders; `name` is what we call it. Raises KeyError or ValueError."""
     steps, limits = market["precision"], market["limits"]
 
     def bounds(of: str, step: object = None) -> Range:
         row = limits.get(of) or {}
-        return Range(*(Decimal(str(value or 0)) for value in (row.get("min"), row.get("max"), step)))
+        return Range(*(decimal_of(value or 0) for value in (row.get("min"), row.get("max"), step)))
 
     status = "inactive" if market.get("active") is False else TRADING
     units = bounds("price", steps["price"]), bounds("amount", steps["amount"])

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final
 
+from core.market.live.responses import decimal_of
+
 _KINDS: Final = ("standardCommission", "specialCommission", "taxCommission")
 
 
@@ -24,14 +26,14 @@ class CommissionRates:
 
     @classmethod
     def of(cls, told: Mapping[str, Any]) -> CommissionRates:
-        """The result of account.commission. Raises KeyError, TypeError or ArithmeticError for what is none."""
+        """The result of account.commission. Raises KeyError, TypeError or ValueError for what is none."""
         discount = told.get("discount") or {}
         is_paid_aside = bool(discount.get("enabledForAccount") and discount.get("enabledForSymbol", True))
         # Only the standard commission is reduced.
-        standard = 1 - Decimal(discount["discount"]) if is_paid_aside else Decimal(1)
+        standard = 1 - decimal_of(discount["discount"]) if is_paid_aside else Decimal(1)
 
         def total(*roles: str) -> Decimal:
-            parts = [(kind, Decimal(told[kind].get(role, 0))) for kind in _KINDS if kind in told for role in roles]
+            parts = [(kind, decimal_of(told[kind].get(role, 0))) for kind in _KINDS if kind in told for role in roles]
             return sum((rate * standard if kind == _KINDS[0] else rate for kind, rate in parts), Decimal())
 
         maker, taker = (tuple(total(role, side) for side in ("buyer", "seller")) for role in ("maker", "taker"))

@@ -5,17 +5,20 @@ quanta.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from asyncio import Future
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import field
 from decimal import Decimal
 from typing import Any, Final, Protocol, runtime_checkable
 
+from core.market.live.responses import MALFORMED
 from core.model.book_ladder import Level
 from core.model.orders import OrderRequest
 from core.model.records import OrderState
 from core.model.scale import MarketScale
+from net.bounded import shorten
 from net.frozen import dataclass
 
 SKEW_MS_MAX: Final = 500
@@ -127,6 +130,17 @@ class ConnectorError(RuntimeError):
         """`wait_s`: the venue wants to hear nothing of us for so long."""
         super().__init__(text)
         self.wait_s = wait_s
+
+
+@contextlib.contextmanager
+def reading(method: str) -> Iterator[None]:
+    """What cannot be read ends the link with a reason, not the task that keeps it."""
+    try:
+        yield
+    except MALFORMED as error:
+        raise ConnectorError(
+            f"{method}: the venue answered something that is not a message of this market: {shorten(repr(error), 150)}"
+        ) from error
 
 
 class LinkHandler(Protocol):

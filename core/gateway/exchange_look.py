@@ -18,6 +18,7 @@ from core.gateway.commission_rates import CommissionRates
 from core.gateway.connector import SKEW_MS_MAX, ConnectorError
 from core.gateway.live_venue import venue_address, venue_credentials
 from core.gateway.settings import GatewaySettings
+from core.market.live.responses import decimal_of, symbol_rules_of
 from core.market.symbol_rules import SymbolRules
 from core.protocols.websocket import PATH
 from core.runtime.session import Session
@@ -128,11 +129,12 @@ class ExchangeLook:
         if reply.get("status") != 200:
             raise ConnectorError(f"it does not trade {symbol} ({error_text(reply)})")
         with reading("exchangeInfo"):
-            return SymbolRules.of(next(row for row in reply["result"]["symbols"] if row["symbol"] == symbol))
+            return symbol_rules_of({row["symbol"]: row for row in reply["result"]["symbols"]}[symbol])
 
     async def _price(self, symbol: str) -> Decimal:
         reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
-        return Decimal(reply["result"]["price"]) if reply.get("status") == 200 else Decimal(0)
+        with reading("avgPrice"):
+            return decimal_of(reply["result"]["price"]) if reply.get("status") == 200 else Decimal(0)
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Have the exchange check an order that it does not take; empty where it has nothing against it."""

@@ -8,6 +8,7 @@ the session fills the gap.
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from asyncio import Future
 from collections.abc import Callable, Sequence
@@ -26,11 +27,14 @@ from core.gateway.connector import (
     Refusal,
     VenueUpdate,
     fail,
+    reading,
 )
 from core.gateway.fix_messages import CORRECTION, PENDING, FixMessages, Pairs
 from core.gateway.fix_pending import Placed, Question, Refused
+from core.gateway.ranges import checked_balances
 from core.gateway.settings import GatewaySettings
 from core.gateway.trade_numbers import first_number_after, is_by_time
+from core.market.live.responses import MALFORMED
 from core.model.orders import FINAL, OrderRequest, TimeInForce
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
@@ -49,6 +53,7 @@ from core.protocols.fix_session import (
     SessionIdentity,
 )
 from core.protocols.fix_store import MessageStore
+from net.bounded import shorten
 
 PENDING_MAX: Final = 4_096
 _DUPLICATE: Final = "Duplicate order"
@@ -141,7 +146,8 @@ class FixConnector:
         """The venue must trade our instruments in our ticks and lots, else every number would be wrong."""
         request_id = str(self._take_id())
         (listed,) = await self._ask(request_id, "x", [(320, request_id), (559, 4)], lambda message: True)
-        steps = self._messages.steps(listed)
+        with reading("SecurityList"):
+            steps = self._messages.steps(listed)
         traded = {value for tag, value in body_of(listed) if tag == 55}
         for instrument, name in enumerate(self._scale.instruments):
             if name not in traded:
@@ -210,7 +216,10 @@ class FixConnector:
         if error is not None:
             fail(future, error)
         elif not future.done():
-            future.set_result(done.result()[0].integer(STEP_TAG))
+            try:
+                future.set_result(done.result()[0].integer(STEP_TAG))
+            except FixError as unreadable:
+                fail(future, ConnectorError(f"{ADVANCE}: {unreadable}"))
 
     # Questions
 
@@ -226,11 +235,12 @@ class FixConnector:
             raise
         if report.get(39) == "8" and (report.get(37) in (None, "NONE") or report.get(103) == _UNKNOWN_ORDER):
             return None
-        update = self._messages.update(report)
-        if not update.cumulative_quantity:
-            return update
-        if TRADES not in self._party.questions:
-            return replace(update, value_quanta=self._messages.value_quanta(report))
+        with reading("OrderStatusRequest"):
+            update = self._messages.update(report)
+            if not update.cumulative_quantity:
+                return update
+            if TRADES not in self._party.questions:
+                return replace(update, value_quanta=self._messages.value_quanta(report))
         request_id = str(self._take_id())
         asked: Pairs = [(568, request_id), (569, 1), (263, "0"), *self._messages.names(request)]
         trades = self._trades(await self._ask(request_id, "AD", asked, _is_last_trade))
@@ -243,7 +253,8 @@ class FixConnector:
         request_id = str(self._take_id())
         reports = await self._ask(request_id, "AF", [(584, request_id), (585, 7)], lambda m: m.get(912, "Y") == "Y")
         ours = [report for report in reports if report.get(39) != "8" and self._messages.is_ours(report)]
-        return [self._messages.update(report) for report in ours]
+        with reading("OrderMassStatusRequest"):
+            return [self._messages.update(report) for report in ours]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
         """See `Connector.trades_after`."""
@@ -259,7 +270,8 @@ class FixConnector:
         return [each for each in found if each.trade.trade_id >= first and each.trade.trade_id != trade_id]
 
     def _trades(self, messages: Sequence[FixMessage]) -> list[AccountTrade]:
-        return [self._messages.account_trade(message) for message in messages if message.kind == "AE"]
+        with reading("TradeCaptureReport"):
+            return [self._messages.account_trade(message) for message in messages if message.kind == "AE"]
 
     async def balances(self) -> Balances | None:
         """See `Connector.balances`."""
@@ -276,8 +288,10 @@ class FixConnector:
             heard += 1
             return heard >= message.integer(727)
 
-        found = dict(map(self._messages.position, await self._ask(request_id, "AN", pairs, is_last)))
-        return Balances(found.get(None, 0), tuple(found.get(instrument, 0) for instrument in range(count)))
+        reports = await self._ask(request_id, "AN", pairs, is_last)
+        with reading("PositionReport"):
+            found = dict(map(self._messages.position, reports))
+            return checked_balances(Balances(found.get(None, 0), tuple(found.get(at, 0) for at in range(count))))
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
         """See `Connector.cannot_arrive`: a session keeps its order, so what was sent before this question is there."""
@@ -357,8 +371,10 @@ class FixConnector:
         """Of an order, or the answer to a question."""
         try:
             self._take(message)
-        except (FixError, ValueError, KeyError) as error:
-            connection.abort(f"the venue sent something that is not a message of this protocol: {error!r}")
+        except MALFORMED as error:
+            connection.abort(
+                f"the venue sent something that is not a message of this protocol: {shorten(repr(error), 150)}"
+            )
 
     def _take(self, message: FixMessage) -> None:
         request_id = next((value for tag in (790, 584, 568, 710, 320) if (value := message.get(tag))), None)
@@ -389,7 +405,9 @@ class FixConnector:
         is_duplicate = kind == "8" and (_DUPLICATE in text or message.get(103) == _DUPLICATE_ORDER)
         if placed is not None and kind == "8":
             del self._orders[name]
-            placed.answer(NoAnswer(text) if is_duplicate else Refusal(*_code(text)))
+            # A rejection whose OrdStatus says otherwise, or that reports a fill, leaves the order in doubt.
+            is_in_doubt = is_duplicate or message.get(39) != "8" or bool((message.get(14) or "").strip("0."))
+            placed.answer(NoAnswer(text) if is_in_doubt else Refusal(*_code(text)))
         if (placed is not None and kind == "8") or is_duplicate:
             return
         update = self._messages.update(message)
@@ -459,4 +477,4 @@ def _is_last_trade(message: FixMessage) -> bool:
 def _code(text: str) -> tuple[int, str]:
     """Our venue's code and words; another's text has no code."""
     first, _, rest = text.partition(" ")
-    return (int(first), rest) if first.lstrip("-").isdecimal() else (0, text)
+    return (int(first), rest) if re.fullmatch(r"-?[0-9]{1,9}", first) else (0, text)

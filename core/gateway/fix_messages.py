@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from decimal import Decimal, InvalidOperation
+from decimal import Decimal
 from typing import Final
 
 from core.gateway.connector import AccountTrade, VenueTrade, VenueUpdate
+from core.gateway.ranges import checked_account_trade, checked_trade, checked_update
 from core.gateway.trade_numbers import is_number, number_by_time, number_of
+from core.market.live.responses import INTEGER_BOUND, decimal_of, integer_of
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderState
 from core.model.scale import DecimalScale, MarketScale
@@ -94,40 +96,45 @@ class FixMessages:
         if message.get(150) in _TRADE and message.get(32):
             trades = (self._fill(message),)
         text = message.get(58) or _REASONS.get(status, "")
-        return VenueUpdate(
-            self.client_order_id(message),
-            _order_number(message.get(37)),
-            instrument,
-            self._state(message, status, filled),
-            filled,
-            trades,
-            text,
-            _ts_ns(message),
+        return checked_update(
+            VenueUpdate(
+                self.client_order_id(message),
+                _order_number(message.get(37)),
+                instrument,
+                self._state(message, status, filled),
+                filled,
+                trades,
+                text,
+                _ts_ns(message),
+            )
         )
 
     def value_quanta(self, message: FixMessage) -> int:
         """What all fills of a report's order are worth, by their average price."""
         instrument = self._instrument(message)
         filled = self._count(self._scale.lots[instrument], message.text(14))
-        return round(Decimal(message.text(6)) / self._scale.ticks[instrument].step * filled)
+        average_ticks = decimal_of(message.text(6)) / self._scale.ticks[instrument].step
+        return integer_of(round(average_ticks * filled), -INTEGER_BOUND)
 
     def _state(self, message: FixMessage, status: str, filled: int) -> OrderState:
         if status in _ENDS:
             return _ENDS[status]
         lot = self._scale.lots[self._instrument(message)]
-        if status in _FOR_THE_DAY and not self._count(lot, message.get(151, "0")):
+        if status in tuple(_FOR_THE_DAY) and not self._count(lot, message.get(151, "0")):
             is_whole = filled == self._count(lot, message.get(38, "0"))
             return OrderState.FILLED if is_whole else OrderState.EXPIRED
         if status == "6":
             return OrderState.PENDING_CANCEL
-        if status not in _LIVES + _FOR_THE_DAY:
+        if len(status) > 1 or status not in _LIVES + _FOR_THE_DAY:
             raise FixError(f"OrdStatus {status} is none of FIX 4.4")
         return OrderState.PARTIALLY_FILLED if filled else OrderState.ACCEPTED
 
     def account_trade(self, message: FixMessage) -> AccountTrade:
         """A TradeCaptureReport."""
         side = 1 if message.text(54) == "1" else -1
-        return AccountTrade(_order_number(message.get(37)), self._instrument(message), side, self._fill(message))
+        return checked_account_trade(
+            AccountTrade(_order_number(message.get(37)), self._instrument(message), side, self._fill(message))
+        )
 
     def position(self, message: FixMessage) -> tuple[int | None, int]:
         """Instrument and lots of a PositionReport; None and cash quanta of the account's money."""
@@ -147,8 +154,8 @@ class FixMessages:
                 name = value
             elif tag in (PRICE_STEP, LOT_STEP):
                 try:
-                    found.setdefault(name, {})[tag] = Decimal(value).normalize()
-                except InvalidOperation:
+                    found.setdefault(name, {})[tag] = decimal_of(value).normalize()
+                except ValueError:
                     raise FixError(f"tag {tag} = {value!r} of {name} is not a step") from None
         return {
             name: (steps[PRICE_STEP], steps[LOT_STEP])
@@ -158,14 +165,16 @@ class FixMessages:
 
     def _fill(self, message: FixMessage) -> VenueTrade:
         scale, instrument, ts_ns = self._scale, self._instrument(message), _ts_ns(message)
-        return VenueTrade(
-            self._trade_number(message, ts_ns),
-            self._count(scale.lots[instrument], message.text(32)),
-            scale.ticks[instrument].count_nearest(
-                Decimal(message.text(31))
-            ),  # some improve a price by less than a tick
-            scale.quantum.count_nearest(_fee(message)),
-            ts_ns,
+        return checked_trade(
+            VenueTrade(
+                self._trade_number(message, ts_ns),
+                self._count(scale.lots[instrument], message.text(32)),
+                scale.ticks[instrument].count_nearest(
+                    decimal_of(message.text(31))
+                ),  # some improve a price by less than a tick
+                scale.quantum.count_nearest(_fee(message)),
+                ts_ns,
+            )
         )
 
     def _trade_number(self, message: FixMessage, ts_ns: int) -> int:
@@ -179,7 +188,7 @@ class FixMessages:
     @staticmethod
     def _count(scale: DecimalScale, text: str | None) -> int:
         # QuickFIX writes 5.00 and 1E+2 for the same number as ours.
-        return scale.count_decimal(Decimal(text or "0"))
+        return scale.count_decimal(decimal_of(text or "0"))
 
     def _instrument(self, message: FixMessage) -> int:
         instrument = self._scale.index.get(message.text(55))
@@ -199,8 +208,8 @@ def _order_number(text: str | None) -> int:
 
 def _fee(message: FixMessage) -> Decimal:
     """Commission (12), which CommType (13) may say for each unit (1) or in per cent (2)."""
-    fee, quantity = Decimal(message.get(12) or "0"), Decimal(message.text(32))
-    factor = {"1": quantity, "2": quantity * Decimal(message.text(31)) / 100}
+    fee, quantity = decimal_of(message.get(12) or "0"), decimal_of(message.text(32))
+    factor = {"1": quantity, "2": quantity * decimal_of(message.text(31)) / 100}
     return fee * factor.get(message.get(13) or "3", Decimal(1))
 
 

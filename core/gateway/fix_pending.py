@@ -6,9 +6,15 @@ import asyncio
 from asyncio import Future
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Final
 
 from core.gateway.connector import Answer, ConnectorError, fail
 from core.protocols.fix_message import FixMessage
+
+ANSWER_BYTES_MAX: Final = 64 << 20
+"""Size of all messages that answer one request."""
+ANSWER_FIELDS_MAX: Final = 3_000_000
+"""Fields in them: about 100,000 trade reports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,9 +49,15 @@ class Question:
         self.future: Future[list[FixMessage]] = asyncio.get_running_loop().create_future()
         self._is_last = is_last
         self._found: list[FixMessage] = []
+        self._bytes = self._fields = 0
 
     def hear(self, message: FixMessage) -> None:
         if self.future.done():
+            return
+        self._bytes += sum(len(value) for _, value in message.pairs)
+        self._fields += len(message.pairs)
+        if self._bytes > ANSWER_BYTES_MAX or self._fields > ANSWER_FIELDS_MAX:
+            self.fail(f"the venue's response exceeds {ANSWER_BYTES_MAX >> 20} MiB or {ANSWER_FIELDS_MAX:,} fields")
             return
         self._found.append(message)
         if self._is_last(message):

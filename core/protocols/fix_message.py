@@ -70,7 +70,7 @@ class FixMessage:
         if value is None and default is not None:
             return default
         if not value or len(value) > 18 or not value.removeprefix("-").isdecimal():
-            raise TagError(tag, BAD_FORMAT if value else MISSING, f"tag {tag} = {value!r} is not a whole number")
+            raise TagError(tag, BAD_FORMAT if value else MISSING, f"tag {tag} = {value!r:.40} is not a whole number")
         return int(value)
 
     def time(self, tag: int) -> float:
@@ -133,7 +133,7 @@ class FixParser:
         return raw
 
 
-_LENGTH: Final = re.compile(rb"8=[^\x01]*\x019=(\d{1,7})\x01")
+_LENGTH: Final = re.compile(rb"8=[^\x01]{0,32}\x019=(\d{1,7})\x01")
 _TAG: Final = re.compile(rb"-?\d{1,9}")
 
 
@@ -143,7 +143,7 @@ def _pairs_of(raw: bytes) -> tuple[tuple[int, bytes], ...] | None:
     checksum = raw[end + 3 : -1]
     if length is None or int(length[1]) != end - length.end() or not raw.startswith(b"35=", length.end()):
         return None
-    if not checksum.isdigit() or int(checksum) != sum(raw[:end]) % 256:
+    if not checksum.isdigit() or len(checksum) > 9 or int(checksum) != sum(raw[:end]) % 256:
         return None
     pairs: list[tuple[int, bytes]] = []
     at, data_bytes = 0, 0
@@ -197,10 +197,12 @@ def unix_of(text: str) -> float:
     """Unix seconds of a UTCTimestamp, with or without a fraction. Raises FixError."""
     try:
         whole, _, fraction = text.partition(".")
+        if fraction and not fraction.isdecimal():
+            raise ValueError(fraction)  # float() would accept an exponent
         moment = datetime.strptime(whole, "%Y%m%d-%H:%M:%S").replace(tzinfo=UTC)
         return moment.timestamp() + (float(f"0.{fraction}") if fraction else 0.0)
     except ValueError:
-        raise FixError(f"{text!r} is not a UTC timestamp") from None
+        raise FixError(f"{text!r:.40} is not a UTC timestamp") from None
 
 
 PRICE_STEP, LOT_STEP = 969, 25039

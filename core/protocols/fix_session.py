@@ -42,6 +42,10 @@ RESEND_SLICE: Final = 256
 EARLY_MAX: Final = 1_024
 """Messages behind a gap that wait for it to be filled; more are dropped, as they come again."""
 
+EARLY_FIELDS_MAX: Final = 256
+EARLY_BYTES_MAX: Final = 16_384
+"""A message with more fields or bytes does not wait either, which bounds the memory of those that do."""
+
 GAP_WAIT_S: Final = 10.0
 """What is missing is asked for again after so long without any of it."""
 
@@ -348,7 +352,8 @@ class FixSession:
             effects += self._resend(message, now)
         if kind == LOGOUT:
             return [self._admin(LOGOUT, [], now), *self._end("the other side logged out")]
-        if len(self._early) < EARLY_MAX:
+        is_small = len(message.pairs) <= EARLY_FIELDS_MAX and sum(len(v) for _, v in message.pairs) <= EARLY_BYTES_MAX
+        if is_small and len(self._early) < EARLY_MAX:
             self._early[sequence] = message
         if self._gap_until < self._store.next_in or now - self._asked_s > GAP_WAIT_S:
             self._gap_until, self._asked_s = sequence, now

@@ -16,9 +16,19 @@ import aiohttp
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.pause import Pause
 from core.market.live.request_budget import DOCUMENTED_LIMITS, QUESTIONS_SHARE, WEIGHTS, Counted, RequestBudget
-from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError, UnitScale
+from core.market.live.responses import (
+    MALFORMED,
+    RESPONSE_BYTES_MAX,
+    check_value_count,
+    read_body,
+    retry_after_s,
+    symbol_rules_of,
+    time_ms_of,
+)
+from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError, UnitScale, reading
 from core.market.spec import Instruments
 from core.market.symbol_rules import TRADING, SymbolRules
+from net.bounded import parse_json, shorten, size_text
 
 REST_ADDRESS: Final = "https://data-api.binance.vision"
 STREAM_ADDRESS: Final = "wss://data-stream.binance.vision"
@@ -32,7 +42,7 @@ TIMEOUT_S: Final = 10.0
 SILENCE_S: Final = 20.0
 """Streams of klines and books say something every second or two; one that says nothing for so long is gone."""
 MESSAGE_BYTES_MAX: Final = 4 << 20
-ANSWER_BYTES_MAX: Final = 16 << 20
+ANSWER_BYTES_MAX: Final = RESPONSE_BYTES_MAX
 _STREAMS_MAX: Final = 1_024
 _REFUSALS: Final = (418, 429)
 _DEPTHS: Final = (5, 10, 20)
@@ -109,16 +119,12 @@ class BinanceMarket:
             async with self._client().get(address, params=params) as answer:
                 self._budget.learn_from_headers(answer.headers, spent_ms)
                 self._heed(answer.status, answer.headers)
-                body = b""
-                async for part in answer.content.iter_any():
-                    body += part
-                    if len(body) > ANSWER_BYTES_MAX:
-                        raise SourceError(f"{path}: the answer has more than {ANSWER_BYTES_MAX >> 20} MB")
+                body = await read_body(answer.content.iter_any())
                 if answer.status != 200:
                     raise SourceError(
                         f"{path}: the exchange answers {answer.status} {body[:200].decode(errors='replace')}"
                     )
-                return json.loads(body)
+                return parse_json(body, "the response")
         except (aiohttp.ClientError, TimeoutError, ValueError, OSError) as error:
             raise SourceError(f"{path}: {_said(error)}") from error
 
@@ -126,8 +132,7 @@ class BinanceMarket:
         """Refused for too many requests, it is asked nothing before its time: else it bans the address."""
         if status not in _REFUSALS:
             return
-        told = headers.get("Retry-After", "")
-        wait_s = float(told) if told.isdecimal() else 60.0
+        wait_s = retry_after_s(headers.get("Retry-After", ""), 60.0)
         self._pause.begin(wait_s)
         raise SourceError(f"the exchange refuses requests ({status}) for {wait_s:.0f} s", wait_s)
 
@@ -139,13 +144,11 @@ class BinanceMarket:
             if _INVALID_SYMBOL not in str(error):
                 raise
             raise SourceError(f"the exchange has no symbol {await self._unknown(symbols)}") from None
-        try:
-            found = {row["symbol"]: SymbolRules.of(row) for row in info["symbols"]}
+        with reading("exchangeInfo"):
+            found = {row["symbol"]: row for row in info["symbols"]}
             self.facts = {_LIMITS: info.get(_LIMITS, [])}
             self._budget.learn(self.facts[_LIMITS], self.clock.now_ms())
-            return tuple(_listing(found[symbol]) for symbol in symbols)
-        except (KeyError, TypeError, ValueError, ArithmeticError) as error:
-            raise SourceError(f"exchangeInfo: not an answer of this kind: {error!r}") from None
+            return tuple(_listing(symbol_rules_of(found[symbol])) for symbol in symbols)
 
     async def _info(self, symbols: Sequence[str]) -> Any:
         asked = {"symbols": json.dumps(list(symbols), separators=(",", ":")), "showPermissionSets": "false"}
@@ -166,7 +169,9 @@ class BinanceMarket:
 
     async def clock_ms(self) -> int:
         """The exchange's time."""
-        now_ms = int((await self.get("time", {}))["serverTime"])
+        result = await self.get("time", {})
+        with reading("time"):
+            now_ms = time_ms_of(result["serverTime"])
         self.clock.heard(now_ms)
         return now_ms
 
@@ -177,17 +182,15 @@ class BinanceMarket:
         limit = min(count + 1, PAGE)
         rows = await self.get("klines", asked | {"limit": limit})
         settled_ms = self.clock.now_ms() - SETTLED_MS
-        try:
+        with reading("klines"):
             # One that others follow is final, whatever the clocks say.
             final = rows if rows and rows[-1][6] < settled_ms else rows[:-1]
             found = [self._opened(instrument, row[0], row[1:5], row[5]) for row in final[:count]]
-            return Page(found, settled_ms if len(rows) < limit else final[len(found) - 1][6] + 1)
-        except (IndexError, TypeError, ArithmeticError) as error:
-            raise SourceError(f"klines: not an answer of this kind: {error!r}") from None
+            return Page(found, settled_ms if len(rows) < limit else time_ms_of(final[len(found) - 1][6]) + 1)
 
     def _opened(self, instrument: int, opening_ms: Any, prices: Sequence[Any], volume: Any) -> OpenedBar:
         assert self._scale is not None
-        return OpenedBar(int(opening_ms), self._scale.bar(instrument, prices, volume))
+        return OpenedBar(time_ms_of(opening_ms), self._scale.bar(instrument, prices, volume))
 
     # Streams
 
@@ -239,20 +242,23 @@ class BinanceMarket:
             ) as link:
                 while True:
                     message = await link.receive(timeout=SILENCE_S)
+                    if getattr(message.data, "code", None) == aiohttp.WSCloseCode.MESSAGE_TOO_BIG:
+                        raise SourceError(f"the stream brought a message larger than {size_text(MESSAGE_BYTES_MAX)}")
                     if message.type is not aiohttp.WSMsgType.TEXT:
                         raise SourceError(f"the exchange closed the stream ({link.close_code})")
+                    check_value_count(message.data)
                     event = json.loads(message.data)
                     if event.get("stream") in names:
                         if sent_ms := event["data"].get("E"):
-                            self.clock.heard(int(sent_ms))
+                            self.clock.heard(time_ms_of(sent_ms))
                         take(names[event["stream"]], event["data"])
         except aiohttp.WSServerHandshakeError as error:
             self._heed(error.status, error.headers or {})
             raise SourceError(f"the exchange refuses the stream: {error.status}") from None
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise SourceError(f"the stream ended: {_said(error)}") from None
-        except (KeyError, TypeError, ValueError, ArithmeticError) as error:
-            raise SourceError(f"the stream brought what is no event of this market: {error!r}") from None
+        except MALFORMED as error:
+            raise SourceError(f"the stream brought what is no event of this market: {shorten(repr(error))}") from None
 
 
 def _listing(rules: SymbolRules) -> Listing:

@@ -10,9 +10,11 @@ from typing import Any, Final, NoReturn
 
 from core.market.intervals import length_ms
 from core.market.live.binance import SETTLED_MS
+from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.pause import Pause
-from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError, UnitScale
+from core.market.live.responses import decimal_of, integer_of, retry_after_s, time_ms_of
+from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError, UnitScale, reading
 from core.market.spec import Instruments
 
 MARKETS_TIMEOUT_S: Final = 60.0
@@ -69,7 +71,7 @@ class CcxtMarket:
         kind = getattr(self._library, exchange, None)
         if exchange not in self._library.exchanges or kind is None:
             raise SourceError(f"ccxt has no streams of an exchange {exchange!r}")
-        self._exchange: Any = kind({"newUpdates": True, "options": {"defaultType": "spot"}})
+        self._exchange: Any = bounded_exchange(kind, {"newUpdates": True, "options": {"defaultType": "spot"}})
         self._name = exchange
         self._traded = traded
         self._step = step
@@ -125,35 +127,40 @@ class CcxtMarket:
     def _told_wait_s(self) -> float:
         headers = self._exchange.last_response_headers or {}
         told = next((value for name, value in headers.items() if name.lower() == "retry-after"), "")
-        return float(told) if told.isdecimal() else PAUSE_S
+        return retry_after_s(told, PAUSE_S)
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
         """See `MarketSource.listings`. It works for seconds: not for the loop of a node."""
         await self._ask(self._exchange.load_markets, MARKETS_TIMEOUT_S)
-        markets = [spot_market(self._exchange, name) for name in symbols]
-        self.facts = {"markets": markets}
-        return tuple(self._listing(name, market) for name, market in zip(symbols, markets, strict=True))
+        with reading(self._name):
+            markets = [spot_market(self._exchange, name) for name in symbols]
+            self.facts = {"markets": markets}
+            return tuple(self._listing(name, market) for name, market in zip(symbols, markets, strict=True))
 
     def _listing(self, name: str, market: Mapping[str, Any]) -> Listing:
         steps, least = market["precision"], (market["limits"].get("cost") or {}).get("min")
         if not steps.get("price") or not steps.get("amount"):
             raise SourceError(f"{self._name} does not tell ticks and lots of {name}")
+        if not isinstance(market["quote"], str):
+            raise SourceError(f"{self._name} does not tell the quote currency of {name}")
         maker, taker = (FEE if market.get(side) is None else float(market[side]) for side in ("maker", "taker"))
         return Listing(
             name,
             market["quote"],
             "" if market.get("active") is not False else "inactive",
-            float(steps["price"]),
-            float(steps["amount"]),
-            float(least or 0.0),
-            round(1e6 * maker),
-            round(1e6 * taker),
+            float(decimal_of(steps["price"])),
+            float(decimal_of(steps["amount"])),
+            float(decimal_of(least or 0)),
+            integer_of(round(1e6 * maker), -1_000_000, 1_000_000),
+            integer_of(round(1e6 * taker), -1_000_000, 1_000_000),
         )
 
     async def clock_ms(self) -> int:
         """See `MarketSource.clock_ms`; this machine's where the exchange does not tell it."""
         if self._exchange.has.get("fetchTime"):
-            self.clock.heard(int(await self._ask(self._exchange.fetch_time)))
+            now_ms = await self._ask(self._exchange.fetch_time)
+            with reading(self._name):
+                self.clock.heard(time_ms_of(now_ms))
         self._clock_s = time.monotonic()
         return self.clock.now_ms()
 
@@ -171,13 +178,15 @@ class CcxtMarket:
         settled_ms = self.clock.now_ms() - SETTLED_MS
         if not rows:
             return Page([], min(settled_ms, from_ms + limit * length))
-        is_over = rows[-1][0] + length <= settled_ms
-        final = rows if is_over else rows[:-1]
-        return Page([self._opened(instrument, row) for row in final], int(rows[-1][0]) + is_over * length)
+        with reading(self._name):
+            last_ms = time_ms_of(rows[-1][0])
+            is_over = last_ms + length <= settled_ms
+            final = rows if is_over else rows[:-1]
+            return Page([self._opened(instrument, row) for row in final], last_ms + is_over * length)
 
     def _opened(self, instrument: int, row: Sequence[Any]) -> OpenedBar:
         assert self._scale is not None
-        return OpenedBar(int(row[0]), self._scale.bar(instrument, row[1:5], row[5] or 0))
+        return OpenedBar(time_ms_of(row[0]), self._scale.bar(instrument, row[1:5], row[5] or 0))
 
     async def follow_bars(self, teller: BarTeller) -> None:
         """See `MarketSource.follow_bars`. A bar is closed once the next one has begun."""
@@ -218,7 +227,8 @@ class CcxtMarket:
         tasks = [asyncio.ensure_future(follow(at, name)) for at, name in enumerate(self._names())]
         tasks.append(asyncio.ensure_future(self._look_after(heard)))
         try:
-            await asyncio.gather(*tasks)
+            with reading(self._name):
+                await asyncio.gather(*tasks)
         finally:
             for task in tasks:
                 task.cancel()

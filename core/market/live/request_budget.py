@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from core.market.live.responses import integer_of
+
 
 class Counted(StrEnum):
     """What is counted, by the exchange's names."""
@@ -24,7 +26,7 @@ class Counted(StrEnum):
 
 
 _INTERVAL_MS: Final = {"SECOND": 1_000, "MINUTE": 60_000, "HOUR": 3_600_000, "DAY": 86_400_000}
-_USED_WEIGHT: Final = re.compile(r"X-MBX-USED-WEIGHT-(\d+)([SMHD])", re.IGNORECASE)
+_USED_WEIGHT: Final = re.compile(r"X-MBX-USED-WEIGHT-(\d{1,9})([SMHD])", re.IGNORECASE)
 _BY_LETTER: Final = {name[0]: length_ms for name, length_ms in _INTERVAL_MS.items()}
 
 DOCUMENTED_LIMITS: Final = (
@@ -46,6 +48,10 @@ WEIGHTS: Final = {
     "depth": 5,
 }
 """Documented, of the requests that we send; 1 for what is not here."""
+
+LIMITS_MAX: Final = 64
+"""Different limits of one exchange: every order is checked against each."""
+_INTERVAL_COUNT_BOUND: Final = 1_000_000
 
 QUESTIONS_SHARE: Final = 0.8
 """Of the weight: the rest stays for what cannot wait, and for others of the same address."""
@@ -83,19 +89,21 @@ class RequestBudget:
         ValueError for what is no such list.
         """
         for row in rows:
-            length_ms = _INTERVAL_MS[row["interval"]] * int(row["intervalNum"])
+            length_ms = _INTERVAL_MS[row["interval"]] * integer_of(int(row["intervalNum"]), 1, _INTERVAL_COUNT_BOUND)
             place = (str(row["rateLimitType"]), length_ms)
             interval = self._intervals.get(place)
             if interval is None:
+                if len(self._intervals) >= LIMITS_MAX:
+                    raise ValueError(f"more than {LIMITS_MAX} different rate limits")
                 # What left before we knew of this limit counts for it too.
                 spent = max(
                     (each.used_at(now_ms) for (kind, _), each in self._intervals.items() if kind == place[0]), default=0
                 )
                 interval = self._intervals[place] = _Interval(length_ms, 0, now_ms // length_ms, spent)
-            interval.limit = int(row["limit"])
+            interval.limit = integer_of(int(row["limit"]))
             if "count" not in row:
                 continue
-            used, told = interval.used_at(now_ms), int(row["count"])
+            used, told = interval.used_at(now_ms), integer_of(int(row["count"]))
             # Orders that trade are taken off the count; weight never is, and what we have under way is in ours alone.
             interval.used = told + orders_under_way if place[0] == Counted.ORDERS else max(used, told)
 
@@ -105,7 +113,7 @@ class RequestBudget:
         `spent_ms`: when `spend` was told of the request. An answer says nothing about the interval after that.
         """
         for name, value in headers.items():
-            if (found := _USED_WEIGHT.fullmatch(name)) and value.isdecimal():
+            if (found := _USED_WEIGHT.fullmatch(name)) and value.isdecimal() and len(value) < 19:
                 length_ms = int(found[1]) * _BY_LETTER[found[2].upper()]
                 interval = self._intervals.get((Counted.WEIGHT, length_ms))
                 if interval is not None and interval.number == spent_ms // length_ms:

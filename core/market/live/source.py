@@ -4,14 +4,17 @@ in Unix milliseconds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Protocol, TypeAlias
 
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.live_bars import Bar
+from core.market.live.responses import INTEGER_BOUND, MALFORMED, decimal_of, integer_of
 from core.market.spec import Instruments
+from net.bounded import shorten
 
 Level: TypeAlias = tuple[int, int]
 """Price and quantity."""
@@ -103,6 +106,15 @@ class MarketSource(Protocol):
     async def close(self) -> None: ...
 
 
+@contextmanager
+def reading(subject: str) -> Iterator[None]:
+    """Turn whatever a malformed response raises into a SourceError."""
+    try:
+        yield
+    except MALFORMED as error:
+        raise SourceError(f"{subject}: not an answer of this kind: {shorten(repr(error))}") from None
+
+
 class UnitScale:
     """Decimal text of an exchange as ticks and lots."""
 
@@ -111,12 +123,12 @@ class UnitScale:
         self._lots = [Decimal(str(lot)) for lot in traded.lot_sizes]
 
     def price(self, instrument: int, text: str | float) -> int:
-        """Nearest tick. Raises ArithmeticError for what is no number."""
-        return round(Decimal(str(text)) / self._ticks[instrument])
+        """Nearest tick. Raises ValueError for what is no number, or too large."""
+        return integer_of(round(decimal_of(text) / self._ticks[instrument]), -INTEGER_BOUND)
 
     def quantity(self, instrument: int, text: str | float) -> int:
-        """Whole lots, rounded down."""
-        return int(Decimal(str(text)) / self._lots[instrument])
+        """Whole lots, rounded down. Raises ValueError as `price` does."""
+        return integer_of(int(decimal_of(text) / self._lots[instrument]))
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:
         """`prices`: open, high, low, close."""

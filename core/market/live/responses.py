@@ -1,0 +1,89 @@
+"""Limits on what an exchange sends, and conversions that refuse what no exchange means.
+
+Everything here raises ValueError, or its subclass `LimitError`, with a message that can be shown to the user.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import AsyncIterable, Mapping
+from decimal import Decimal, InvalidOperation
+from typing import Any, Final
+
+from core.market.symbol_rules import SymbolRules
+from net.bounded import MIB, LimitError, size_text
+
+RESPONSE_BYTES_MAX: Final = 64 * MIB
+"""Unpacked size of an HTTP response: four times Binance's list of all its symbols."""
+VALUES_MAX: Final = 3_000_000
+"""JSON values in one response. Parsed, a value of three bytes can take 200."""
+INTEGER_BOUND: Final = 1 << 63
+TIME_MS_MAX: Final = INTEGER_BOUND // 1_000_000
+"""The latest Unix time whose nanoseconds fit 64 bits, in the year 2262."""
+PAUSE_S_MAX: Final = 7 * 86_400
+"""The longest pause that an exchange can demand. Binance bans for up to three days."""
+_EXPONENT_MAX: Final = 40
+_NUMBER_LENGTH_MAX: Final = 100
+
+MALFORMED: Final = (ValueError, LookupError, AttributeError, TypeError, ArithmeticError, RecursionError)
+"""What reading JSON of an unexpected shape raises."""
+
+
+async def read_body(chunks: AsyncIterable[bytes]) -> bytearray:
+    """Collect the unpacked body of an HTTP response, and stop as soon as it is too large."""
+    body = bytearray()
+    async for chunk in chunks:
+        if len(body) + len(chunk) > RESPONSE_BYTES_MAX:
+            raise LimitError(f"the response is larger than {size_text(RESPONSE_BYTES_MAX)}")
+        body += chunk
+    check_value_count(body)
+    return body
+
+
+def check_value_count(text: bytes | bytearray | str) -> None:
+    """Refuse JSON that would take too much memory to parse. Separators inside strings count too."""
+    if len(text) > VALUES_MAX:
+        count = sum(map(text.count, ",:[")) if isinstance(text, str) else sum(map(text.count, b",:["))
+        if count > VALUES_MAX:
+            raise LimitError(f"the response has more than {VALUES_MAX:,} values")
+
+
+def decimal_of(value: object) -> Decimal:
+    """Return a price or an amount. Converting 1e999999 to an integer would block the process for many seconds."""
+    text = str(value)
+    try:
+        number = Decimal(text)
+        if number.is_finite() and abs(number.adjusted()) <= _EXPONENT_MAX and len(text) <= _NUMBER_LENGTH_MAX:
+            return number
+    except InvalidOperation:
+        pass
+    raise ValueError(f"{text!r:.40} is not a price or an amount")
+
+
+def integer_of(value: object, least: int = 0, bound: int = INTEGER_BOUND) -> int:
+    """Return `value` if it is an integer from `least` up to but excluding `bound`."""
+    if type(value) is not int or not least <= value < bound:
+        raise ValueError(f"{value!r:.40} is not an integer in the expected range")
+    return value
+
+
+def time_ms_of(value: Any) -> int:
+    """Return a Unix time in milliseconds, which some exchanges send as text or with a fraction."""
+    return integer_of(int(value), 0, TIME_MS_MAX)
+
+
+def retry_after_s(header: str, default_s: float) -> float:
+    """Return the seconds in a Retry-After header, or `default_s` if it has none."""
+    return min(float(header), PAUSE_S_MAX) if header.isdecimal() else default_s
+
+
+def symbol_rules_of(row: Mapping[str, Any]) -> SymbolRules:
+    """Return the rules in a row of exchangeInfo, with every name and number checked."""
+    rules = SymbolRules.of(row)
+    names, bounds = (values := dataclasses.astuple(rules))[:4], values[4:]
+    if not all(isinstance(name, str) for name in names):
+        raise ValueError("a symbol's name, status or asset is not text")
+    for numbers in bounds:
+        for number in numbers:
+            decimal_of(number)
+    return rules
