@@ -1,0 +1,1 @@
+"""Fuzz tests of the parsers that this project wrote. `python -m tests.fuzz.run --help` explains a long run."""
