@@ -41,7 +41,7 @@ from core.model.orders import OrderRequest
 from core.model.records import OrderState
 from core.model.scale import DecimalScale, MarketScale
 from core.protocols.credentials import Credentials
-from core.protocols.websocket import PATH
+from core.protocols.websocket import PATH, WebSocketConnection
 from net.bounded import shorten
 
 TRADES_PAGE: Final = 1_000
@@ -402,10 +402,27 @@ class BinanceConnector:
         if update is not None and self._handler is not None:
             self._handler.updated(self._noted(update))
 
-    def drained(self) -> None:
+    def drained(self, connection: WebSocketConnection | None = None) -> None:
         """Every message of one read was handed over."""
-        if self._handler is not None:
+        if connection is not None:
+            self._to_wire(BinanceWire.drained, connection)
+        elif self._handler is not None:
             self._handler.drained()
+
+    # In release 0.1 the connector was the `ConnectionHandler` of its WebSocket, as `BinanceWire` is now.
+
+    def opened(self, connection: WebSocketConnection) -> None:
+        self._to_wire(BinanceWire.opened, connection)
+
+    def message(self, connection: WebSocketConnection, data: bytes) -> None:
+        self._to_wire(BinanceWire.message, connection, data)
+
+    def closed(self, connection: WebSocketConnection, reason: str) -> None:
+        self._to_wire(BinanceWire.closed, connection, reason)
+
+    def _to_wire(self, method: Callable[..., None], *arguments: object) -> None:
+        if self._client.wire is not None:
+            method(self._client.wire, *arguments)
 
     def lost(self, reason: str) -> None:
         """The link is gone."""

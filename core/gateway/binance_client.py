@@ -22,6 +22,7 @@ from core.market.live.responses import time_ms_of
 from core.protocols.credentials import Credentials, signature
 from core.protocols.websocket import PATH, WebSocketConnection
 from net.bounded import shorten
+from net.transport.loopback import host_port
 
 RENEW_AGAIN_S: Final = 2.0
 
@@ -80,6 +81,11 @@ class BinanceClient:
         self.clock_error_ms = 0.0
         """How far off that may be."""
 
+    @property
+    def wire(self) -> BinanceWire | None:
+        """The current connection, if there is one."""
+        return self._wire
+
     def clock_ms(self) -> int:
         """The exchange's clock, as far as we know it."""
         return now_ms() + round(self.clock_skew_ms)
@@ -114,7 +120,7 @@ class BinanceClient:
         wire = BinanceWire(self._settings, self.budget, self.clock_ms, self)
 
         def dial(host: str, port: int) -> WebSocketConnection:
-            return wire.dial(f"{'wss' if self._dialer.tls else 'ws'}://{host}:{port}{self._path}", self._path)
+            return wire.dial(f"{'wss' if self._dialer.tls else 'ws'}://{host_port(host, port)}{self._path}", self._path)
 
         async def greet() -> None:
             await wire.ready()

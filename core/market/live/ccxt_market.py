@@ -16,6 +16,7 @@ from core.market.live.pause import Pause
 from core.market.live.responses import decimal_of, integer_of, retry_after_s, time_ms_of
 from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError, UnitScale, reading
 from core.market.spec import Instruments
+from net.extras import install_command
 
 MARKETS_TIMEOUT_S: Final = 60.0
 """For an exchange to list its markets."""
@@ -35,7 +36,7 @@ def ccxt_library() -> Any:
     try:
         import ccxt.pro
     except ImportError:
-        raise SourceError("ccxt is not installed; pip install 'tradetui[ccxt]'") from None
+        raise SourceError(f"ccxt is not installed; {install_command('ccxt')}") from None
     return ccxt.pro
 
 
