@@ -18,6 +18,7 @@ from core.model.orders import OrderState
 from core.model.records import CycleRecord, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.report.stored_experiments import read_valid_experiments
+from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from net.former_names import former_arguments
@@ -138,7 +139,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         by_toggles=groups,
         cycles_read=len(end.cycles),
         cycles_recorded=recorded,
-        experiments=tuple(experiments),
+        experiments=tuple(mask_values(experiments)),
         orders_ended=dict(Counter(state for step, state in ends if step in steps)),
         experiments_damaged=damaged,
         all_orders_ended=dict(Counter(state for step, state in ends if step in all_steps)),

@@ -125,9 +125,9 @@ def under_what(evidence: Evidence) -> dict[str, str]:
     machine = evidence.machine
     defaults = type(evidence.settings).model_fields
     changed = {
-        name: getattr(evidence.settings, name)
-        for name, field in defaults.items()
-        if getattr(evidence.settings, name) != field.default and name != "toggles" and not field.exclude
+        name: value
+        for name, value in evidence.settings.model_dump().items()
+        if value != defaults[name].default and name != "toggles"
     }
     cut = "" if evidence.cycles_read == evidence.cycles_recorded else f", of {evidence.cycles_recorded:,} recorded"
     damaged = evidence.experiments_damaged
