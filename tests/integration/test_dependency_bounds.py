@@ -10,7 +10,7 @@ import pytest
 from net.extras import REQUIREMENTS
 from tests.support.installing import ROOT, build_wheel, empty_environment, outside, run, uv
 
-pytestmark = [pytest.mark.prove, pytest.mark.swarm]
+pytestmark = pytest.mark.prove
 
 TESTS = (
     "tests/unit/test_qh3_events.py",
@@ -24,6 +24,7 @@ TESTS = (
 """They use the libraries that a run without a screen does not."""
 
 
+@pytest.mark.swarm
 @pytest.mark.parametrize("resolution", ["lowest-direct", "highest"])
 def test_the_allowed_versions_trade_and_report(resolution: str, tmp_path: Path) -> None:
     python = empty_environment(tmp_path / "environment")
@@ -46,3 +47,10 @@ def test_the_allowed_versions_trade_and_report(resolution: str, tmp_path: Path) 
     assert "<svg" in (tmp_path / "report.html").read_text(encoding="utf-8")
     tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TESTS]
     run(tests, timeout_s=1800, cwd=ROOT, env=os.environ | {"PYTHONPATH": ""})
+
+
+@pytest.mark.parametrize("platform", ["aarch64-manylinux_2_28", "aarch64-apple-darwin"])
+def test_every_dependency_has_a_wheel_for_arm(platform: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0")
+    wheels_only = ("--python-version", "3.11", "--python-platform", platform, "--only-binary", ":all:")
+    assert "numba==" in uv("pip", "compile", *wheels_only, ROOT / "pyproject.toml")
