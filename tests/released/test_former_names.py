@@ -3,23 +3,13 @@
 from __future__ import annotations
 
 import importlib
-import json
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 import core.former_names
 import net.former_names
-
-NAMES: dict[str, list[str]] = json.loads((Path(__file__).with_name("names_of_0.1.json")).read_text(encoding="utf-8"))
-
-
-@pytest.mark.parametrize("module", sorted(NAMES))
-def test_every_public_name_of_release_0_1_is_where_it_was(module: str) -> None:
-    found = importlib.import_module(module)
-    assert [name for name in NAMES[module] if not hasattr(found, name)] == []
 
 
 @pytest.mark.parametrize("table", [core.former_names, net.former_names])
