@@ -11,11 +11,13 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.intervals import length_ms
 from core.market.layout import HISTORY, Layout
 from core.market.live.live_bars import LiveBars
 from core.market.spec import Instrument, Instruments, MarketSpec
+from net.bounded import MIB, parse_json, read_bytes
 
 HISTORY_ROWS: Final = 1_000
 """Bars from before step 0: all but the last 252 are for the pattern library."""
@@ -28,6 +30,8 @@ _ENDLESS: Final = 1 << 50
 _YEAR_MS: Final = 365.25 * 86_400_000
 _UNITS: Final = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000))
 _MARKET, _HISTORY = "market.json", "history.npy"
+_MARKET_BYTES_MAX: Final = 4 * MIB
+_HISTORY_BYTES_MAX: Final = 512 * MIB
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +107,12 @@ class LiveMarket:
 
     @classmethod
     def load(cls, folder: Path, traded: Instruments) -> LiveMarket:
-        return cls(traded=traded, **json.loads((folder / _MARKET).read_text(encoding="utf-8")))
+        """Raises MarketDataError for a file that is damaged or beyond the limit."""
+        path = folder / _MARKET
+        try:
+            return cls(traded=traded, **parse_json(read_bytes(path, _MARKET_BYTES_MAX)))
+        except (ValueError, TypeError):
+            raise MarketDataError(path, "it is damaged or too large", "Start a new session") from None
 
     @property
     def spec(self) -> MarketSpec:
@@ -132,7 +141,14 @@ class LiveMarket:
         """With the history of `folder`, and the bars `since` step 0, int64 [steps, n, 5], where they are known. More
         are put into its `events`, a `LiveBars`.
         """
-        history = np.load(folder / _HISTORY)
+        try:
+            # Mapping checks the header's shape against the size of the file before anything is allocated.
+            mapped = np.lib.format.open_memmap(folder / _HISTORY, mode="r")
+        except (ValueError, OverflowError):
+            mapped = None
+        if mapped is None or not mapped.ndim or mapped.nbytes > _HISTORY_BYTES_MAX:
+            raise MarketDataError(folder / _HISTORY, "it is damaged or too large", "Start a new session")
+        history = np.array(mapped)
         rows = history if since is None else np.concatenate([history, since])
         ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms
         layout = Layout(_ENDLESS, len(history) - HISTORY, HISTORY)
