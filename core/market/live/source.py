@@ -8,16 +8,18 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.live_bars import Bar
-from core.market.live.responses import INTEGER_BOUND, MALFORMED, decimal_of, integer_of
+from core.market.live.responses import INTEGER_BOUND, MALFORMED
 from core.market.spec import Instruments
 from net.bounded import shorten
 
 Level: TypeAlias = tuple[int, int]
 """Price and quantity."""
+_EXPONENT_MAX: Final = 18
+"""A number with a smaller decimal exponent fits 64 bits, which is cheaper to test than its value."""
 
 
 class SourceError(RuntimeError):
@@ -123,12 +125,18 @@ class UnitScale:
         self._lots = [Decimal(str(lot)) for lot in traded.lot_sizes]
 
     def price(self, instrument: int, text: str | float) -> int:
-        """Nearest tick. Raises ValueError for what is no number, or too large."""
-        return integer_of(round(decimal_of(text) / self._ticks[instrument]), -INTEGER_BOUND)
+        """Nearest tick. Raises ArithmeticError or ValueError for what is no number, or beyond 64 bits."""
+        ticks = Decimal(str(text)) / self._ticks[instrument]
+        if ticks.adjusted() >= _EXPONENT_MAX and ticks.copy_abs() >= INTEGER_BOUND - 1:
+            raise ValueError(f"price {text!r:.40} is too large")
+        return round(ticks)
 
     def quantity(self, instrument: int, text: str | float) -> int:
-        """Whole lots, rounded down. Raises ValueError as `price` does."""
-        return integer_of(int(decimal_of(text) / self._lots[instrument]))
+        """Whole lots, rounded down. Raises as `price` does."""
+        lots = Decimal(str(text)) / self._lots[instrument]
+        if lots.adjusted() >= _EXPONENT_MAX and lots.copy_abs() >= INTEGER_BOUND:
+            raise ValueError(f"quantity {text!r:.40} is too large")
+        return int(lots)
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:
         """`prices`: open, high, low, close."""
