@@ -18,7 +18,7 @@ from textual.keys import Keys, format_key, key_to_character
 
 from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
 from core.runtime.session import sessions_root
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, read_toml
+from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
 from net.bounded import KIB, LimitError, read_text, shorten
 from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
@@ -136,6 +136,10 @@ def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
     text = os.environ.get(f"{ENVIRONMENT_PREFIX}KEYS")
     if text is None and config is not None:
         text = read_toml(config).get("keys")
+        try:
+            text = as_text("keys", text)
+        except ValueError as error:
+            raise ConfigError(f"{config}: keys: {error}") from None
     if not text and (kept := _read_keys(keys_file())):
         try:
             return parse_keys(kept)

@@ -76,7 +76,8 @@ class SweepFile:
             self._db = sql.connect(path, config=STORED_FOR_ALL)
             self._db.execute("CREATE TABLE IF NOT EXISTS sweep (spec VARCHAR)")
             kept = self._db.execute("SELECT spec FROM sweep").fetchone()
-            if kept is not None and kept[0] != wanted:
+            unmasked = json.dumps(spec.as_dict(masked=False), sort_keys=True)  # as earlier releases stored it
+            if kept is not None and kept[0] not in (wanted, unmasked):
                 raise SessionError(f"{path} is of another specification: name another --db, or delete it")
             if kept is None:
                 self._make(wanted)
@@ -96,7 +97,7 @@ class SweepFile:
     def keep(self, run: Run, found: dict[str, Any]) -> None:
         """Keep a finished run; on disk when this returns."""
         result = found["result"]
-        levels = [str(f.levels[place]) for f, place in zip(self._spec.factors, run.cell, strict=True)]
+        levels = [str(f.labels[place]) for f, place in zip(self._spec.factors, run.cell, strict=True)]
         figures = [take(result) for take in FIGURES.values()]
         values = [
             " ".join(map(str, run.cell)),
@@ -122,7 +123,7 @@ class SweepFile:
     def write_effects(self) -> list[EffectEstimate]:
         """Effects on the median cycle time from all finished runs, written to the file. Raises ValueError."""
         done = self.finished()
-        factors = [(factor.name, [str(level) for level in factor.levels]) for factor in self._spec.factors]
+        factors = [(factor.name, [str(level) for level in factor.labels]) for factor in self._spec.factors]
         found = effects(
             np.array([each.cell for each in done], np.int64).reshape(-1, len(factors)),
             np.array([each.replicate for each in done], np.int64),
@@ -167,5 +168,5 @@ def _not_comparable(result: dict[str, Any]) -> str:
 
 def describe(spec: SweepSpec, run: Run) -> str:
     """`b=on p=off, replicate 1`."""
-    words = (f"{f.name}={f.levels[place]}" for f, place in zip(spec.factors, run.cell, strict=True))
+    words = (f"{f.name}={f.labels[place]}" for f, place in zip(spec.factors, run.cell, strict=True))
     return f"{' '.join(words)}, replicate {run.replicate}"

@@ -8,6 +8,7 @@ leaves no swarm behind that would slow the others.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import math
 import os
@@ -27,7 +28,8 @@ import numpy as np
 
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.module_command import module_command
-from core.runtime.settings import ConfigError, Settings, load_settings, read_toml
+from core.runtime.private_file import write_private
+from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
 from net.bounded import shorten
 
 TIMEOUT_S = 1_800.0
@@ -38,7 +40,9 @@ def execute(run: Run) -> dict[str, Any]:
     began = time.time()
     with tempfile.TemporaryDirectory(prefix="tradetui-sweep-") as folder:
         out = Path(folder) / "result.json"
-        order = json.dumps({"flags": run.flags, "cycles": run.cycles, "folder": folder, "out": str(out)})
+        # Settings can hold secrets, and every user can read a command line. The folder has mode 0700.
+        write_private(Path(folder) / "flags.json", json.dumps(run.flags))
+        order = json.dumps({"cycles": run.cycles, "folder": folder, "out": str(out)})
         child = subprocess.Popen(
             module_command("core.bench.sweep_run", order),
             stdin=subprocess.PIPE,
@@ -92,7 +96,8 @@ def main() -> None:
 
     order = json.loads(sys.argv[1])
     _end_with_owner()
-    settings = load_settings(**order["flags"]).model_copy(update={"recording_mb_max": 0})
+    flags = order["flags"] if "flags" in order else json.loads((Path(order["folder"]) / "flags.json").read_bytes())
+    settings = load_settings(**flags).model_copy(update={"recording_mb_max": 0})
 
     async def work() -> None:
         if not all_compiled():
@@ -125,6 +130,17 @@ class Factor:
     name: str
     levels: tuple[Any, ...]
 
+    @property
+    def labels(self) -> list[Any]:
+        """The levels as they are shown and stored, without secrets."""
+        return [_label(self.name, level) for level in self.levels]
+
+
+def _label(name: str, value: Any) -> Any:
+    """Mask a setting. Sixteen bits of a hash tell masked values apart, and are too few to confirm a guessed secret."""
+    shown = shown_value(name, value)
+    return value if shown == value else f"{shown} ({hashlib.sha256(str(value).encode()).hexdigest()[:4]})"
+
 
 @dataclass(frozen=True, slots=True)
 class SweepSpec:
@@ -136,11 +152,11 @@ class SweepSpec:
     replicates: int
     seed: int
 
-    def as_dict(self) -> dict[str, Any]:
+    def as_dict(self, *, masked: bool = True) -> dict[str, Any]:
         """JSON-ready: two sweeps with the same one can share a file."""
         return {
-            "factors": {factor.name: list(factor.levels) for factor in self.factors},
-            "settings": self.settings,
+            "factors": {factor.name: factor.labels if masked else list(factor.levels) for factor in self.factors},
+            "settings": {name: _label(name, value) if masked else value for name, value in self.settings.items()},
             "cycles": self.cycles,
             "replicates": self.replicates,
             "seed": self.seed,

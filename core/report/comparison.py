@@ -29,6 +29,7 @@ from core.model.records import CycleRecord
 from core.model.spans import NAMES
 from core.model.toggles import Toggles, from_dict
 from core.report.evidence import CYCLES_MIN, read_evidence
+from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
 
@@ -269,9 +270,9 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
     return ProfileSeries(
         values.get("name", name),
         from_dict(values["toggles"]),
-        dict(values["settings"]),
+        mask_values(dict(values["settings"])),
         dict(values["machine"]),
-        tuple(values["captions"]),
+        mask_values(tuple(values["captions"])),
         own_ms,
         own_names,
     )
