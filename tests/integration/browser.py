@@ -13,7 +13,7 @@ import subprocess
 import urllib.request
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import websockets
 
@@ -40,9 +40,9 @@ def free_ports(count: int) -> int:
     raise AssertionError(f"no {count} free ports in a row")
 
 
-def start(command: list[str]) -> subprocess.Popen[bytes]:
+def start(command: list[str], log: IO[bytes] | None = None) -> subprocess.Popen[bytes]:
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
-    return subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL)
+    return subprocess.Popen(command, env=environment, stdout=log, stderr=log or subprocess.DEVNULL)
 
 
 def answers(url: str) -> Any:
@@ -72,6 +72,11 @@ class Page:
                 return message["result"]
             self.events.append(message)
 
+    async def evaluate(self, expression: str) -> Any:
+        """Return the value of a JavaScript expression, awaited if it is a promise; None if it throws."""
+        reply = await self.ask("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
+        return reply["result"].get("value")
+
     async def listen(self, seconds: float) -> None:
         """Take what the browser says for so long."""
         with contextlib.suppress(TimeoutError):
@@ -81,12 +86,12 @@ class Page:
 
 
 @contextlib.asynccontextmanager
-async def browser_page(profile: Path, size: str = "1400,900") -> AsyncIterator[Page]:
+async def browser_page(profile: Path, size: str = "1400,900", *flags: str) -> AsyncIterator[Page]:
     """A fresh page of a browser with its own profile folder; both end with the block."""
     debug = free_port()
     command = [
         str(CHROMIUM), "--headless=new", "--no-sandbox", "--disable-gpu", f"--remote-debugging-port={debug}",
-        f"--user-data-dir={profile}", f"--window-size={size}", "about:blank",
+        f"--user-data-dir={profile}", f"--window-size={size}", *flags, "about:blank",
     ]  # fmt: skip
     with start(command) as browser:
         try:

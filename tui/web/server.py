@@ -9,6 +9,7 @@ import html
 import logging
 import secrets
 import shlex
+import sys
 from pathlib import Path
 from string import Template
 from typing import Final, NamedTuple
@@ -155,7 +156,9 @@ class MonitorServer(Server):
 
     async def _close_after(self, monitor: MonitorProcess, page: web.WebSocketResponse) -> None:
         """The monitor's error text can quote settings, so it goes to the server's terminal and not to the page."""
-        if await monitor.wait() == 0:
+        code = await monitor.wait()
+        sys.stdout.flush()  # textual-serve has written the error text there
+        if code == 0:
             sentence = "The monitor was closed."
         elif self._session.running() is None:
             sentence = "The swarm is not running. Start it with tradetui attach on the server."
