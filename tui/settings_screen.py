@@ -16,7 +16,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
-from core.runtime.settings import ConfigError, Settings
+from core.runtime.settings import ConfigError, Settings, shown_value
 from core.runtime.settings_file import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
@@ -100,7 +100,7 @@ class SettingsScreen(ModalScreen[str]):
             return line.append("not available in a browser", "dim")
         line.append(_shown(value), "bold" if value != before else "")
         running = self._runs_with.get(name, value)
-        if name != "keys" and _shown(running) != _shown(value):
+        if name != "keys" and _shown(running) not in (_shown(value), _shown(shown_value(name, value))):
             line.append(f"   runs with {_shown(running)}", "dim")
         return line
 
