@@ -356,6 +356,7 @@ class MonitorApp(
         own = own_switches(self._live.snapshot.nodes)
         for key in (*FIELD_OF_KEY, *(each.key for each in own)):
             title = f"Toggle {name_of(key, own)} (now {word_of(toggles, key, own)})"
+            title = title.replace("[", r"\[")  # the palette parses markup, and a strategy chooses these names
             yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
         for key, title in (("0", "Baseline preset"), ("9", "Optimised preset")):
             yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
