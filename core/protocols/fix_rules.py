@@ -42,7 +42,7 @@ _ADMINISTRATIVE: Final[dict[str, frozenset[int]]] = {
 _GROUPS: Final = {78: 79, 232: 233, 384: 372, 386: 336, 453: 448, 454: 455, 711: 311, 864: 865}
 """What counts the members of a group, and the field that begins each of them."""
 
-_NUMBER: Final = re.compile(r"-?(\d+\.?\d*|\.\d+)")
+_NUMBER: Final = re.compile(r"-?(\d+(\.\d*)?|\.\d+)")
 _TIME: Final = re.compile(r"\d{8}-\d\d:\d\d:\d\d(\.\d+)?")
 _FORMATS: Final = dict.fromkeys((38, 44, 99, 110, 111, 152, 210), _NUMBER)
 _FORMATS.update(dict.fromkeys((52, 60, 122, 126, 168), _TIME))

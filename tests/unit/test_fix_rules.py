@@ -53,3 +53,9 @@ def test_what_breaks_a_rule_is_named_with_its_reason(kind: str, fields: Fields, 
 )
 def test_what_keeps_to_the_rules_passes(found: FixMessage) -> None:
     check(found, agreed={5_001})
+
+
+def test_a_number_of_a_million_digits_is_rejected() -> None:
+    """A pattern that backtracks would run into the suite's timeout."""
+    with pytest.raises(TagError, match="badly formed"):
+        check(message("D", *ORDER, (99, "9" * 1_000_000 + "x")))
