@@ -8,13 +8,16 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from core.gateway import fix_pending
-from core.gateway.ccxt_exchange import CcxtRequests, CcxtVenue, new_exchange, watch_wire
+from core.gateway.ccxt import CcxtConnector
+from core.gateway.ccxt_exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
+from core.gateway.ccxt_messages import CcxtMessages
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket
@@ -22,6 +25,7 @@ from core.market.live.source import SourceError
 from core.market.spec import Instruments
 from core.protocols.credentials import Credentials
 from core.protocols.fix_message import FixMessage
+from tests.fuzz.doubles import ORDER, SCALE
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 DEEP = b"[" * 5_000 + b"]" * 5_000
@@ -147,6 +151,22 @@ def test_an_error_with_a_code_through_ccxt_is_a_rejection(code: int) -> None:
     answer = asyncio.run(with_ccxt(responds(b'{"code":%d,"msg":"no"}' % code, 400), place))
     assert isinstance(answer, Refusal)
     assert answer.code == code
+
+
+@pytest.mark.slow
+def test_a_failed_query_after_an_accepted_order_is_no_rejection() -> None:
+    async def work(exchange: Any, address: str) -> Answer:
+        exchange.create_order = AsyncMock(return_value={"id": "7"})
+        exchange.fetch_order = AsyncMock(side_effect=ccxt_pro().AuthenticationError("this key may not read"))
+        connector = CcxtConnector(CcxtVenue(), lambda: Credentials("key", "secret"), SCALE, GatewaySettings(Path()))
+        connector._exchange, connector._messages = exchange, CcxtMessages(SCALE, ["BTC/USDT"])
+        answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        connector.place(connector.encode(ORDER), answer.set_result)
+        return await answer
+
+    answer = asyncio.run(with_ccxt(responds(b"{}"), work))
+    assert isinstance(answer, NoAnswer)
+    assert "this key may not read" in answer.reason
 
 
 async def watch(exchange: Any, address: str) -> Any:
