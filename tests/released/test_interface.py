@@ -70,7 +70,7 @@ def test_nothing_of_a_release_is_removed_or_changed(release: str) -> None:
     unexpected = {
         name: why for name, why in found.items() if name not in accepted and not name.startswith(inside_bases)
     }
-    assert unexpected == {}
+    assert not unexpected, "\n".join(f"{name}: {why}" for name, why in unexpected.items())
     assert accepted <= found.keys(), "an accepted difference no longer exists"
 
 
