@@ -35,7 +35,7 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
     methods = [each for each in node.body if isinstance(each, ast.FunctionDef)]
     properties = [each for each in methods if "property" in map(ast.unparse, each.decorator_list)]
     constructors = [each for each in methods if each.name == "__init__"]
-    attributes = [row for each in (node, *constructors) for row in _attributes(each.body)]
+    attributes = [row for body in (node.body, *(each.body for each in constructors)) for row in _attributes(body)]
     attributes += [_row(each.name, each.returns, None, ast.get_docstring(each)) for each in properties]
     for constructor in constructors:
         yield from _function(constructor, node.name)
