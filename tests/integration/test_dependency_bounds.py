@@ -12,40 +12,48 @@ from tests.support.installing import ROOT, build_wheel, empty_environment, outsi
 
 pytestmark = pytest.mark.prove
 
-TESTS = (
+LIBRARY_TESTS = (
     "tests/unit/test_qh3_events.py",
     "tests/unit/test_ccxt_exchanges.py",
     "tests/unit/test_ccxt_look.py",
     "tests/unit/test_otlp.py",
     "tests/integration/test_live_ccxt.py",
-    "tests/integration/test_mining_dask.py",
-    "tests/tui/test_screens.py",
+    "tests/integration/test_mining_dask.py::test_dask_with_a_worker_killed_midway_gives_the_same_library",
+    "tests/tui/test_monitor.py::test_the_main_screen_shows_what_it_must",
 )
 """They use the libraries that a run without a screen does not."""
 
 
-@pytest.mark.swarm
-@pytest.mark.parametrize("resolution", ["lowest-direct", "highest"])
-def test_the_allowed_versions_trade_and_report(resolution: str, tmp_path: Path) -> None:
-    python = empty_environment(tmp_path / "environment")
+@pytest.fixture(scope="module", params=["lowest-direct", "highest"])
+def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp(request.param)
+    python = empty_environment(folder / "environment")
     install = ("pip", "install", "--python", python)
     extras = [f"--extra={extra}" for extra in REQUIREMENTS]
-    uv(*install, "--resolution", resolution, "--requirements", ROOT / "pyproject.toml", *extras)
-    if resolution == "highest":
+    uv(*install, "--resolution", request.param, "--requirements", ROOT / "pyproject.toml", *extras)
+    if request.param == "highest":
         # The newest ccxt pins its own dependencies, so uv prefers an older one. pip takes the newest.
         uv(*install, "--upgrade-package", "ccxt", "ccxt")
-    uv(*install, build_wheel(tmp_path / "dist"), "pytest<9", "pytest-timeout", "hypothesis")
+    uv(*install, build_wheel(folder / "dist"), "pytest<9", "pytest-timeout", "hypothesis")
+    run([python.with_name("tradetui"), "doctor", "--warm"], timeout_s=900, **outside(folder))
+    return python
 
+
+@pytest.mark.swarm
+@pytest.mark.parametrize("quic", ["aioquic", "qh3"])
+def test_the_allowed_versions_trade_and_report(python: Path, quic: str, tmp_path: Path) -> None:
     tradetui, options = python.with_name("tradetui"), outside(tmp_path)
-    run([tradetui, "doctor", "--warm"], timeout_s=900, **options)
-    for quic in ("aioquic", "qh3"):
-        (tmp_path / "settings.toml").write_text(f'quic = "{quic}"\ntoggles = "optimised"\n', encoding="utf-8")
-        trade = [tradetui, "run", "--cycles", "20", "--config", "settings.toml", "--session", quic]
-        assert "20 cycles in" in run(trade, **options)
-        run([tradetui, "verify", quic], **options)
-    run([tradetui, "report", "qh3", "--html", "report.html"], **options)
+    (tmp_path / "settings.toml").write_text(f'quic = "{quic}"\ntoggles = "optimised"\n', encoding="utf-8")
+    trade = [tradetui, "run", "--cycles", "20", "--config", "settings.toml", "--session", "session"]
+    assert "20 cycles in" in run(trade, **options)
+    run([tradetui, "verify", "session"], **options)
+    run([tradetui, "report", "session", "--html", "report.html"], **options)
     assert "<svg" in (tmp_path / "report.html").read_text(encoding="utf-8")
-    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TESTS]
+
+
+@pytest.mark.swarm
+def test_the_allowed_versions_pass_the_tests_of_the_libraries(python: Path) -> None:
+    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *LIBRARY_TESTS]
     run(tests, timeout_s=1800, cwd=ROOT, env=os.environ | {"PYTHONPATH": ""})
 
 

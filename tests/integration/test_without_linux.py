@@ -25,12 +25,13 @@ del select.epoll
 
 
 def hide_proc(event, arguments):
-    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc", "/sys/")):
+    path = str(arguments[0]) if event in ("open", "os.listdir", "os.scandir") else ""
+    if path.startswith(("/proc", "/sys/")) and path != os.environ.get("READABLE"):
         frame = sys._getframe()
         while frame and not frame.f_globals.get("__name__", "").startswith("psutil"):
             frame = frame.f_back
         if frame is None:
-            raise FileNotFoundError(errno.ENOENT, "No such file or directory", str(arguments[0]))
+            raise FileNotFoundError(errno.ENOENT, "No such file or directory", path)
 
 
 def control(descriptor, command, *arguments, original=fcntl.fcntl):
@@ -67,7 +68,10 @@ def environment(tmp_path: Path) -> dict[str, str]:
 
 
 @pytest.mark.swarm
-def test_a_swarm_trades_and_every_node_syncs_fully(environment: dict[str, str], tmp_path: Path) -> None:
+# Without this file the processor has another name, so all kernels are compiled again.
+@pytest.mark.parametrize("readable", ["/proc/cpuinfo", pytest.param("", marks=pytest.mark.prove)])
+def test_a_swarm_trades_and_syncs_fully(readable: str, environment: dict[str, str], tmp_path: Path) -> None:
+    environment["READABLE"] = readable
     trade = ("run", "--cycles", "20", "--durability", "strict", "--session", str(tmp_path / "session"))
     assert "20 cycles in" in run([*module_command("tui.commands", *trade)], env=environment)
     assert len(list(tmp_path.glob("synced-*"))) >= 4
