@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from core.market.choices import Choices
 from core.market.errors import MarketDataError
 from core.market.layout import STEPS_LEAST
+from core.market.limits import check_cells
 
 _NAMED_MOST: Final = 5
 _SPLITS: Final = np.array([2, 3, 4, 5, 6, 7, 8, 10, 15, 20, 25, 30, 40, 50, 100], dtype=np.float64)
@@ -26,39 +27,92 @@ def rows_to_play(
     close: int64 [rows, n], 0 where there is no price. Returns the rows, their closes, and what was done in words.
     Raises MarketDataError where too few are left.
     """
-    there = close > 0
-    first_of_each = there.argmax(axis=0)
+    step, instrument = np.nonzero(close > 0)
+    rows, said = steps_to_play(source, ts_ns, symbols, step, instrument, choices)
+    return rows, closes_at(rows, len(symbols), step, instrument, close[step, instrument]), said
+
+
+def closes_at(
+    rows: NDArray[np.int64],
+    width: int,
+    step: NDArray[np.int64],
+    instrument: NDArray[np.int64],
+    price: NDArray[np.int64],
+) -> NDArray[np.int64]:
+    """Build the table int64 [rows, width] of the steps `rows`; a gap gets the instrument's last price.
+
+    step, instrument, price: int64 [prices], with prices above 0.
+    """
+    close = np.zeros((len(rows), width), np.int64)
+    played, row = rows_of_steps(rows, step)
+    close[row, instrument[played]] = price[played]
+    if len(row) < close.size:
+        earlier = np.flatnonzero(step <= rows[0])
+        latest = np.zeros(width, np.int64)
+        np.maximum.at(latest, instrument[earlier], step[earlier])
+        earlier = earlier[step[earlier] == latest[instrument[earlier]]]
+        close[0, instrument[earlier]] = price[earlier]
+        for column in close.T:
+            column[:] = column[np.maximum.accumulate(np.where(column > 0, np.arange(len(rows)), 0))]
+    return close
+
+
+def rows_of_steps(
+    rows: NDArray[np.int64], step: NDArray[np.int64]
+) -> tuple[NDArray[np.bool_] | slice, NDArray[np.int64]]:
+    """Select the prices whose step is one of `rows`, and return the index in `rows` of each selected price."""
+    steps = int(step.max()) + 1
+    if len(rows) == steps:
+        return slice(None), step
+    index = np.full(steps, -1)
+    index[rows] = np.arange(len(rows))
+    row = index[step]
+    return row >= 0, row[row >= 0]
+
+
+def steps_to_play(
+    source: str,
+    ts_ns: NDArray[np.int64],
+    symbols: Sequence[str],
+    step: NDArray[np.int64],
+    instrument: NDArray[np.int64],
+    choices: Choices,
+) -> tuple[NDArray[np.int64], tuple[str, ...]]:
+    """Choose the steps as `rows_to_play` does, from the step and instrument of each price, int64 [prices].
+
+    No table of all steps by all instruments is built: for a sparse panel it would be far larger than the file.
+    """
+    first_of_each = np.full(len(symbols), len(ts_ns) - 1)
+    np.minimum.at(first_of_each, instrument, step)
     start = int(first_of_each.max())
-    shared = np.flatnonzero(there.all(axis=1))
-    if choices.gaps == "carry":
-        last = np.maximum.accumulate(np.where(there, np.arange(len(close))[:, None], 0), axis=0)
-        rows = np.arange(start, len(close))
-        found = np.take_along_axis(close, last, axis=0)[start:]
-    else:
-        rows, found = shared, close[shared]
-    fewest = np.argsort(there.sum(axis=0), kind="stable")
-    rare = [symbols[index] for index in fewest if there[:, index].sum() < there.sum(axis=0).max()]
+    shared = np.flatnonzero(np.bincount(step, minlength=len(ts_ns)) == len(symbols))
+    rows = np.arange(start, len(ts_ns)) if choices.gaps == "carry" else shared
+    counts = np.bincount(instrument, minlength=len(symbols))
+    order = np.argsort(counts, kind="stable")
+    rare = [symbols[index] for index in order[counts[order] < counts.max()]]
     if len(rows) < STEPS_LEAST:
         names = named(rare or list(symbols))
-        carried = choices.gaps != "carry" and len(close) - start >= STEPS_LEAST
+        carried = choices.gaps != "carry" and len(ts_ns) - start >= STEPS_LEAST
         remedy = f"Leave instruments out, as with without={(rare or list(symbols))[0]} in data_reading"
         latest = symbols[int(first_of_each.argmax())]
         raise MarketDataError(
             source,
-            f"only {len(rows)} steps have a price of every instrument, {STEPS_LEAST} are the least: "
-            f"{latest} begins on {day(ts_ns[start])}; the fewest prices have {names}",
+            f"only {len(rows)} steps have a price of every instrument, at least {STEPS_LEAST} are needed: "
+            f"{latest} begins on {day(ts_ns[start])}; {names} have the fewest prices",
             remedy + (", or carry the last price over gaps with gaps=carry" if carried else ""),
         )
+    remedy = "Leave out rarely traded instruments with without= in data_reading, or read a shorter span"
+    check_cells(source, len(rows), len(symbols), len(step), remedy)
     said = []
     if start:
         late = [symbols[index] for index in np.argsort(-first_of_each, kind="stable") if first_of_each[index] == start]
         said.append(f"it starts on {day(ts_ns[start])}, when {named(late)} begins ({start} earlier steps are left out)")
-    gaps = len(close) - start - len(shared)
+    gaps = len(ts_ns) - start - len(shared)
     if gaps and choices.gaps == "carry":
         said.append(f"the last price is carried over gaps in {gaps} steps")
     elif gaps:
         said.append(f"{gaps} steps are left out at which not every instrument has a price (gaps=carry keeps them)")
-    return rows, found, tuple(said)
+    return rows, tuple(said)
 
 
 def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64]) -> list[str]:

@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from core.market.capture_depth import FIRST_UPDATE_ID, check_books, depth_in_order
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, QuoteAgreement, Quotes, TickEvents, Trades
+from core.market.limits import check_cells
 from core.market.recording import Recording, finish
 from core.market.spec import lot_size_for
 from core.market.table import Kind, Table, column_names, first_true, read_table
@@ -85,6 +86,9 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
     sizes = list(zip(units.tick_sizes, units.lot_sizes, strict=True))
     first = max(int(table["ts_ns"][0]) for table in tables) // NS_PER_SECOND
     last = max(int(table["ts_ns"][-1]) for table in tables) // NS_PER_SECOND
+    rows = sum(len(table) for part in parts.values() for table in (part.trades, part.quotes, part.depth) if table)
+    remedy = "A capture is played second by second: check the first and last ts_ns, or split it at its long pauses"
+    check_cells(recording.source, last - first + 1, len(parts), rows, remedy)
     ts_ns = np.arange(first + 1, last + 2, dtype=np.int64) * NS_PER_SECOND
 
     trades = tuple(
@@ -143,7 +147,7 @@ def _read_symbol(connection: duckdb.DuckDBPyConnection, paths: dict[str, Path]) 
         table.check_sorted("ts_ns")
     trades, quotes, depth = tables["trades"], tables.get("quotes"), tables.get("depth")
     trades.check_above("px")
-    trades.check_above("qty")
+    trades.check_above("qty", zero_allowed=True)
     trades.check_unique("id", trades["id"], "trade id")
     if quotes is not None:
         for column in ("bid", "ask"):

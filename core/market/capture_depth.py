@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from core.market.depth import BookState, DepthEvents
 from core.market.events import QuoteAgreement
+from core.market.limits import CELLS_PER_ROW_MAX
 from core.market.table import Table, first_true
 
 FIRST_UPDATE_ID: Final = "first_u"
@@ -84,16 +85,20 @@ def _application_order(table: Table) -> tuple[NDArray[np.int64], NDArray[np.int6
     starts = np.flatnonzero(snap & ~np.concatenate(([False], snap[:-1])))
     stops = np.flatnonzero(snap & ~np.concatenate((snap[1:], [False]))) + 1
     updates = np.flatnonzero(~snap)
+    update_ids = table["u"][updates]
     pieces: list[NDArray[np.int64]] = []
     resets: list[int] = []
     length = 0
     for index, (start, stop) in enumerate(zip(starts, stops, strict=True)):
         following = int(starts[index + 1]) if index + 1 < len(starts) else len(snap)
-        newer = updates[table["u"][updates] > table["u"][start]]
-        piece = np.concatenate((np.arange(start, stop), newer[newer < following]))
+        newer = np.searchsorted(update_ids, table["u"][start], side="right")
+        piece = np.concatenate((np.arange(start, stop), updates[newer : np.searchsorted(updates, following)]))
         resets.append(length)
         pieces.append(piece)
         length += len(piece)
+        if length > CELLS_PER_ROW_MAX * len(table):
+            problem = f"the snapshots are so stale that each update would be applied over {CELLS_PER_ROW_MAX} times"
+            table.refuse(int(start), "u", problem, "Remove the stale snapshots")
     return np.concatenate(pieces), np.array(resets, dtype=np.int64)
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Any, Final, cast
+from zoneinfo import ZoneInfo
 
 if TYPE_CHECKING:
     from core.market.spec import Instruments
@@ -18,6 +19,7 @@ _CHOICES: Final = {
     "dates": ("day-first", "month-first"),
     "decimal": ("comma", "point"),
     "gaps": ("shared", "carry"),
+    "layout": ("wide", "long"),
 }
 _SPAN: Final = {"from": "start", "until": "stop"}
 
@@ -40,6 +42,10 @@ class Choices:
     start: datetime | None = None
     stop: datetime | None = None
     """Only the rows from `start` on and before `stop` are read."""
+    timezone: tzinfo | None = None
+    """The zone of times that have neither an offset nor a zone; None: UTC."""
+    layout: str = ""
+    """Whether columns named like `C` or `LOW` are tickers (`wide`) or parts of a bar (`long`)."""
 
 
 def parse_choices(text: str) -> Choices:
@@ -57,15 +63,27 @@ def parse_choices(text: str) -> Choices:
             choices = replace(choices, price=value)
         elif name == "unit" and _is_unit(value):
             choices = replace(choices, unit=float(value))
+        elif name == "timezone":
+            if (zone := zone_named(value)) is None:
+                raise ValueError(f"unknown time zone {value!r}: expected a name such as America/New_York")
+            choices = replace(choices, timezone=zone)
         elif name in _SPAN and (time := _time(value)) is not None:
             choices = replace(choices, **cast(dict[str, Any], {_SPAN[name]: time}))
         else:
             allowed = ", ".join(f"{name}={'|'.join(values)}" for name, values in _CHOICES.items())
             raise ValueError(
                 f"{part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, without=INSTRUMENT, from=2024-01-31, "
-                f"until=2024-12-31, or {EXACT} alone"
+                f"until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
             )
     return choices
+
+
+def zone_named(name: str) -> tzinfo | None:
+    """Look up a zone such as `America/New_York`; None if there is no such zone."""
+    try:
+        return ZoneInfo(name)
+    except (KeyError, ValueError, OSError):
+        return None
 
 
 def _is_unit(text: str) -> bool:
@@ -114,5 +132,5 @@ def parse_lots(text: str) -> dict[str, float]:
         except ValueError:
             found[name.strip()] = 0.0
         if not 0.0 < found[name.strip()] < math.inf:
-            raise ValueError(f"{part!r} is no lot; want a number above 0, or INSTRUMENT=0.001")
+            raise ValueError(f"invalid lot size {part!r}: expected a number above 0, or INSTRUMENT=0.001")
     return found

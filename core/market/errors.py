@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from net.bounded import shorten
+
 
 class MarketDataError(Exception):
     """A recording that cannot be played. Raised while loading, before anything starts; the data is refused whole.
@@ -28,5 +30,5 @@ class MarketDataError(Exception):
         if self.row is not None:
             place.append(f"row {self.row}")
         if self.column is not None:
-            place.append(f"column {self.column}")
-        return f"{', '.join(place)}: {self.problem}. {self.remedy}."
+            place.append(f"column {shorten(self.column)}")
+        return f"{', '.join(place)}: {shorten(self.problem, 800)}. {shorten(self.remedy, 600)}."

@@ -17,13 +17,15 @@ from core.market.capture import capture_part, load_capture
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
+from core.market.limits import UnpackBudget
 from core.market.panel import load_panel, panel_of
 from core.market.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
-from core.market.recognise import Kind, plain_name
+from core.market.recognise import plain_name
 from core.market.recording import Recording
-from core.market.sheet import is_recording, open_sheet, stem
+from core.market.sheet import is_recording, open_sheet, stem, without_notes
 from core.market.shipped import SHIPPED_MARKETS
 from core.market.spec import Instruments
+from core.market.sql import connect
 from core.market.table import FORMATS, column_names
 from core.market.ticks import load_ticks, ticks_of
 from core.market.understood import paragraph
@@ -60,8 +62,7 @@ def load_market(
     choices = parse_choices(reading)
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
     try:
-        with duckdb.connect() as connection:
-            data = _load(connection, source, wanted, choices)
+        data = _load(source, wanted, choices)
     except (MemoryError, duckdb.OutOfMemoryException) as error:
         raise MarketDataError(source, "there is not enough memory for its rows", SPAN_REMEDY) from error
     if traded is not None and data.spec.symbols != traded.symbols:
@@ -70,19 +71,23 @@ def load_market(
     return data
 
 
-def _load(connection: duckdb.DuckDBPyConnection, source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
+def _load(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
     if isinstance(source, str) and source in _SHIPPED:
         file, recording = _SHIPPED[source]
-        return _load_shipped(connection, file, replace(recording, wanted=wanted))
+        verify_checksum(DATA_DIRECTORY / file)
+        with connect(reads=[DATA_DIRECTORY / file]) as connection:
+            return _load_file(connection, DATA_DIRECTORY / file, replace(recording, wanted=wanted))
     path, files = _files_of(source, choices)
     recording = Recording(stem(path) if path.is_file() else path.resolve().name, str(path), wanted=wanted)
-    if _is_capture(connection, files):
-        return load_capture(connection, files, recording)
-    if choices.exact:
-        return _load_file(connection, _only(path, files), recording)
-    # a session that traded the data before may open it where less memory is, and alone
-    rows_most = _rows_that_fit() if wanted.traded is None else sys.maxsize
-    return _load_recognised(connection, files, recording, choices, rows_most)
+    with (
+        tempfile.TemporaryDirectory(prefix="tradetui-data-") as scratch,
+        connect(reads=files, scratch=Path(scratch)) as connection,
+    ):
+        if _is_capture(connection, files, Path(scratch)):
+            return load_capture(connection, files, recording)
+        if choices.exact:
+            return _load_file(connection, _only(path, files), recording)
+        return _load_recognised(connection, files, recording, choices, Path(scratch))
 
 
 def _rows_that_fit() -> int:
@@ -90,20 +95,27 @@ def _rows_that_fit() -> int:
 
 
 def _load_recognised(
-    connection: duckdb.DuckDBPyConnection, files: list[Path], recording: Recording, choices: Choices, rows_most: int
+    connection: duckdb.DuckDBPyConnection, files: list[Path], recording: Recording, choices: Choices, scratch: Path
 ) -> MarketData:
+    traded = recording.wanted.traded
+    # a session that traded the data before may open it where less memory is, and alone
+    rows_most = _rows_that_fit() if traded is None else sys.maxsize
+    budget = UnpackBudget(sum(file.stat().st_size for file in files), stored=traded is not None)
+    if traded is not None and not choices.layout and set(traded.symbols) <= set(map(_symbol_of, files)):
+        # Earlier releases read a wide table with the ticker C as one instrument, named after the file.
+        choices = replace(choices, layout="long")
     read: list[Prices] = []
-    with tempfile.TemporaryDirectory(prefix="tradetui-data-") as scratch:
-        for file in files:
-            sheet = open_sheet(connection, file, Path(scratch))
+    for file in files:
+        with tempfile.TemporaryDirectory(dir=scratch) as copies:
+            sheet = open_sheet(connection, file, Path(copies), budget)
             read.append(_named_by(file, read_prices(sheet, choices, rows_most)))
-            rows_most -= len(read[-1].table)
+        rows_most -= len(read[-1].table)
     for file, prices in zip(files, read, strict=True):
-        if (prices.kind is Kind.TICKS) != (read[0].kind is Kind.TICKS):
+        if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"it holds a {prices.kind.value}, {files[0].name} beside it a {read[0].kind.value}"
             raise MarketDataError(file, problem, "Give the path of one of them")
     said: tuple[str, ...] = ()
-    if read[0].kind is Kind.TICKS:
+    if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
     else:
         data, said = panel_of(read, recording, choices)
@@ -111,16 +123,28 @@ def _load_recognised(
 
 
 def _named_by(file: Path, prices: Prices) -> Prices:
-    """One that names no instrument gets the file's name, without what Binance's archives add to it."""
+    """Name the instrument of a file that has no column for it."""
     if prices.instrument is not None:
         return prices
+    return replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
+
+
+def _symbol_of(file: Path) -> str:
+    """Return the file's name without what Binance's archives and freqtrade add to it."""
     name = stem(file)
     archived = re.fullmatch(r"([A-Z0-9]+)-(\d+[a-zA-Z]+|trades|aggTrades)-\d{4}-\d{2}(-\d{2})?", name)
-    return replace(prices, symbols=(archived[1] if archived and prices.time != "ts_ns" else name.upper(),))
+    if archived is None and ".json" in file.suffixes:
+        archived = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-futures)?", name)
+    return archived[1] if archived else name.upper()
 
 
 def _named(symbols: tuple[str, ...]) -> str:
     return ", ".join(symbols[:5]) + (f" and {len(symbols) - 5} more" if len(symbols) > 5 else "")
+
+
+def market_files(source: str | Path) -> list[Path]:
+    """List the files of the user's own recording. Raises MarketDataError if there are none."""
+    return _files_of(source, Choices())[1]
 
 
 def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tuple[Path, str] | None:
@@ -128,10 +152,12 @@ def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tup
 
     Raises MarketDataError as `load_market`.
     """
-    _, files = _files_of(source, Choices())
-    if len(files) > 1 or files[0].suffix.lower() not in FORMATS or _is_capture(connection, files):
+    files = market_files(source)
+    if len(files) > 1 or files[0].suffix.lower() not in FORMATS:
         return None
     with tempfile.TemporaryDirectory(prefix="tradetui-data-") as scratch:
+        if _is_capture(connection, files, Path(scratch)):
+            return None
         sheet = open_sheet(connection, files[0], Path(scratch))
     time = _time_column(set(sheet.names))
     if (
@@ -151,8 +177,12 @@ def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
     return path, [path] if path.is_file() else _files_in(path, choices)
 
 
-def _is_capture(connection: duckdb.DuckDBPyConnection, files: list[Path]) -> bool:
-    return any(capture_part(file) for file in files) and not _is_tick_file(connection, files)
+def _is_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], scratch: Path) -> bool:
+    """Files named like `es_trades.csv` may hold plain trades, and quotes alone are no capture."""
+    parts = {file: named[1] for file in files if (named := capture_part(file))}
+    if not parts or (len(parts) == len(files) and set(parts.values()) == {"quotes"}):
+        return False
+    return "price" not in map(plain_name, open_sheet(connection, next(iter(parts)), scratch).names)
 
 
 def _only(path: Path, files: list[Path]) -> Path:
@@ -181,12 +211,6 @@ def verify_checksum(path: Path) -> None:
         raise MarketDataError(path, f"its SHA-256 is {found}, not {expected[path.name]}", remedy)
 
 
-def _load_shipped(connection: duckdb.DuckDBPyConnection, file: str, recording: Recording) -> MarketData:
-    path = DATA_DIRECTORY / file
-    verify_checksum(path)
-    return _load_file(connection, path, recording)
-
-
 def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
     """A panel or ticks, whichever the columns say."""
     columns = set(column_names(connection, path))
@@ -199,20 +223,9 @@ def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
     raise MarketDataError(path, problem, remedy)
 
 
-def _is_tick_file(connection: duckdb.DuckDBPyConnection, files: list[Path]) -> bool:
-    """Files may be called `es_trades.csv` and hold ticks: the columns decide."""
-    with tempfile.TemporaryDirectory(prefix="tradetui-data-") as scratch:
-        sheet = open_sheet(connection, next(file for file in files if capture_part(file)), Path(scratch))
-    return "price" in map(plain_name, sheet.names)
-
-
 def _files_in(directory: Path, choices: Choices) -> list[Path]:
     found = sorted(file for file in directory.iterdir() if is_recording(file))
-    if choices.exact:
-        files = [file for file in found if file.suffix.lower() in FORMATS]
-    else:
-        # notes stand as .txt beside recordings
-        files = [file for file in found if file.suffix.lower() != ".txt"]
-    if not files and (choices.exact or not found):
+    files = [file for file in found if file.suffix.lower() in FORMATS] if choices.exact else without_notes(found)
+    if not files:
         raise MarketDataError(directory, "the directory has no .parquet or .csv file", "Put the recording there")
-    return files or found
+    return files

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,15 +10,16 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.calendars import rows_to_play
+from core.market.calendars import closes_at, rows_of_steps, steps_to_play
 from core.market.choices import Choices
 from core.market.events import MarketData, PanelEvents
-from core.market.reader import Prices, chosen_symbols
+from core.market.reader import TIMEZONE_REMEDY, Prices, chosen_symbols
 from core.market.recognise import Kind as Form
 from core.market.recording import Recording, finish
 from core.market.spec import Instruments
 from core.market.table import Kind, Table, first_repeat, first_true, read_table
 from core.market.units import PriceRange
+from core.market.zones import may_be_clock_change
 
 _NS_PER_DAY: Final = 86_400_000_000_000
 _BARS: Final = ("open", "high", "low", "volume")
@@ -46,7 +47,8 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
     """Files of prices in any order as one panel, and what was left out of it. Raises MarketDataError."""
     symbols = chosen_symbols(files, recording.source, choices)
-    tables = [_chosen(prices, symbols) for prices in files]
+    numbers = {symbol: place for place, symbol in enumerate(symbols)}
+    tables = [_chosen(prices, symbols, numbers) for prices in files]
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
     price = files[0].price
     times, instrument = table["time"], table["instrument"]
@@ -58,13 +60,17 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     _check_unique(table, files[0], row_of_time * len(symbols) + instrument)
     units = _units_of(recording, symbols, table["price"], instrument)
     prices = Table(table.file, {price: table["price"]}, table.rows)
-    close = np.zeros((len(steps), len(symbols)), dtype=np.int64)
-    close[row_of_time, instrument] = prices.units(price, _tick_of_rows(units, instrument))
-    rest = _rest_of_bars(table, units, row_of_time, instrument, close) if _BARS[0] in table.columns else None
-    said: tuple[str, ...] = ()
-    if len(table) < close.size:
-        rows, close, said = rows_to_play(recording.source, steps, symbols, close, choices)
-        steps, rest = steps[rows], None if rest is None else rest[rows]
+    ticks = prices.units(price, _tick_of_rows(units, instrument))
+    rows, said = np.arange(len(steps)), tuple[str, ...]()
+    if len(table) < len(steps) * len(symbols):
+        rows, said = steps_to_play(recording.source, steps, symbols, row_of_time, instrument, choices)
+    close = closes_at(rows, len(symbols), row_of_time, instrument, ticks)
+    rest = None
+    if _BARS[0] in table.columns:
+        played, row = rows_of_steps(rows, row_of_time)
+        bars = Table(table.file, {name: table[name][played] for name in _BARS})
+        rest = _rest_of_bars(bars, units, row, instrument[played], close)
+    steps = steps[rows]
     return _finished(recording, units, steps.astype(np.int64), PanelEvents(close, _or_close(rest, close))), said
 
 
@@ -98,18 +104,23 @@ def _or_close(rest: NDArray[np.int64] | None, close: NDArray[np.int64]) -> NDArr
 
 
 def _check_unique(table: Table, prices: Prices, keys: NDArray[np.int64]) -> None:
+    found = first_repeat(keys)
+    if found is None:
+        return
+    later, earlier = found
+    if prices.may_be_local and may_be_clock_change(table["time"][[later]])[0]:
+        problem = f"row {table.row(earlier)} has the same time, as local times do when the clocks go back"
+        table.refuse(later, prices.time, problem, TIMEZONE_REMEDY)
     if prices.instrument is not None:
         table.check_unique(prices.instrument, keys, f"({prices.time}, {prices.instrument})")
-    found = first_repeat(keys)
-    if found is not None:
-        problem = f"row {table.row(found[1])} has the same time, and no column names an instrument"
-        table.refuse(found[0], prices.time, problem, "Add a column instrument, or remove one of the rows")
+    problem = f"row {table.row(earlier)} has the same time, and no column names an instrument"
+    table.refuse(later, prices.time, problem, "Add a column instrument, or remove one of the rows")
 
 
-def _chosen(prices: Prices, symbols: Sequence[str]) -> Table:
+def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) -> Table:
     """`time`, `instrument` (its place in `symbols`) and `price` of a file, without what is left out."""
     table, rows = prices.table, prices.table.rows
-    instrument = prices.places(symbols)
+    instrument = prices.numbered(numbers)
     columns: dict[str, NDArray[Any]] = {
         "time": table[prices.time],
         "instrument": instrument,

@@ -21,7 +21,9 @@ from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
 from core.market.layout import STEPS_LEAST, layout_of
+from core.market.limits import check_instruments
 from core.market.spec import scaled
+from core.market.sql import connect, input_file, output_file
 from core.market.table import Kind, Source, Table, first_true, open_source
 from core.market.units import PriceRange, tick_sizes_for
 
@@ -67,13 +69,11 @@ def partition_panel(path: Path, time: str, folder: Path) -> None:
 
     The rows may come in any order. Raises MarketDataError for what `load_market` refuses otherwise, OSError.
     """
-    with tempfile.TemporaryDirectory(dir=folder) as spill, duckdb.connect() as connection:
-        connection.execute(f"SET memory_limit = '{SORT_BYTES_MAX // 1_000_000}MB'")
-        connection.execute("SET temp_directory = ?", [spill])
-        connection.execute("SET preserve_insertion_order = false")
-        connection.execute("SET threads = 1")
-        # it would draw over ours
-        connection.execute("SET enable_progress_bar = false")
+    config = {"memory_limit": f"{SORT_BYTES_MAX // 1_000_000}MB", "preserve_insertion_order": False, "threads": 1}
+    with (
+        tempfile.TemporaryDirectory(dir=folder) as spill,
+        connect(reads=[path], scratch=Path(spill), config=config) as connection,
+    ):
         panel = _Panel(open_source(connection, path), time, Path(spill) / "sorted.parquet")
         _write(panel, folder)
 
@@ -96,12 +96,12 @@ class _Panel:
             if found and found[0]:
                 problem = f"{found[0]} rows have more values than the header has columns"
                 raise MarketDataError(self.path, problem, "Correct them")
-        target = str(sorted_file).replace("'", "''")
         source.query(f"CREATE TEMP VIEW panel AS SELECT {named} FROM {{}}", literal=True)
-        self._run(f"COPY (SELECT * FROM panel ORDER BY instrument, t) TO '{target}' (FORMAT parquet)")
-        self._sorted = f"read_parquet('{target}')"
+        self._run(f"COPY (SELECT * FROM panel ORDER BY instrument, t) TO {output_file(sorted_file)} (FORMAT parquet)")
+        self._sorted = f"read_parquet({input_file(sorted_file)})"
         self._check_values(time)
         names = self._run(f"SELECT DISTINCT instrument FROM {self._sorted} ORDER BY instrument").fetchall()
+        check_instruments(str(self.path), len(names))
         self.symbols: tuple[str, ...] = tuple(name for (name,) in names)
         self._times = ""
 
@@ -110,7 +110,7 @@ class _Panel:
             return self._connection.execute(sql, list(values))
         except duckdb.Error as error:
             said = " ".join(str(error).split())[:300]
-            remedy = "Correct the file; or is there no room on the disk?"
+            remedy = "Correct the file, or free some disk space"
             raise MarketDataError(self.path, f"it cannot be read or sorted: {said}", remedy) from error
 
     def _check_values(self, time: str) -> None:

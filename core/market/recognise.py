@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final
+
+from core.market.values import ZONE_SUFFIX
 
 TIMES: Final = (
     *("ts_ns", "ts_event", "sip_timestamp", "datetime", "date_time", "timestamp", "gmt_time", "open_time"),
@@ -23,6 +25,8 @@ ADJUSTED: Final = ("adj_close", "adjusted_close", "adjclose", "close_adj", "clos
 CLOSES: Final = ("close", "closing_price", "close_price", "close_last", "c")
 PRICES: Final = ("price", "px", "trade_price", "last_price", "last")
 QUANTITIES: Final = ("quantity", "qty", "size", "amount", "volume", "vol", "trade_size", "last_size")
+_BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
+_ASKS: Final = ("ask", "ask_price", "askprice", "best_ask", "best_ask_price", "ask_px", "ask_px_00", "offer")
 _BARS: Final = ("open", "high", "low")
 _BAR_COLUMNS: Final = (("open", "o"), ("high", "h"), ("low", "l"), ("volume", "vol", "v"))
 _NO_INSTRUMENT: Final = {
@@ -31,6 +35,12 @@ _NO_INSTRUMENT: Final = {
     *("last", "return", "returns", "change", "id", "side", "u", "trades", "count"),
 }
 """What is no ticker above a column of a wide table."""
+_BAR_TICKERS: Final = {"c", "o", "h", "l", "v", "u", "low"}
+_TICKERS_TOO: Final = {*_BAR_TICKERS, "open", "high", "vol", "px", "size", "sym", "tic", "mid", "bid", "ask", "id"}
+"""Names of fields that are also tickers, such as C (Citigroup) and LOW (Lowe's)."""
+_FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
+_MANY_TICKERS: Final = 20
+"""With this many other columns, no set of field names makes a table a panel."""
 
 NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
 """How a wide table says that an instrument has no price."""
@@ -58,6 +68,7 @@ class Kind(Enum):
     PANEL = "panel"
     WIDE = "table with a column for each instrument"
     TICKS = "trades"
+    QUOTES = "quotes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +85,10 @@ class Form:
     quantity: int | None = None
     aside: tuple[int, ...] = ()
     """Other columns that would do for the price."""
+    ask: int | None = None
+    """In a file of quotes; `prices` then holds the bid."""
+    notice: str = ""
+    """A guess that the user should hear of."""
 
 
 def plain_name(name: str) -> str:
@@ -97,9 +112,14 @@ def is_date(text: str) -> bool:
     return bool(DATE_TEXT.fullmatch(text)) or together or (len(text) == 14 and text.isdecimal() and text < "2101")
 
 
+def has_only_days(texts: Sequence[str]) -> bool:
+    """Whether there are dates, all without a time of day or at midnight."""
+    return bool(texts) and all(_DAY.fullmatch(text.removesuffix(" 00:00:00")) for text in texts)
+
+
 def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
     """The columns of an export that has no header, by its first rows: bars, and the trades of Binance's and Kraken's
-    archives. None for another.
+    archives and of freqtrade. None for another.
     """
     cells = [cell.strip() for cell in rows[0]]
     flags = [cell.lower() in ("true", "false") for cell in cells]
@@ -110,6 +130,8 @@ def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
         return ["id", "price", "qty", "quote_qty", "time", "buyer_maker", "best_match"][: len(cells)]
     if len(cells) == 3 and all(numbers) and _is_unix(cells[0]):
         return ["time", "price", "volume"]
+    if len(cells) == 7 and _is_unix(cells[0]) and cells[3] in ("buy", "sell", "") and all(numbers[4:6]):
+        return ["time", "id", "type", "side", "price", "amount", "cost"]
     return _bars(rows)
 
 
@@ -138,17 +160,23 @@ def _is_unix(text: str) -> bool:
     return bool(_NUMBER.fullmatch(text)) and _unit(float(text.replace(",", "."))) is not None
 
 
-def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "") -> Form:
-    """What each column is. `sample` has the first rows as texts; `price` names the column of prices, if a person did.
+def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
+    """Find what each column is. `sample` has the first rows as texts; `price` and `layout` are the user's choices.
 
     Raises Unrecognised.
     """
     columns = _Columns(names, sample)
+    time, clock = columns.time()
+    others = [place for place in range(len(names)) if place not in (time, clock)]
+    if layout == "wide" and others:
+        return Form(Kind.WIDE, _needed(time, "date", names), clock, prices=tuple(others))
+    if time is not None and not price and not layout and (doubtful := columns.tickers_named_as_fields(others)):
+        notice = f"read as tickers, not as parts of a bar: {', '.join(doubtful)} (layout=long changes that)"
+        return Form(Kind.WIDE, time, clock, prices=tuple(others), notice=notice)
     instrument, quantity, trade = columns.find(INSTRUMENTS), columns.find(QUANTITIES), columns.find(PRICES)
     closes = [found for found in (columns.find(ADJUSTED), columns.find(CLOSES)) if found is not None]
     bars = columns.find(_BARS) is not None
     chosen = _chosen(names, price)
-    time, clock = columns.time()
     lone = trade is not None and quantity is None and (instrument is not None or names[time or 0] != "ts_ns")
     daily = trade is not None and time is not None and clock is None and columns.has_days(time)
     if closes or bars or lone or daily:
@@ -159,14 +187,21 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         aside = tuple(other for other in candidates if other != prices[0])
         # both in one file of release 0.1's form: the date was taken
         time = names.index("date") if time is not None and names[time] == "ts_ns" and "date" in names else time
-        return Form(Kind.PANEL, _needed(time, "date", names), clock, instrument, (prices[0],), aside=aside)
+        notice = ""
+        if plain_name(names[prices[0]]) == "c" and instrument is None and not (price or layout) and len(others) > 1:
+            notice = f"the column {names[prices[0]]} is read as the close (layout=wide reads each column as a ticker)"
+        time = _needed(time, "date", names)
+        return Form(Kind.PANEL, time, clock, instrument, (prices[0],), aside=aside, notice=notice)
+    if time is not None and trade is None and None not in (quote := (columns.find(_BIDS), columns.find(_ASKS))):
+        bid, ask = (_needed(quote[0], "bid", names), quote[1]) if chosen is None else (chosen, None)
+        kind = Kind.PANEL if clock is None and columns.has_days(time) else Kind.QUOTES
+        return Form(kind, time, clock, instrument, (bid,), ask=ask)
     if trade is not None or (quantity is not None and time is not None and instrument is not None):
         prices = [_needed(chosen if chosen is not None else trade, "price", names)]
         time = _needed(time, "ts_ns", names)
         return Form(Kind.TICKS, time, clock, instrument, (prices[0],), _needed(quantity, "quantity", names))
     if instrument is not None and plain_name(names[instrument]) == "instrument":
         raise _missing("close", names)
-    others = [place for place in range(len(names)) if place not in (time, clock)]
     if time is not None and others and all(columns.is_ticker(place) for place in others):
         return Form(Kind.WIDE, time, clock, prices=tuple(others))
     listed = ", ".join(names[:20])
@@ -230,25 +265,53 @@ class _Columns:
 
     def has_days(self, place: int) -> bool:
         """Dates without a time of day, or all at midnight."""
-        texts = [text.removesuffix(" 00:00:00") for text in self.texts(place)]
-        return bool(texts) and all(_DAY.fullmatch(text) for text in texts)
+        return has_only_days(self.texts(place))
 
     def time(self) -> tuple[int | None, int | None]:
         """The time column, and that of the time of day where it stands apart."""
         date, clock = self.find(("date",)), self.find(("time",))
         if date is not None and clock is not None:
             clocks = self.texts(clock)
-            if clocks and all(_CLOCK.fullmatch(text) for text in clocks):
+            if clocks and all(_CLOCK.fullmatch(re.sub(ZONE_SUFFIX, "", text[:100])) for text in clocks):
                 return date, clock
         return self.find(TIMES), None
 
     def is_ticker(self, place: int) -> bool:
         """Mostly numbers, under a name that is no part of a price bar or quote."""
+        return self._plain[place] not in _NO_INSTRUMENT and self._has_numbers(place)
+
+    def _has_numbers(self, place: int) -> bool:
         texts = self.texts(place)
         numbers = sum(bool(_NUMBER.fullmatch(text)) or text.lower() in NO_VALUE for text in texts)
-        return (
-            self._plain[place] not in _NO_INSTRUMENT and bool(self._names[place].strip()) and 2 * numbers >= len(texts)
-        )
+        return bool(self._names[place].strip()) and 2 * numbers >= len(texts)
+
+    def tickers_named_as_fields(self, places: Sequence[int]) -> list[str]:
+        """Return names such as C and LOW if the other columns show that they are tickers of a wide table."""
+        fields = {self._plain[place]: place for place in places if self._plain[place] in _FIELDS}
+        others = len(places) - len(fields)
+        doubtful = [self._names[place] for name, place in fields.items() if name not in ("vw", "n", "oi")]
+        if not fields.keys() & {"c", *_NO_INSTRUMENT} or fields.keys() & _NO_INSTRUMENT - _TICKERS_TOO:
+            return []
+        if others >= _MANY_TICKERS:
+            is_wide = True
+        elif self._are_bars(fields) or fields.keys() & {"px", "bid", "ask", "sym", "tic"}:
+            is_wide = False
+        elif all(name.isupper() for name in doubtful):
+            is_wide = others > 0 or ("low" in fields and "high" not in fields and len(places) > 1)
+        else:
+            is_wide = others > 1 and fields.keys() <= _BAR_TICKERS
+        return doubtful if is_wide and all(map(self._has_numbers, places)) else []
+
+    def _are_bars(self, fields: Mapping[str, int]) -> bool:
+        """Whether there are highs and lows, and most opens and closes lie between them."""
+        high, low = (fields.get(name, fields.get(name[0])) for name in ("high", "low"))
+        if high is None or low is None:
+            return False
+        first, last = fields.get("open", fields.get("o", low)), fields.get("c", low)
+        bars = [
+            [row[place] or "" for place in (first, high, low, last) if place < len(row)] for row in self._sample if row
+        ]
+        return 2 * sum(map(_is_bar, bars)) >= len(bars)
 
 
 EARLIEST_S: Final = 315_532_800

@@ -13,12 +13,11 @@ from core.market.choices import NOTHING_WANTED, Wanted
 from core.market.errors import MarketDataError
 from core.market.events import Events, MarketData, QuoteAgreement
 from core.market.layout import STEPS_LEAST, layout_of
+from core.market.limits import check_instruments
 from core.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
 from core.market.units import PriceRange, tick_sizes_for, units_for
 
 _NS_PER_YEAR: Final = 365.25 * 86_400e9
-_MOST_INSTRUMENTS: Final = 65_535
-"""A decision's record numbers them in 16 bits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +61,7 @@ class Recording:
         try:
             return units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
         except ValueError as error:
-            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/operations.md") from error
+            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/market-data.md") from error
 
 
 def finish(
@@ -85,9 +84,7 @@ def finish(
     if steps < STEPS_LEAST:
         problem = f"{steps} steps are too few: the pattern library and the warm-up need {STEPS_LEAST}"
         raise MarketDataError(recording.source, problem, "Give a longer recording", row=None)
-    if len(symbols) > _MOST_INSTRUMENTS:
-        problem = f"{len(symbols)} instruments are too many"
-        raise MarketDataError(recording.source, problem, f"Give at most {_MOST_INSTRUMENTS}")
+    check_instruments(recording.source, len(symbols))
     count = f"{len(symbols)} instrument{'' if len(symbols) == 1 else 's'}"
     spec = MarketSpec(
         name=recording.name,

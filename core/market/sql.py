@@ -1,13 +1,14 @@
 """The one place that quotes SQL names and literals, and that opens DuckDB connections.
 
 Column names, instrument names and file names come from other people's files. They enter SQL only as bound parameters
-or through `identifier` and `literal`, and SQL text is only ever concatenated: nothing is substituted into text that
-already holds a name. As a second defence, a connection from `connect` can reach only the files it was opened for.
+or through `identifier` and `literal`. Never call `replace` or `format` on SQL that may hold a name: use `with_table`.
+As a second defence, a connection from `connect` can reach only the files it was opened for.
 """
 
 from __future__ import annotations
 
 import glob
+import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -19,6 +20,7 @@ _NO_EXTENSIONS: Final = {
     "autoload_known_extensions": False,
     "allow_community_extensions": False,
 }
+_QUOTED_OR_TABLE: Final = re.compile(r"""'[^']*'|"[^"]*"|\{\}""")
 
 
 def identifier(name: str) -> str:
@@ -31,9 +33,19 @@ def literal(text: str | Path) -> str:
     return "'" + str(text).replace("'", "''") + "'"
 
 
+def with_table(sql: str, table: str) -> str:
+    """Put `table` in place of each `{}` that is outside quoted names and literals."""
+    return _QUOTED_OR_TABLE.sub(lambda match: table if match[0] == "{}" else match[0], sql)
+
+
+def file_pattern(path: Path) -> str:
+    """Return the parameter that names exactly this file in `read_csv` and its kin, which expand `*`, `?` and `[`."""
+    return glob.escape(str(path.absolute()))
+
+
 def input_file(path: Path) -> str:
-    """Return the literal that names exactly this file in `read_csv` and its kin, which expand `*`, `?` and `[`."""
-    return literal(glob.escape(str(path.absolute())))
+    """Return `file_pattern` as a literal."""
+    return literal(file_pattern(path))
 
 
 def output_file(path: Path) -> str:
@@ -88,7 +100,7 @@ def connect(
 
 def _spellings(path: Path) -> set[str]:
     """DuckDB checks both the escaped pattern and the file that it matches."""
-    return {str(path.absolute()), glob.escape(str(path.absolute()))}
+    return {str(path.absolute()), file_pattern(path)}
 
 
 def _list(texts: Iterable[str]) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import glob
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
@@ -14,6 +13,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
+from core.market.limits import LINE_BYTES_MAX, UnpackBudget, check_columns
+from core.market.sheet import check_parquet_size
+from core.market.sql import file_pattern, identifier, input_file, with_table
 
 FORMATS: Final = (".parquet", ".csv")
 _CSV_FORMAT: Final = "delim = ',', quote = '\"', escape = '\"', null_padding = true"
@@ -153,7 +155,9 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
         if name not in source.columns:
             problem = f"the column is missing; the file has {', '.join(source.columns)}"
             raise MarketDataError(path, problem, "Add or rename it", column=name)
-    selected = ", ".join(f'{kind.value.format(source.columns[name])} AS "{name}"' for name, kind in kinds.items())
+    selected = ", ".join(
+        f"{kind.value.format(source.columns[name])} AS {identifier(name)}" for name, kind in kinds.items()
+    )
     table = Table(str(path), dict(source.query(f"SELECT {selected} FROM {{}}").fetchnumpy()))
     if not len(table):
         raise MarketDataError(path, "the file has no rows", "Give a recording with data")
@@ -188,10 +192,9 @@ class Source:
         literal: the path stands in the text, for statements that take no parameter.
         """
         if not literal:
-            return _query(self.connection, self.path, sql.format(self.scan))
-        path = glob.escape(str(self.path)).replace("'", "''")
-        scan = self.scan.replace("?", f"'{path}'", 1)
-        return _query(self.connection, self.path, sql.format(scan), with_path=False)
+            return _query(self.connection, self.path, with_table(sql, self.scan))
+        scan = self.scan.replace("?", input_file(self.path), 1)  # the scan holds no name
+        return _query(self.connection, self.path, with_table(sql, scan), with_path=False)
 
 
 def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
@@ -206,11 +209,14 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
     if path.suffix.lower() == ".parquet":
         described = _query(connection, path, "SELECT * FROM read_parquet(?) LIMIT 0").description or ()
         names = [str(row[0]) for row in described]
-        return Source(connection, path, "read_parquet(?)", {name: _quoted(name) for name in names}, None)
+        check_columns(path, len(names))
+        check_parquet_size(connection, path, UnpackBudget(path.stat().st_size))
+        return Source(connection, path, "read_parquet(?)", {name: identifier(name) for name in names}, None)
     # Columns are given by place and as text: SQL's names know no case, and a type guess would fail without a row.
     names = _csv_header(path)
+    check_columns(path, len(names))
     identifiers = [f"c{index}" for index in range(len(names) + 1)]
-    struct = ", ".join(f"{identifier}: 'VARCHAR'" for identifier in identifiers)
+    struct = ", ".join(f"{column}: 'VARCHAR'" for column in identifiers)
     scan = f"read_csv(?, columns = {{{struct}}}, auto_detect = false, header = true, {_CSV_FORMAT})"
     columns = dict(zip(names, identifiers, strict=False))
     if len(columns) < len(names):
@@ -222,7 +228,7 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
 def _csv_header(path: Path) -> list[str]:
     try:
         with path.open(encoding="utf-8-sig", newline="") as file:
-            return next(csv.reader(file), [])
+            return next(csv.reader(iter(lambda: file.readline(LINE_BYTES_MAX), "")), [])
     except (UnicodeDecodeError, csv.Error) as error:
         raise MarketDataError(path, f"the file cannot be read: {error}", "Give a CSV in UTF-8") from error
 
@@ -236,15 +242,11 @@ def _check_no_value_beyond(source: Source, beyond: str) -> None:
         raise MarketDataError(source.path, problem, "Correct the row or remove it", row=found + 1)
 
 
-def _quoted(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
-
-
 def _query(
     connection: duckdb.DuckDBPyConnection, path: Path, sql: str, *, with_path: bool = True
 ) -> duckdb.DuckDBPyConnection:
     try:
-        return connection.execute(sql, [glob.escape(str(path))] if with_path else [])
+        return connection.execute(sql, [file_pattern(path)] if with_path else [])
     except (duckdb.Error, UnicodeDecodeError) as error:
         first_line = str(error).splitlines()[0]
         raise MarketDataError(path, f"the file cannot be read: {first_line}", "Check that it is intact") from error

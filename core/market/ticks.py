@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from core.market.choices import Choices
 from core.market.events import MarketData, TickEvents, Trades
+from core.market.limits import check_cells
 from core.market.reader import Prices, chosen_symbols
 from core.market.recognise import Kind as Form
 from core.market.recording import Recording, finish
@@ -39,7 +40,8 @@ def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     symbols = chosen_symbols(files, recording.source, choices)
     found: dict[str, list[Table]] = {symbol: [] for symbol in symbols}
     for prices in files:
-        for symbol, table in zip(symbols, _by_instrument(prices, symbols), strict=True):
+        own = sorted(symbol for symbol in set(prices.symbols) if symbol in found)
+        for symbol, table in zip(own, _by_instrument(prices, own), strict=True):
             if len(table):
                 found[symbol].append(table)
     tables = {symbol: _in_order(recording.source, found.pop(symbol)) for symbol in symbols}
@@ -65,7 +67,7 @@ def _by_instrument(prices: Prices, symbols: Sequence[str]) -> list[Table]:
         some = {name: column[start:stop] for name, column in columns.items()}
         part = Table(table.file, some, None if rows is None else rows[start:stop])
         part.check_above("price")
-        part.check_above("quantity")
+        part.check_above("quantity", zero_allowed=True)
         found.append(part)
     return found
 
@@ -98,6 +100,8 @@ def _played(recording: Recording, tables: dict[str, Table]) -> MarketData:
         first = max(int(table["time"][0]) for table in several) // NS_PER_SECOND
         seconds = np.unique(np.concatenate([np.unique(table["time"] // NS_PER_SECOND) for table in several]))
         seconds = seconds[seconds >= first]
+        remedy = "Leave out rarely traded instruments with without= in data_reading, or give bars instead of trades"
+        check_cells(recording.source, len(seconds), len(several), sum(map(len, several)), remedy)
         every = [np.searchsorted(table["time"], (seconds + 1) * NS_PER_SECOND).astype(np.int64) for table in several]
     trades = tuple(
         _in_units(table, tick, lot, ends)

@@ -35,7 +35,7 @@ def unaffordable(data: MarketData, cash: float) -> str:
 def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> str:
     """Form, instruments, span, step and price column; then what was left out, and what looks wrong."""
     first, spec = files[0], data.spec
-    column = "" if first.kind is Kind.WIDE else f", prices from the column {first.price}"
+    column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
     count = f"{len(files)} files, " if len(files) > 1 else ""
     span = " to ".join(str(np.datetime64(int(data.ts_ns[row]), "ns").astype("datetime64[s]")) for row in (0, -1))
     step = spec.title.rsplit(", ", 1)[-1]

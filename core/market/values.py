@@ -22,6 +22,10 @@ _CLOCK_PARTS: Final = ("hour", "minute", "second", "fraction", "half", "sign", "
 # 80 is the euro in Windows' Western code page
 CLEAN: Final = r"regexp_replace({}, '[\s\x{{A0}}\x{{202F}}''’$€£\x{{80}}]', '', 'g')"
 
+ZONE_SUFFIX: Final = r"[\s\[]+([A-Z]{1,4}T|MSK|[A-Za-z]+/[A-Za-z0-9_/+-]+)\]?\s*$"
+"""A time zone after a time: `EDT`, `US/Eastern` or `[Europe/Berlin]`."""
+OFFSET_SUFFIX: Final = r"(\d[Zz]|\sZ|UTC|GMT|(:\d\d|\d{4}|[.,]\d{1,9}|[Mm]|UTC|GMT)\s?[+-]\d\d(:?\d\d)?)\s*$"
+
 USUAL_DATE: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d:\d\d([.]\d{1,9})?Z?)?"
 """A regular expression of the most frequent spelling."""
 
@@ -33,6 +37,17 @@ def usual_date(column: str) -> str:
         f"WHEN regexp_full_match({column}, '{USUAL_DATE}') "
         f"THEN epoch_ns(TRY_CAST(rtrim({column}, 'Z') AS TIMESTAMP_NS)) END"
     )
+
+
+def without_zone(column: str) -> str:
+    return f"regexp_replace({column}, '{ZONE_SUFFIX}', '')"
+
+
+def zone_text(column: str) -> str:
+    """The zone that follows a time: `UTC` if `date_text` has applied an offset, empty if there is none."""
+    named = f"regexp_extract({column}, '{ZONE_SUFFIX}', 1)"
+    is_utc = f"regexp_matches({without_zone(column)}, '{OFFSET_SUFFIX}') OR {named} = 'GMT'"
+    return f"CASE WHEN {is_utc} THEN 'UTC' ELSE coalesce({named}, '') END"
 
 
 def date_text(column: str, shape: str) -> str:

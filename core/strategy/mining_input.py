@@ -19,18 +19,18 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-import duckdb
 import numpy as np
 from numpy.typing import NDArray
 from platformdirs import user_cache_path
 
 from core.market.errors import MarketDataError
-from core.market.load import load_market, panel_file
+from core.market.load import load_market, market_files, panel_file
 from core.market.partition import Partitions, open_partitions, partition_panel, write_partitions
 from core.market.shipped import SHIPPED_MARKETS
+from core.market.sql import connect
 
 UNUSED_DAYS_MAX: Final = 7
-_FORMAT: Final = 4
+_FORMAT: Final = 5
 
 
 def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.float64]:
@@ -77,8 +77,10 @@ def _partitions(source: str, reading: str, key: str) -> Partitions:
 
 
 def _make(source: str, reading: str, folder: Path) -> None:
-    with duckdb.connect() as connection:
-        panel = None if source in SHIPPED_MARKETS or reading else panel_file(connection, source)
+    panel = None
+    if source not in SHIPPED_MARKETS and not reading:
+        with connect(reads=market_files(source)) as connection:
+            panel = panel_file(connection, source)
     if panel is not None:
         with suppress(MarketDataError):
             partition_panel(*panel, folder)

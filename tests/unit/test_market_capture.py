@@ -143,7 +143,7 @@ REFUSALS: dict[str, tuple[str, Spoil, int, str, str]] = {
     "trade time": ("trades", lambda s: s.set(40, "ts_ns", 1), 40, "ts_ns", "time goes back"),
     "trade price": ("trades", lambda s: s.set(41, "px", -1), 41, "px", "-1.0 is not"),
     "trade NaN": ("trades", lambda s: s.set(41, "px", "nan"), 41, "px", "nan is not"),
-    "trade quantity": ("trades", lambda s: s.set(41, "qty", 0), 41, "qty", "0.0 is not"),
+    "trade quantity": ("trades", lambda s: s.set(41, "qty", -1), 41, "qty", "-1.0 is not"),
     "trade id": ("trades", lambda s: s.set(42, "id", 5_000), 42, "id", "duplicate trade id, first seen in row 1"),
     "quote time": ("quotes", lambda s: s.set(43, "ts_ns", 1), 43, "ts_ns", "time goes back"),
     "quote NaN": ("quotes", lambda s: s.set(44, "ask", "nan"), 44, "ask", "nan is not"),

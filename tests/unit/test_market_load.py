@@ -137,7 +137,7 @@ PANEL_REFUSALS: dict[str, tuple[Callable[[Sheet], None], int | None, str, str]] 
         lambda s: s.set(33, "instrument", "DDD"),
         None,
         None,
-        "DDD begins on 2020-01-11; the fewest prices have DDD, CCC. Leave instruments out, as with without=DDD",
+        "DDD begins on 2020-01-11; DDD, CCC have the fewest prices. Leave instruments out, as with without=DDD",
     ),
 }
 
@@ -157,7 +157,7 @@ TICK_REFUSALS: dict[str, tuple[Callable[[Sheet], None], int | None, str, str]] =
     "a time of another age": (lambda s: s.set(50, "ts_ns", 1), 50, "ts_ns", "1 is no time between 1980 and 2100"),
     "negative price": (lambda s: s.set(17, "price", -1), 17, "price", "-1.0 is not"),
     "NaN price": (lambda s: s.set(17, "price", "nan"), 17, "price", "nan is not"),
-    "no quantity": (lambda s: s.set(19, "quantity", 0), 19, "quantity", "0.0 is not"),
+    "negative quantity": (lambda s: s.set(19, "quantity", -1), 19, "quantity", "-1.0 is not"),
 }
 
 

@@ -1,0 +1,77 @@
+"""Limits on a market file's size and on how far it may expand. `docs/market-data.md` lists them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from core.market.errors import MarketDataError
+
+UNPACKED_BYTES_MAX: Final = 2_000_000_000
+"""Unpacked size of one compressed text file."""
+UNPACK_RATIO_MAX: Final = 100
+"""Unpacked size over size on disk. Real prices compress by a factor of 3 to 30."""
+UNPACKED_FREE_BYTES: Final = 128_000_000
+"""Up to this unpacked size, a market may have any ratio."""
+LINE_BYTES_MAX: Final = 2_000_000
+COLUMNS_MAX: Final = 20_000
+NESTING_MAX: Final = 32
+VALUE_BYTES_MAX: Final = 1_000
+"""Length of an instrument's name, or of a time or number that Parquet stores as text."""
+INSTRUMENTS_MAX: Final = 65_535
+"""A decision's record numbers instruments in 16 bits."""
+CELLS_PER_ROW_MAX: Final = 30
+"""Steps times instruments, for each recorded row."""
+CELLS_FREE: Final = 10_000_000
+"""Up to this many steps times instruments, a market may have any number of rows."""
+
+
+class UnpackBudget:
+    """The bytes that the files of one market may still unpack to."""
+
+    def __init__(self, packed_bytes: int, *, stored: bool = False) -> None:
+        """`stored`: a session already trades these files, so only the ratio applies to them."""
+        self.stored = stored
+        self._packed_bytes = packed_bytes
+        self._allowed_bytes = max(UNPACKED_FREE_BYTES, UNPACK_RATIO_MAX * packed_bytes)
+        self._used_bytes = 0
+
+    def check(self, path: Path, size_bytes: int, *, is_text: bool = True) -> None:
+        """Raise MarketDataError unless a file of this unpacked size fits."""
+        remedy = "Unpack it yourself and give the unpacked file" if is_text else "Save it as CSV and give that file"
+        if self._used_bytes + size_bytes > self._allowed_bytes:
+            problem = (
+                f"{self._packed_bytes / 1e6:,.1f} MB unpack to more than {self._allowed_bytes / 1e6:,.0f} MB, "
+                f"over the limit of {UNPACK_RATIO_MAX} times the size on disk"
+            )
+            raise MarketDataError(path, problem, remedy)
+        if is_text and not self.stored and size_bytes > UNPACKED_BYTES_MAX:
+            raise MarketDataError(path, f"it unpacks to more than the limit of {UNPACKED_BYTES_MAX / 1e9:g} GB", remedy)
+
+    def spend(self, path: Path, size_bytes: int, *, is_text: bool = True) -> None:
+        """Check a file's unpacked size and take it from the budget."""
+        self.check(path, size_bytes, is_text=is_text)
+        self._used_bytes += size_bytes
+
+
+def check_cells(source: str, steps: int, instruments: int, rows: int, remedy: str) -> None:
+    """Raise MarketDataError if few recorded rows would expand into a huge table of steps by instruments."""
+    allowed = max(CELLS_FREE, CELLS_PER_ROW_MAX * rows)
+    if steps * instruments > allowed:
+        problem = (
+            f"{rows:,} rows would expand to {steps * instruments:,} prices (steps: {steps:,}, instruments: "
+            f"{instruments:,}), over the limit of {allowed:,}"
+        )
+        raise MarketDataError(source, problem, remedy)
+
+
+def check_instruments(source: str, count: int) -> None:
+    if count > INSTRUMENTS_MAX:
+        problem = f"more than {INSTRUMENTS_MAX} instruments are too many"
+        raise MarketDataError(source, problem, f"Give at most {INSTRUMENTS_MAX}")
+
+
+def check_columns(source: str | Path, count: int) -> None:
+    if count > COLUMNS_MAX:
+        problem = f"it has {count:,} columns, over the limit of {COLUMNS_MAX:,}"
+        raise MarketDataError(source, problem, "Write one row per price, with the columns date, instrument, close")
