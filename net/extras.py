@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from typing import Final
 
 REQUIREMENTS: Final = {
-    "ccxt": "ccxt>=4.5.60",
+    "ccxt": "ccxt>=4.5.64",
     "fast": "qh3>=2.1.2,<2.2",
     "mining": "distributed>=2025.1",
     "otel": "opentelemetry-proto>=1.30",
