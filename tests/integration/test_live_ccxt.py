@@ -179,7 +179,11 @@ def test_a_bar_closes_with_its_last_values_and_a_cut_link_is_followed_anew(monke
             with pytest.raises(SourceError, match="kraken"):
                 await following
             closed = [(instrument, bar.opening_ms, bar.bar[3], bar.bar[4]) for instrument, bar in teller.bars]
-            assert closed[2 * cut :] == [
+            teller.bars.clear()
+            # Later versions of ccxt keep the order of the rows, and then the early bar closes too.
+            if closed[0] == (0, early[0], 990, 50_000_000):
+                del closed[0]
+            assert closed == [
                 (0, running[0], 1_005, 75_000_000),
                 (0, last[0], 1_015, 87_500_000),
             ]
