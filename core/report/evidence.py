@@ -14,8 +14,7 @@ from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
-from core.model.orders import OrderState
-from core.model.records import CycleRecord, SwarmSnapshot, own_switches
+from core.model.records import CycleRecord, OrderState, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.masking import mask_values
