@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import tarfile
 from pathlib import Path
@@ -16,9 +15,14 @@ from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError
 from core.state.snapshot import restore_snapshot, take_snapshot
+from tests.released.sessions import STRATEGY, files_summary, log_summary
 
-RELEASED = Path(__file__).parent.parent / "released"
-EXPECTED = json.loads((RELEASED / "0.1.json").read_text(encoding="utf-8"))
+RELEASED = Path(__file__).parent
+EXPECTED = {
+    f"{file.stem}-{name}": expected
+    for file in RELEASED.glob("*.json")
+    for name, expected in json.loads(file.read_text(encoding="utf-8")).items()
+}
 
 
 @pytest.fixture(params=sorted(EXPECTED))
@@ -29,24 +33,34 @@ def name(request: pytest.FixtureRequest) -> str:
 @pytest.fixture
 def session(name: str, tmp_path: Path) -> Session:
     folder = tmp_path / f"{name} #1 of 50%? %20"  # what an address would take for something else
-    with tarfile.open(RELEASED / f"0.1-{name}.tar.xz") as archive:
+    with tarfile.open(RELEASED / f"{name}.tar.xz") as archive:
         archive.extractall(folder, filter="data")
     return Session(folder.resolve())
 
 
-def test_a_log_replays_to_the_state_of_then(name: str, session: Session) -> None:
+@pytest.mark.parametrize("name", [name for name in EXPECTED if name.startswith("0.1-")])
+def test_a_session_of_release_0_1_keeps_its_meaning(session: Session) -> None:
     assert session.settings().rules == 1, "a session that names no rules has the first"
     assert session.settings().data_reading == "exact", "nor do its data mean anything else than then"
     assert session.instruments() is None
+
+
+def test_a_log_replays_to_the_state_of_then(name: str, session: Session) -> None:
+    assert log_summary(session) == {key: EXPECTED[name][key] for key in ("entries", "state_hash", "snapshot_sha256")}
     state = replay_node(session, 0).state
-    snapshot = take_snapshot(state)
-    assert {
-        "entries": state.applied_index,
-        "state_hash": state.state_hash().hex(),
-        "snapshot_sha256": hashlib.sha256(snapshot).hexdigest(),
-    } == {key: EXPECTED[name][key] for key in ("entries", "state_hash", "snapshot_sha256")}
-    restore_snapshot(state, snapshot)
+    restore_snapshot(state, take_snapshot(state))
     assert state.state_hash().hex() == EXPECTED[name]["state_hash"]
+
+
+@pytest.mark.parametrize("name", [name for name in EXPECTED if "files" in EXPECTED[name]])
+def test_recording_events_and_market_are_read_whole(name: str, session: Session) -> None:
+    assert files_summary(session) == EXPECTED[name]["files"]
+
+
+@pytest.mark.parametrize("name", ["0.2-strategy"])
+def test_the_copy_of_the_strategy_is_used_where_the_original_is_gone(session: Session) -> None:
+    (source,) = session.strategies()
+    assert source.file.read_text(encoding="utf-8") == STRATEGY
 
 
 def test_its_orders_and_its_money_are_found(name: str, session: Session, capsys: pytest.CaptureFixture[str]) -> None:
