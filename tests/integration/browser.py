@@ -74,8 +74,10 @@ class Page:
 
     async def evaluate(self, expression: str) -> Any:
         """Return the value of a JavaScript expression, awaited if it is a promise; None if it throws."""
-        reply = await self.ask("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
-        return reply["result"].get("value")
+        with contextlib.suppress(KeyError):  # there is no result while the page navigates
+            reply = await self.ask("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
+            return reply["result"].get("value")
+        return None
 
     async def listen(self, seconds: float) -> None:
         """Take what the browser says for so long."""

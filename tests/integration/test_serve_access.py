@@ -84,7 +84,7 @@ async def serving(swarm: RunningSwarm, port: int, log: Path, *flags: str) -> Asy
 
 
 async def becomes_true(page: Page, expression: str) -> None:
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(60):
         while not await page.evaluate(expression):
             await asyncio.sleep(0.2)
 
@@ -141,9 +141,8 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
             browser_page(tmp_path / "browser", "1400,900", *BROWSER_FLAGS) as page,
             serving(swarm, port, log, "--control") as server,
         ):
-            url = log.read_text(encoding="utf-8").split()[0]
+            (url,) = re.findall(r"http://\S+", log.read_text(encoding="utf-8"))
             plain, _, token = url.partition("?token=")
-            await foreign_page_gets_nothing(page, url, tmp_path / "site")
             await visit(page, url.replace("127.0.0.1", "rebound.test"), "document.body.innerText.includes('--proxy')")
             assert server.children() == []
 
@@ -169,6 +168,8 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
                 await visit(page, plain, f"{MESSAGE}.includes('7 read-only pages are already open')")
                 assert sum(monitor.cmdline()[-1] == "--read-only" for monitor in server.children()) == len(others)
                 await keep_picture(page, "refused")
+
+            await foreign_page_gets_nothing(page, url, tmp_path / "site")
         assert log.read_text(encoding="utf-8").count(token) == 1
         assert "Traceback" not in log.read_text(encoding="utf-8")
 
