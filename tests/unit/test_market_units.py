@@ -85,7 +85,7 @@ def test_lots_that_are_set_are_what_orders_are_multiples_of() -> None:
     with pytest.raises(ValueError, match="names DOGE, which the data does not hold"):
         units([1.0], 1e6, {"DOGE": 1.0})
     for text in ("BTC=", "BTC=0", "x", "BTC=1e999"):
-        with pytest.raises(ConfigError, match="is no lot"):
+        with pytest.raises(ConfigError, match="invalid lot size"):
             load_settings(lot_sizes=text)
 
 
