@@ -44,8 +44,8 @@ def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 def test_the_allowed_versions_trade_and_report(python: Path, quic: str, tmp_path: Path) -> None:
     tradetui, options = python.with_name("tradetui"), outside(tmp_path)
     (tmp_path / "settings.toml").write_text(f'quic = "{quic}"\ntoggles = "optimised"\n', encoding="utf-8")
-    trade = [tradetui, "run", "--cycles", "20", "--config", "settings.toml", "--session", "session"]
-    assert "20 cycles in" in run(trade, **options)
+    trade = [tradetui, "run", "--cycles", "40", "--config", "settings.toml", "--session", "session"]
+    assert "40 cycles in" in run(trade, **options)
     run([tradetui, "verify", "session"], **options)
     run([tradetui, "report", "session", "--html", "report.html"], **options)
     assert "<svg" in (tmp_path / "report.html").read_text(encoding="utf-8")
