@@ -23,7 +23,7 @@ LARGEST_US = 600_000_000
 
 DIGITS = 2
 
-_BITS: Final = (2 * 10**DIGITS).bit_length()
+_BITS: Final[int] = (2 * 10**DIGITS).bit_length()
 """Leading bits of a value that select its bucket."""
 
 SETTINGS_KEPT = 8
