@@ -71,6 +71,11 @@ def check_instruments(source: str, count: int) -> None:
         raise MarketDataError(source, problem, f"Give at most {INSTRUMENTS_MAX}")
 
 
+def long_line(path: str | Path) -> MarketDataError:
+    problem = f"a line is longer than the limit of {LINE_BYTES_MAX / 1e6:g} MB"
+    return MarketDataError(path, problem, "Check that it is intact and has one row per line")
+
+
 def check_columns(source: str | Path, count: int) -> None:
     if count > COLUMNS_MAX:
         problem = f"it has {count:,} columns, over the limit of {COLUMNS_MAX:,}"

@@ -18,7 +18,7 @@ from typing import Any, Final
 import duckdb
 
 from core.market.errors import MarketDataError
-from core.market.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns
+from core.market.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, long_line
 from core.market.recognise import Form, Kind, Unrecognised, is_date, is_value, names_without_header, plain_name
 from core.market.sql import file_pattern, identifier, literal, with_table
 from core.market.unpack import PACKED, extract, member_names, open_unpacked, unpacked_bytes
@@ -133,15 +133,15 @@ def unreadable(path: str | Path, error: Exception) -> MarketDataError:
     """Turn an error of DuckDB or of a decompressor into a refusal of one line."""
     text = str(error)
     if "Maximum line size" in text or "maximum_object_size" in text:
-        return _long_line(path)
+        return long_line(path)
     problem = f"the file cannot be read: {text.partition(chr(10))[0][:300]}"
     is_encoding = "unicode" in problem.lower() or "utf" in problem.lower()
     return MarketDataError(path, problem, "Give a file in UTF-8" if is_encoding else "Check that it is intact")
 
 
-def _long_line(path: str | Path) -> MarketDataError:
-    problem = f"a line is longer than the limit of {LINE_BYTES_MAX / 1e6:g} MB"
-    return MarketDataError(path, problem, "Check that it is intact and has one row per line")
+def _is_array(head: bytes) -> bool:
+    """A JSON array needs no line ends."""
+    return head.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"[")
 
 
 def _only_member(path: Path) -> str:
@@ -188,9 +188,9 @@ def _parquet(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBu
 
 
 def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget) -> Sheet:
-    size = unpacked_bytes(path, budget)
     file, packing = path, PACKED.get(path.suffix.lower(), _PLAIN)
     head, is_cut = _head(path)
+    size = unpacked_bytes(path, budget, has_lines=not _is_array(head))
     head = head.removesuffix(b"\r")  # its other half may be cut off
     returns, pairs = head.count(b"\r"), head.count(b"\r\n")
     one_line_end = returns == pairs and pairs in (0, head.count(b"\n"))
@@ -219,12 +219,12 @@ def _head(path: Path) -> tuple[bytes, bool]:
     """Return the first lines of a text file, and whether more may follow. Raises MarketDataError for a long line."""
     with open_unpacked(path) as stream:
         head = piece = stream.read(_HEAD_BYTES)
-        if head.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"["):
-            return head, len(piece) == _HEAD_BYTES  # a JSON array needs no line ends
+        if _is_array(head):
+            return head, len(piece) == _HEAD_BYTES
         while len(piece) == _HEAD_BYTES and max(head.count(b"\n"), head.count(b"\r")) < _HEAD_LINES_MIN:
             head += (piece := stream.read(_HEAD_BYTES))
             if max(map(len, head.splitlines())) > LINE_BYTES_MAX:
-                raise _long_line(path)
+                raise long_line(path)
     return head, len(piece) == _HEAD_BYTES
 
 
@@ -357,7 +357,10 @@ def _separator(lines: Sequence[str]) -> str:
     """The one that cuts most of the first lines into the same number of columns, two or more."""
     best, most = ",", 0
     for separator in _SEPARATORS:
-        widths = Counter(len(row) for row in csv.reader(lines[:50], delimiter=separator) if row)
+        try:
+            widths = Counter(len(row) for row in csv.reader(lines[:50], delimiter=separator) if row)
+        except csv.Error:
+            continue  # cut by the wrong separator, a long line is one field beyond the module's limit
         width, count = max(widths.items(), key=lambda item: item[1], default=(0, 0))
         # a decimal comma cuts too, so the header has to agree
         agrees = any(len(row) == width and not is_value(row[-1]) for row in csv.reader(lines[:10], delimiter=separator))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import importlib
 import lzma
+import os
 import shutil
 import sys
 import tempfile
@@ -16,10 +17,11 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from core.market.errors import MarketDataError
-from core.market.limits import UnpackBudget
+from core.market.limits import LINE_BYTES_MAX, UnpackBudget, long_line
 
 PACKED: Final = {".gz": "gzip", ".zst": "zstd"}
 _PIECE_BYTES: Final = 1 << 20
+_PROBE_BYTES: Final = 1 << 12
 _ZIP_PIECE_BYTES: Final = 1 << 12
 """zipfile inflates all of an LZMA piece at once, to at most some thousand times its size."""
 
@@ -40,15 +42,25 @@ def open_unpacked(path: Path) -> Iterator[IO[bytes]]:
         raise OSError(str(error)) from error
 
 
-def unpacked_bytes(path: Path, budget: UnpackBudget) -> int:
-    """Measure a text file, without storing it. Raises MarketDataError as soon as it exceeds the budget."""
-    if path.suffix.lower() not in PACKED:
-        return path.stat().st_size
-    size = 0
+def unpacked_bytes(path: Path, budget: UnpackBudget, *, has_lines: bool) -> int:
+    """Measure a text file, without storing it. Raises MarketDataError as soon as it exceeds a limit.
+
+    DuckDB notices an overlong line only at its end, which may be gigabytes away.
+    """
+    is_packed = path.suffix.lower() in PACKED
+    size = unbroken = 0
     with open_unpacked(path) as stream:
-        while piece := stream.read(_PIECE_BYTES):
+        while piece := stream.read(_PIECE_BYTES if is_packed or unbroken else _PROBE_BYTES):
             size += len(piece)
-            budget.check(path, size)
+            unbroken = 0 if not has_lines or b"\n" in piece or b"\r" in piece else unbroken + len(piece)
+            if unbroken > LINE_BYTES_MAX:
+                raise long_line(path)
+            if is_packed:
+                budget.check(path, size)
+            elif not unbroken:
+                stream.seek(_PIECE_BYTES, os.SEEK_CUR)
+    if not is_packed:
+        return path.stat().st_size
     budget.spend(path, size)
     return size
 

@@ -99,7 +99,8 @@ def test_parquet_expansion_is_limited(
         ("deep.jsonl", '{"date": "2020-01-01", "close": ' + "[" * 100_000 + "]" * 100_000 + "}", "32 levels"),
         ("deep.json", "[" * 100_000, "32 levels"),
         ("long.csv", "date,close\n2020-01-01," + "1" * 3_000_000, "a line is longer than the limit of 2 MB"),
-        ("wide.csv", "date" + ",a" * 30_000 + "\n", "30,001 columns"),
+        ("wide.csv", "date" + ",a" * 90_000 + "\n", "90,001 columns"),
+        ("late.csv", "date,close\n" + "2020-01-01,1\n" * 30_000 + "\0" * 5_000_000, "a line is longer"),
     ],
     ids=lambda value: value[:12],
 )
