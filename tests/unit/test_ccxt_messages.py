@@ -229,7 +229,7 @@ def test_what_cannot_be_connected_is_refused_by_name(tmp_path: Path, monkeypatch
     if importlib.util.find_spec("ccxt") is not None:
         asyncio.run(fails("nowhere", "knows no exchange"))
     monkeypatch.setitem(sys.modules, "ccxt.pro", None)
-    asyncio.run(fails("binance", r"pip install 'tradetui\[ccxt\]'"))
+    asyncio.run(fails("binance", "pip install .*'ccxt>="))
 
 
 @pytest.mark.parametrize("error", [AttributeError("x"), IndexError("x"), RuntimeError("x"), OSError("x?signature=abc")])

@@ -27,12 +27,15 @@ class _BoundedResponse(aiohttp.ClientResponse):
 def bounded_exchange(kind: Any, config: dict[str, Any]) -> Any:
     """Return `kind(config)` with limits. A request whose response is beyond them raises LimitError."""
 
-    def open_session(self: Any) -> None:
+    def open_session(self: Any, *arguments: Any, **named: Any) -> None:
+        # Later versions of ccxt pass an argument, and refuse here to reopen a closed exchange.
+        self.own_session = False
+        try:
+            kind.open(self, *arguments, **named)
+        finally:
+            self.own_session = True
         if self.session is not None:
             return
-        self.own_session = False
-        kind.open(self)
-        self.own_session = True
         self.tcp_connector = aiohttp.TCPConnector(ssl=self.ssl_context, enable_cleanup_closed=True)
         self.session = aiohttp.ClientSession(
             connector=self.tcp_connector, trust_env=self.aiohttp_trust_env, response_class=_BoundedResponse
