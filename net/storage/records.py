@@ -278,9 +278,10 @@ _KIND_OF: Final = {record: kind for kind, (record, _) in _READERS.items()}
 
 
 @cache
-def _plain_fields(record: Any) -> list[tuple[str, Any]]:
+def _plain_fields(kind: RecordKind) -> list[tuple[str, Any]]:
     """Return name and accepted type of each field that MessagePack decodes without a converter."""
     accepted = {"int": int, "bool": int, "bytes": bytes, "int | None": int | None}
+    record, _ = _READERS[kind]
     return [(name, accepted[hint]) for name, hint in record.__annotations__.items() if hint in accepted]
 
 
@@ -307,7 +308,7 @@ def decode_record(data: bytes) -> Record:
         for at, read in readers.items():
             fields[at] = read(fields[at])
         found: Record = record(*fields)
-        for name, expected in _plain_fields(record):
+        for name, expected in _plain_fields(RecordKind(kind)):
             if not isinstance(getattr(found, name), expected):
                 raise RecordError(f"{name} has the wrong type")
     except (ValueError, TypeError, IndexError, msgpack.UnpackException) as error:
