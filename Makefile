@@ -61,8 +61,8 @@ baseline: $(READY)
 
 # The pages that are made from the code: commands, settings, keys, screens and spans.
 docs: $(READY)
-	$(BIN)/python -m tui.command_reference docs/commands.md docs/monitor.md
-	$(BIN)/python -m tui.api_reference docs/api.md
+	$(BIN)/python -m tui.cli.reference docs/commands.md docs/monitor.md
+	$(BIN)/python -m tui.cli.api_reference docs/api.md
 
 screenshots: $(TESTS_READY)
 	$(BIN)/python -m tests.tui.screenshots

@@ -124,7 +124,9 @@ class FormerNames:
         """As `importlib.abc.MetaPathFinder`: None for whatever is not in the table."""
         if name not in self._moved:
             return None
-        return ModuleSpec(name, self, is_package=name in self._packages)  # type: ignore[arg-type]
+        # `python -m` takes `__file__` and `sys.argv[0]` from the origin.
+        origin = getattr(find_spec(self._moved[name]), "origin", None)
+        return ModuleSpec(name, self, origin=origin, is_package=name in self._packages)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """The module of today; or one that forwards, where names went elsewhere or old paths lie below it."""

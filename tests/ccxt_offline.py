@@ -19,10 +19,10 @@ from typing import Any
 from unittest import mock
 from urllib.parse import parse_qsl, urlsplit
 
-from core.gateway import ccxt as connector_module
-from core.gateway.ccxt import CcxtConnector
-from core.gateway.ccxt_exchange import CcxtVenue, new_exchange
-from core.gateway.ccxt_ids import WAYS, id_there
+from core.gateway.adapters.ccxt import connector as connector_module
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtVenue, new_exchange
+from core.gateway.adapters.ccxt.order_ids import WAYS, id_there
 from core.gateway.connector import Answer, VenueUpdate
 from core.gateway.settings import GatewaySettings
 from core.model.orders import OrderRequest, TimeInForce

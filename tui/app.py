@@ -15,29 +15,29 @@ from textual.screen import Screen
 
 from core.model.records import own_switches
 from core.model.toggles import FIELD_OF_KEY, name_of, word_of
-from tui.asking import Asking
-from tui.details import open_details
-from tui.details_denied import DeniedScreen
-from tui.experiment_actions import ExperimentActions
+from tui.actions.experiment import ExperimentActions
+from tui.actions.faults import FaultActions
+from tui.actions.polling import Asking
+from tui.actions.profile import PROFILE_S, ProfileActions
+from tui.actions.tables import TableActions
+from tui.actions.toggles import ToggleActions
+from tui.actions.trading import TradingActions
+from tui.dialogs.help import HelpScreen
+from tui.dialogs.quit import Answer, QuitDialog
+from tui.dialogs.settings import SettingsScreen
+from tui.dialogs.tour import TourScreen
 from tui.experiments import Experiments
-from tui.fault_actions import FaultActions
-from tui.help import HelpScreen
 from tui.help_texts import KEY_GROUPS
 from tui.history import ViewHistory
 from tui.keys import BINDINGS, KeyHints, explained, parse_keys, remembered_keys, shown_keys
 from tui.messages import DetailsWanted
+from tui.pages.denied import DeniedScreen
+from tui.pages.details import open_details
 from tui.panel_screen import PanelScreen
-from tui.profile_actions import PROFILE_S, ProfileActions
-from tui.quit_dialog import Answer, QuitDialog
 from tui.screens import KEY_OF_SCREEN, SCREENS, CycleScreen, MonitorScreen, OrdersScreen, ProfileScreen
 from tui.session import Seekable, SwarmClient
-from tui.settings_screen import SettingsScreen
-from tui.table_actions import TableActions
 from tui.textual_mends import mend_textual
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
-from tui.toggle_actions import ToggleActions
-from tui.tour import TourScreen
-from tui.trading_actions import TradingActions
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, trading_word

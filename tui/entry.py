@@ -10,7 +10,7 @@ from core.runtime.interrupts import ended_by_interrupt
 def main() -> None:
     """Run the command line."""
     with ended_by_interrupt():
-        from tui.commands import main as run_command
+        from tui.cli.commands import main as run_command
     try:
         run_command()
     except KeyboardInterrupt:

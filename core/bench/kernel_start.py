@@ -51,7 +51,7 @@ def _compile_seconds(kernel_cache: Path) -> float:
 def _first_cycle_s(kernel_cache: Path, session: Path) -> float:
     result = session.with_suffix(".json")
     flags = ("--cycles", "1", "--session", str(session), "--json", str(result))
-    _run(module_command("tui.commands", "run", *flags), kernel_cache)
+    _run(module_command("tui.cli.commands", "run", *flags), kernel_cache)
     measured = json.loads(result.read_text(encoding="utf-8"))
     return float(measured["startup_s"]) + float(measured["wall_s"])
 

@@ -57,7 +57,7 @@ class Screen:
     _waiting: list[tuple[bytes, asyncio.Future[float]]] = field(default_factory=list)
 
     def start(self) -> None:
-        command = module_command("tui.commands", "attach", "--session", str(self.session.directory))
+        command = module_command("tui.cli.commands", "attach", "--session", str(self.session.directory))
         self.pid, self._fd = pty.fork()
         if self.pid == 0:
             os.environ.update({"TERM": "xterm-256color", "COLORTERM": "truecolor"})

@@ -18,8 +18,8 @@ from rich.table import Table
 from rich.text import Text
 
 from core.market.errors import MarketDataError
+from core.market.files.summary import unaffordable
 from core.market.load import load_market
-from core.market.understood import unaffordable
 from core.runtime.consoles import remarks
 from core.runtime.libraries import KNOWN_VERSIONS, path_taken
 from core.runtime.session import running_sessions, sessions_root

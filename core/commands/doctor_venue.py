@@ -10,11 +10,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from core.gateway.ccxt_look import CcxtLook
+from core.gateway.adapters.factory import look_at
+from core.gateway.adapters.live_venue import why_kept_here
+from core.gateway.adapters.preflight import ExchangeLook, ExchangeView, clock_trouble
+from core.gateway.adapters.preflight_ccxt import CcxtLook
 from core.gateway.connector import ConnectorError
-from core.gateway.connectors import look_at
-from core.gateway.exchange_look import ExchangeLook, ExchangeView, clock_trouble
-from core.gateway.live_venue import why_kept_here
 from core.market.live.live_market import parse_market
 from core.market.load import load_market
 from core.market.symbol_rules import TRADING, SymbolRules

@@ -169,7 +169,7 @@ def _scale(data: MarketData, copies: int) -> MarketScale:
 
 def _tape(data: MarketData, arguments: argparse.Namespace) -> Tape:
     from core.market.intervals import length_ms
-    from core.venue.server import unix_ms
+    from core.venue.binance.server import unix_ms
     from core.venue.tape import Pace, Tape
 
     row = data.layout.first_trading_row if arguments.row is None else arguments.row

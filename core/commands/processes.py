@@ -38,7 +38,7 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:
-    from core.gateway.live_venue import confirm_live, give_leave
+    from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.process import run_process
 
     name = f"node-{arguments.id}" if arguments.command == "node" else arguments.command

@@ -16,8 +16,8 @@ from core.runtime.output_file import add_json_flag, write_json
 
 if TYPE_CHECKING:
     from core.analysis.designs import EffectEstimate
-    from core.bench.sweep import SweepFile
-    from core.bench.sweep_run import SweepSpec
+    from core.launch.sweep import SweepFile
+    from core.launch.sweep_run import SweepSpec
 
 
 def add_sweep_command(commands: Any) -> None:
@@ -37,8 +37,8 @@ def add_sweep_command(commands: Any) -> None:
 
 
 def _sweep(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.sweep import Executor, OneAfterAnother, SweepFile, sweep
-    from core.bench.sweep_run import read_spec
+    from core.launch.sweep import Executor, OneAfterAnother, SweepFile, sweep
+    from core.launch.sweep_run import read_spec
 
     spec = read_spec(arguments.spec)
     file = SweepFile(arguments.db or arguments.spec.with_suffix(".duckdb"), spec)
@@ -61,7 +61,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _dask(address: str) -> Any:
-    from core.bench.sweep_run import execute
+    from core.launch.sweep_run import execute
     from core.runtime.session import SessionError
     from core.strategy.mining_workers import DaskCluster, WorkersError
 

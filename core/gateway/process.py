@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from core.gateway.connectors import make_connector
+from core.gateway.adapters.factory import make_connector
 from core.gateway.gateway import Gateway
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate

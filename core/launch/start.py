@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.gateway.live_venue import give_leave
+from core.gateway.adapters.live_venue import give_leave
 from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
@@ -27,7 +27,7 @@ from core.runtime.session import Session, SupervisorStatus, create_session
 from core.runtime.settings import ConfigError, Settings
 
 if TYPE_CHECKING:
-    from core.gateway.exchange_look import ExchangeView
+    from core.gateway.adapters.preflight import ExchangeView
     from core.market.live.opening import OpenedMarket
 
 
@@ -68,8 +68,8 @@ def new_session(
 def start_swarm(settings: Settings, *, owned: bool, session: Session | None = None, live: bool = False) -> StartedSwarm:
     """Create a session (unless one is given) and start its supervisor.
 
-    `live`: a person has confirmed that orders go beyond this machine (`core.gateway.live_venue.confirm_live`); without
-    it a swarm whose venue is elsewhere is refused with SessionError.
+    `live`: a person has confirmed that orders go beyond this machine (`core.gateway.adapters.live_venue.confirm_live`);
+    without it a swarm whose venue is elsewhere is refused with SessionError.
 
     An owned swarm ends with this process, whatever ends it; one that is not owned goes on until `tradetui stop`.
     The supervisor has a process group of its own, so that Ctrl-C reaches only the command that asked for it.
@@ -119,9 +119,9 @@ def take_from_exchange(
 
     Raises ConfigError that says what the exchange has against it.
     """
+    from core.gateway.adapters.factory import look_at
+    from core.gateway.adapters.preflight import clock_trouble, settings_from
     from core.gateway.connector import ConnectorError
-    from core.gateway.connectors import look_at
-    from core.gateway.exchange_look import clock_trouble, settings_from
 
     if not settings.venue_address or settings.gateway_protocol == "fix":
         return settings, traded
@@ -152,8 +152,8 @@ def check_data(
     `traded`: see `core.market.load.load_market`. `say` is told how the user's own data was understood.
     """
     from core.market.errors import MarketDataError
+    from core.market.files.summary import unaffordable
     from core.market.load import load_market
-    from core.market.understood import unaffordable
     from core.strategy.patterns import check_window, hindsight, mined_library
 
     if settings.market:

@@ -18,7 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO
 
-from core.gateway.live_venue import take_leave_away
+from core.gateway.adapters.live_venue import take_leave_away
 from core.launch.forking import ForkedProcess, Forking
 from core.model.records import Severity
 from core.runtime.disk_trouble import explained, is_full, names_full_disk

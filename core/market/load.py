@@ -13,22 +13,22 @@ from typing import Final
 
 import duckdb
 
-from core.market.capture import capture_part, load_capture
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
-from core.market.limits import UnpackBudget
-from core.market.panel import load_panel, panel_of
-from core.market.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
-from core.market.recognise import plain_name
-from core.market.recording import Recording
-from core.market.sheet import is_recording, open_sheet, stem, without_notes
+from core.market.files.capture import capture_part, load_capture
+from core.market.files.limits import UnpackBudget
+from core.market.files.panel import load_panel, panel_of
+from core.market.files.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
+from core.market.files.recognise import plain_name
+from core.market.files.recording import Recording
+from core.market.files.sheet import is_recording, open_sheet, stem, without_notes
+from core.market.files.summary import paragraph
+from core.market.files.table import FORMATS, column_names
+from core.market.files.ticks import load_ticks, ticks_of
 from core.market.shipped import SHIPPED_MARKETS
 from core.market.spec import Instruments
 from core.market.sql import connect
-from core.market.table import FORMATS, column_names
-from core.market.ticks import load_ticks, ticks_of
-from core.market.understood import paragraph
 
 DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360
@@ -55,7 +55,8 @@ def load_market(
     `reading` is the setting `data_reading`, see `core.market.choices`; `wanted` is `Settings.wanted_units`.
 
     A path is a file or a folder: prices at times (one file, or one for each instrument), trades, or a capture's trades,
-    quotes and depth, whose files are named as `spot_btcusdt_trades.parquet`. `core.market.recognise` finds the columns.
+    quotes and depth, whose files are named as `spot_btcusdt_trades.parquet`. `core.market.files.recognise` finds the
+    columns.
 
     Raises MarketDataError that names file, row and column, or for data that no longer holds what is traded.
     """

@@ -24,8 +24,8 @@ from numpy.typing import NDArray
 from platformdirs import user_cache_path
 
 from core.market.errors import MarketDataError
+from core.market.files.partition import Partitions, open_partitions, partition_panel, write_partitions
 from core.market.load import load_market, market_files, panel_file
-from core.market.partition import Partitions, open_partitions, partition_panel, write_partitions
 from core.market.shipped import SHIPPED_MARKETS
 from core.market.sql import connect
 

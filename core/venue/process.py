@@ -24,22 +24,22 @@ from core.protocols.credentials import load_or_create_credentials
 from core.runtime.session import Session
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import ConfigError, Settings, parse_halts
-from core.venue.api import SpotApi
 from core.venue.archive import ARCHIVE_NAME, OrderArchive
+from core.venue.binance.api import SpotApi
+from core.venue.binance.public_market import PublicMarket
+from core.venue.binance.rest import RestServer
+from core.venue.binance.server import VenueServer, unix_ms
+from core.venue.binance.streams import BEAT_MS
 from core.venue.events import Traded
 from core.venue.exchange import Exchange, Happened, NewOrder, RecordedBook
 from core.venue.faults import FaultSource
-from core.venue.fix_server import FixServer
+from core.venue.fix.server import FixServer
 from core.venue.journal import JournalError, VenueJournal
 from core.venue.liquidity import Level, LiquiditySettings
 from core.venue.live_prices import LivePrices
 from core.venue.order_book import BUY, SELL
-from core.venue.public_market import PublicMarket
 from core.venue.rate_limits import RateLimits
-from core.venue.rest import RestServer
-from core.venue.server import VenueServer, unix_ms
 from core.venue.settings import AccountKind, ExchangeSettings, FeeSchedule, Halt, Injection, VenueSettings
-from core.venue.streams import BEAT_MS
 from core.venue.tape import Tape
 from net.storage.files import replace_file
 

@@ -13,7 +13,7 @@ from core.commands.exchange import open_exchange
 from core.market.load import load_market
 from core.protocols.credentials import Credentials, load_credentials
 from core.venue.process import Venue
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 
 @asynccontextmanager

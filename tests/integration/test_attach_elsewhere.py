@@ -108,7 +108,7 @@ async def operators_hand_control_over(swarm: RunningSwarm) -> None:
 
 async def the_command_shows_it(swarm: RunningSwarm) -> None:
     session, where = swarm.session, place(swarm, "operator-5")
-    command = [sys.executable, "-m", "tui.commands", "attach", where.name]
+    command = [sys.executable, "-m", "tui.cli.commands", "attach", where.name]
     command += ["--roster", str(session.roster_file), "--key", str(session.key_file("operator-5"))]
     with Terminal(command, 120, 40, HERE) as monitor:
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.ccxt_exchange import _CURRENT, _leaves, _Recalled, _Request
+from core.gateway.adapters.ccxt.exchange import _CURRENT, _leaves, _Recalled, _Request
 from core.gateway.reconcile import NEVER_REACHED
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S

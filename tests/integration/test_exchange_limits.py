@@ -14,10 +14,10 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from core.gateway import fix_pending
-from core.gateway.ccxt import CcxtConnector
-from core.gateway.ccxt_exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
-from core.gateway.ccxt_messages import CcxtMessages
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
+from core.gateway.adapters.ccxt.messages import CcxtMessages
+from core.gateway.adapters.fix import pending as fix_pending
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket

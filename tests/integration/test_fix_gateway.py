@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.fix import FixConnector
+from core.gateway.adapters.fix.connector import FixConnector
 from core.gateway.release import VenueUnavailable
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S

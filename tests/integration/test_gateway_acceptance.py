@@ -19,7 +19,7 @@ from core.model.records import OrderState as S
 from core.model.records import VenueState
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials, load_credentials
-from core.venue import server as server_module
+from core.venue.binance import server as server_module
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, Venue
 from tests.integration import venue_session

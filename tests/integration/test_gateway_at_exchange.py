@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from core.gateway.binance import BinanceConnector
+from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.gateway import Gateway
 from core.gateway.reconcile import Difference
 from core.gateway.settings import GatewaySettings

@@ -21,7 +21,7 @@ from core.model.messages import NodeReport
 from core.model.records import EventRow, NodeStatus, OwnParameter, Severity, StrategyStatus
 from core.model.toggles import BASELINE
 from core.node.http_pages import ControlPages, load_or_create_token
-from core.venue.rest import HttpParser
+from core.venue.binance.rest import HttpParser
 from net.transport.http import HttpRequest, PlainHttpServer, parse_head
 from tests.integration.endpoints import Member, each_library, pair, until
 

@@ -20,7 +20,7 @@ from tests.integration.swarm import process_ids
 from tests.tui.terminal import Terminal
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
-MONITOR = [sys.executable, "-m", "tui.commands"]
+MONITOR = [sys.executable, "-m", "tui.cli.commands"]
 
 
 class Watcher:

@@ -16,9 +16,9 @@ from core.model.orders import TimeInForce
 from core.model.scale import MarketScale
 from core.protocols.credentials import load_credentials
 from core.runtime.settings import load_settings
+from core.venue.binance.server import unix_ms
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, ReplayedPrices, Venue
-from core.venue.server import unix_ms
 from core.venue.settings import VenueSettings
 from tests.integration.swarm import RunningSwarm, process_ids, running_swarm, until
 
@@ -83,7 +83,7 @@ from core.gateway import live_venue
 live_venue.SANDBOX_HOSTS = ("sandbox.example",)
 from core.launch import start
 start.start_swarm = start.take_from_exchange = None
-from tui.commands import main
+from tui.cli.commands import main
 sys.argv = ["tradetui", *sys.argv[1:]]
 main()
 """

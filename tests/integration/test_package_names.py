@@ -69,7 +69,7 @@ def test_another_kernels_keeps_its_name_and_our_programs_still_run(python: Path,
     program = f"import kernels\n{USES_MARKET}\nimport kernels as again\nprint(again is kernels, again.OWNER)"
     assert run([python, "-c", program], **outside(tmp_path)) == "True somebody else\n"
     # This imports `core` and our `kernels` without the launcher, as a Dask worker does.
-    assert run([python, "-m", "tui.commands", "--version"], **outside(tmp_path)).startswith("tradetui ")
+    assert run([python, "-m", "tui.cli.commands", "--version"], **outside(tmp_path)).startswith("tradetui ")
 
 
 def test_the_tradetui_package_works_beside_a_projects_own_core(python: Path, tmp_path: Path) -> None:

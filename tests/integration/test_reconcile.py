@@ -12,7 +12,7 @@ import pytest
 from core.model.orders import TRANSFER, TimeInForce
 from core.model.records import OrderState as S
 from core.model.records import VenueState
-from core.venue import server as server_module
+from core.venue.binance import server as server_module
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, Venue
 from tests.integration.venue_session import (

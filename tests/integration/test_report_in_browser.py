@@ -26,7 +26,7 @@ def test_the_report_needs_no_network(tmp_path: Path) -> None:
     report = Path(os.environ.get("TRADETUI_REPORT", tmp_path / "report.html"))
     if "TRADETUI_REPORT" not in os.environ:
         session = recorded_session(tmp_path / "session")
-        command = [sys.executable, "-m", "tui.commands", "report", str(session.directory), "--html", str(report)]
+        command = [sys.executable, "-m", "tui.cli.commands", "report", str(session.directory), "--html", str(report)]
         subprocess.run(command, check=True)
 
     async def visit() -> tuple[list[dict[str, Any]], bytes, bytes, int]:

@@ -35,7 +35,7 @@ def test_a_browser_shows_moving_figures(tmp_path: Path) -> None:
     async def sitting() -> list[bytes]:
         async with running_swarm(tmp_path, toggles="optimised") as swarm:
             port = free_port()
-            serve = [sys.executable, "-m", "tui.commands", "serve", "--session", str(swarm.session.directory)]
+            serve = [sys.executable, "-m", "tui.cli.commands", "serve", "--session", str(swarm.session.directory)]
             with start([*serve, "--port", str(port)]) as server:
                 try:
                     url = f"http://127.0.0.1:{port}"

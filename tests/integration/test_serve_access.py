@@ -75,7 +75,16 @@ def ended(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[bytes]]
 
 @contextlib.asynccontextmanager
 async def serving(swarm: RunningSwarm, port: int, log: Path, *flags: str) -> AsyncIterator[psutil.Process]:
-    command = [sys.executable, "-m", "tui.commands", "serve", str(swarm.session.directory), "--port", str(port), *flags]
+    command = [
+        sys.executable,
+        "-m",
+        "tui.cli.commands",
+        "serve",
+        str(swarm.session.directory),
+        "--port",
+        str(port),
+        *flags,
+    ]
     with log.open("wb") as out, ended(start(command, out)) as server:
         await until(lambda: answers(f"http://127.0.0.1:{port}"), 60, "the server")
         yield psutil.Process(server.pid)

@@ -114,7 +114,7 @@ def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_dou
 
 def test_ctrl_c_of_run_leaves_no_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
-    command = [sys.executable, "-m", "tui.commands", "run", "--cycles", "100000"]
+    command = [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"]
     process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
     try:
         deadline = time.monotonic() + 120
@@ -136,7 +136,7 @@ def test_killed_owner_takes_its_swarm_along(tmp_path: Path, monkeypatch: pytest.
     """SIGKILL of `tradetui run` reaches nobody, yet no process outlives it."""
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     process = subprocess.Popen(
-        [sys.executable, "-m", "tui.commands", "run", "--cycles", "100000"], stderr=subprocess.DEVNULL
+        [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"], stderr=subprocess.DEVNULL
     )
     deadline = time.monotonic() + 60
     pids: list[int] = []

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from core.bench.sweep import OneAfterAnother, SweepFile, sweep
-from core.bench.sweep_run import Run, execute, read_spec, runs_of
+from core.launch.sweep import OneAfterAnother, SweepFile, sweep
+from core.launch.sweep_run import Run, execute, read_spec, runs_of
 from core.strategy.mining_workers import DaskCluster
 from tests.integration.dask_cluster import dask_cluster
 
@@ -66,14 +66,12 @@ def test_a_run_ends_with_whoever_started_it(tmp_path: Path) -> None:
     path = tmp_path / "spec.toml"
     path.write_text(SPEC.replace("cycles = 10", "cycles = 100000"), encoding="utf-8")
     run: Run = runs_of(read_spec(path))[0]
-    code = (
-        f"import sys; from core.bench.sweep_run import execute; from core.bench.sweep_run import Run; execute({run!r})"
-    )
+    code = f"import sys; from core.launch.sweep_run import Run, execute; execute({run!r})"
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     starter = subprocess.Popen([sys.executable, "-c", code], env=environment)
     try:
         _until(lambda: _processes(tmp_path, "core.launch.process"), 120, "the swarm")
-        assert _processes(tmp_path, "core.bench.sweep_run")
+        assert _processes(tmp_path, "core.launch.sweep_run")
     finally:
         starter.kill()
         starter.wait()

@@ -20,7 +20,7 @@ HERE = {"PYTHONPATH": str(Path(__file__).parents[2])}
 def test_one_of_two_monitors_is_killed_and_trading_goes_on(tmp_path: Path) -> None:
     async def sitting() -> None:
         async with running_swarm(tmp_path, toggles="optimised") as swarm:
-            attach = [sys.executable, "-m", "tui.commands", "attach", "--session", str(swarm.session.directory)]
+            attach = [sys.executable, "-m", "tui.cli.commands", "attach", "--session", str(swarm.session.directory)]
             with Terminal(attach, 120, 40, HERE) as first, Terminal([*attach, "--read-only"], 80, 24, HERE) as second:
 
                 def drawn() -> bool:

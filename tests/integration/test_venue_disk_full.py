@@ -13,10 +13,10 @@ import pytest
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from core.venue import journal as journal_module
+from core.venue.binance.server import unix_ms
 from core.venue.exchange import NewOrder
 from core.venue.journal import JournalError
 from core.venue.process import TRADER, Venue
-from core.venue.server import unix_ms
 from tests.integration.test_gateway_acceptance import run, state_of, until
 from tests.integration.venue_session import (
     Trader,

@@ -14,7 +14,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from core.gateway import binance, binance_wire
+from core.gateway.adapters.binance import connection as binance_wire
+from core.gateway.adapters.binance import connector as binance
 from core.gateway.connector import ConnectorError
 from core.gateway.order_trace import VenueTimes
 from core.gateway.release import FencedError, GatewayFull, OtherTerms, TradingHalted, UnknownOrder, VenueUnavailable
@@ -23,7 +24,7 @@ from core.model.records import OrderState as S
 from core.model.records import VenueState
 from core.model.scale import MarketScale
 from core.protocols.credentials import load_credentials
-from core.venue import server as server_module
+from core.venue.binance import server as server_module
 from core.venue.events import OrderAccepted
 from core.venue.exchange import NewOrder
 from core.venue.journal import read_events

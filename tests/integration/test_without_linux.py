@@ -73,9 +73,9 @@ def environment(tmp_path: Path) -> dict[str, str]:
 def test_a_swarm_trades_and_syncs_fully(readable: str, environment: dict[str, str], tmp_path: Path) -> None:
     environment["READABLE"] = readable
     trade = ("run", "--cycles", "20", "--durability", "strict", "--session", str(tmp_path / "session"))
-    assert "20 cycles in" in run([*module_command("tui.commands", *trade)], env=environment)
+    assert "20 cycles in" in run([*module_command("tui.cli.commands", *trade)], env=environment)
     assert len(list(tmp_path.glob("synced-*"))) >= 4
-    run([*module_command("tui.commands", "verify", str(tmp_path / "session"))], env=environment)
+    run([*module_command("tui.cli.commands", "verify", str(tmp_path / "session"))], env=environment)
 
 
 @pytest.mark.slow

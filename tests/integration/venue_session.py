@@ -16,10 +16,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from core.gateway.binance import BinanceConnector
-from core.gateway.ccxt import CcxtConnector
-from core.gateway.ccxt_exchange import CcxtVenue
-from core.gateway.fix import FixConnector
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtVenue
+from core.gateway.adapters.fix.connector import FixConnector
 from core.gateway.gateway import Gateway
 from core.gateway.journal import OrderJournal
 from core.gateway.reconcile import NEVER_REACHED, Difference

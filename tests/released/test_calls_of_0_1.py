@@ -34,6 +34,9 @@ from net.settings import ConsensusSettings
 from net.shell import ReplicaShell
 from textual.app import App
 from textual.widgets import OptionList
+from tui.help import HelpScreen
+from tui.quit_dialog import QuitDialog
+from tui.toggle_actions import ToggleActions
 
 from core.node import Node
 from core.report.evidence import Evidence
@@ -45,9 +48,6 @@ from net.simulation.invariants import SimulatedNode
 from net.simulation.keys import roster_of, signer
 from net.simulation.scenario import Kind
 from net.transport import TransportSettings
-from tui.help import HelpScreen
-from tui.quit_dialog import QuitDialog
-from tui.toggle_actions import ToggleActions
 from tui.view import View
 from tui.widgets.chrome import Mode
 

@@ -29,7 +29,7 @@ from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.recorded import RecordedClient, load
 from tests.tui.test_screens import play
 from tui.app import MonitorApp
-from tui.details import open_details
+from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
 from tui.view import ProfileShown
 

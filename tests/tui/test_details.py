@@ -10,8 +10,8 @@ from core.model.order_history import Decision, DeniedDecision, OrderChange, Orde
 from core.model.records import EventRow, OrderState, Severity
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text, settle
 from tests.tui.test_screens import play
-from tui.details import DetailsPanel, DetailsScreen, open_details
-from tui.experiment_dialog import ExperimentDialog
+from tui.dialogs.experiment import ExperimentDialog
+from tui.pages.details import DetailsPanel, DetailsScreen, open_details
 from tui.widgets.life_cycle import LifeCyclePanel
 from tui.widgets.trading import told_once
 

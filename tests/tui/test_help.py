@@ -8,7 +8,7 @@ from textual.widgets import Input
 
 from core.model.proposals import Veto
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text
-from tui.help import HelpScreen
+from tui.dialogs.help import HelpScreen
 from tui.help_texts import GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
 from tui.keys import bindings
 from tui.screens import KEY_OF_SCREEN

@@ -10,7 +10,7 @@ from core.runtime.settings import ConfigError
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
-from tui.fault_dialog import FaultDialog
+from tui.dialogs.fault import FaultDialog
 from tui.keys import own_keys, parse_keys
 from tui.widgets.spans import SpansPanel
 from tui.widgets.table_panel import TablePanel

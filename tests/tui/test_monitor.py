@@ -18,10 +18,10 @@ from core.model.toggles import FIELD_OF_KEY, OPTIMISED, SWITCH_OF_KEY, TOGGLE_KE
 from tests.tui import fixtures
 from tests.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp
-from tui.help import HelpScreen
-from tui.quit_dialog import QuitDialog
+from tui.dialogs.help import HelpScreen
+from tui.dialogs.quit import QuitDialog
+from tui.dialogs.settings import SettingsScreen
 from tui.screens import KEY_OF_SCREEN
-from tui.settings_screen import SettingsScreen
 from tui.widgets.chrome import KeyBar, StatusLine
 from tui.widgets.panel import STYLES, Panel
 from tui.widgets.spans import SpansPanel

@@ -25,8 +25,8 @@ from core.model.toggles import BASELINE, Consensus, Toggles, pressed
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, screen_text, settle
 from tui.app import MonitorApp
-from tui.experiment_dialog import ExperimentDialog
-from tui.fault_dialog import FaultDialog
+from tui.dialogs.experiment import ExperimentDialog
+from tui.dialogs.fault import FaultDialog
 from tui.history import KEPT, ViewHistory
 from tui.screens import KEY_OF_SCREEN
 from tui.view import COUNTED_AT_ONCE, ViewBuilder

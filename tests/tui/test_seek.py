@@ -14,7 +14,7 @@ from tests.recorded_session import recorded_session
 from tests.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
 from tests.tui.test_monitor import SIZES, drive, settle
 from tui.app import SEEK_NS, MonitorApp
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 from tui.history import ViewHistory
 from tui.view import ViewBuilder
 

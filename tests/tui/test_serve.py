@@ -19,8 +19,8 @@ from core.runtime.session import Session, create_session
 from core.runtime.settings import ConfigError, load_settings
 from core.runtime.settings_file import write_changes
 from tests.running_session import session_that_runs
-from tui.commands import build_parser
-from tui.serve import serve
+from tui.cli.commands import build_parser
+from tui.cli.serve import serve
 
 MONITOR = """
 import os, sys

@@ -15,9 +15,9 @@ from core.runtime.settings_file import settings_of
 from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
+from tui.dialogs.settings import SettingsScreen
+from tui.dialogs.tour import TourScreen, is_first_start
 from tui.keys import keys_file, own_keys
-from tui.settings_screen import SettingsScreen
-from tui.tour import TourScreen, is_first_start
 
 
 def monitor(path: Path, tour: bool = False) -> tuple[MonitorApp, FakeClient]:

@@ -13,7 +13,7 @@ from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import settle
 from tests.unit.test_recording import record
 from tui.app import MonitorApp
-from tui.commands import main
+from tui.cli.commands import main
 from tui.themes import CALM, LIGHT, SIXTEEN, THEMES, own_themes, remember, remembered
 
 
@@ -40,7 +40,7 @@ def test_a_recording_is_shown_in_it_too(tmp_path: Path, monkeypatch: pytest.Monk
     record(recording)
     remember(tmp_path / "theme", LIGHT.name)
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
-    monkeypatch.setattr("tui.commands.must_have_terminal", lambda: None)
+    monkeypatch.setattr("tui.cli.commands.must_have_terminal", lambda: None)
     monkeypatch.setattr(MonitorApp, "run", lambda app: shown.append(app.theme))
     monkeypatch.setattr("sys.argv", ["tradetui", "replay", str(recording)])
     with pytest.raises(SystemExit) as ended:

@@ -10,7 +10,7 @@ from typing import NoReturn
 import pytest
 
 import core.analysis.experiment_run
-import tui.experiment_actions
+import tui.actions.experiment
 from core.analysis.experiment_run import put_back
 from core.client.profile_snapshot import PairDiff
 from core.model.toggles import BASELINE, OPTIMISED, Toggles, pressed
@@ -18,7 +18,7 @@ from tests.tui.fixtures import FakeClient, FakeSession
 from tests.tui.test_monitor import SIZES, settle
 from tests.tui.test_screens import play
 from tui.app import MonitorApp
-from tui.experiment_dialog import ExperimentDialog
+from tui.dialogs.experiment import ExperimentDialog
 
 
 class Swarm(FakeClient):
@@ -127,7 +127,7 @@ def test_who_leaves_is_told_where_the_toggles_are_not_back(keys, impatient):
 
 
 def test_who_leaves_waits_no_longer_than_is_sensible(monkeypatch):
-    monkeypatch.setattr(tui.experiment_actions, "SETTLE_S", 0.05)
+    monkeypatch.setattr(tui.actions.experiment, "SETTLE_S", 0.05)
 
     async def session():
         app, client = monitor()

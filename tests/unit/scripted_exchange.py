@@ -15,7 +15,7 @@ from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.datastructures import Headers
 from websockets.http11 import Request, Response
 
-from core.gateway.binance import BinanceConnector
+from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.settings import GatewaySettings
 from core.protocols.credentials import Credentials
 from tests.unit.fake_connector import INSTRUMENTS, SCALE

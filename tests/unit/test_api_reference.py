@@ -6,7 +6,7 @@ from pathlib import Path
 
 import tui
 from core.strategy import tradetui
-from tui.api_reference import api_page
+from tui.cli.api_reference import api_page
 
 
 def test_the_page_is_up_to_date() -> None:

@@ -15,7 +15,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from core.gateway import binance
+from core.gateway.adapters.binance import connector as binance
 from core.gateway.connector import ConnectorError, VenueUpdate
 from core.gateway.gateway import Gateway
 from core.gateway.reconcile import NEVER_REACHED

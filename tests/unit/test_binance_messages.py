@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from core.gateway.binance import BinanceConnector
-from core.gateway.binance_messages import BinanceMessages
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.adapters.binance.messages import BinanceMessages
 from core.gateway.connector import Balances, ConnectorError, NoAnswer
 from core.gateway.settings import GatewaySettings
 from core.model.orders import OrderRequest, TimeInForce

@@ -14,11 +14,11 @@ pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
 import ccxt.pro
 
-from core.gateway.ccxt import CcxtConnector
-from core.gateway.ccxt_exchange import CcxtVenue, new_exchange
-from core.gateway.ccxt_ids import WAYS, id_there, ways_of
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtVenue, new_exchange
+from core.gateway.adapters.ccxt.order_ids import WAYS, id_there, ways_of
+from core.gateway.adapters.live_venue import venue_address
 from core.gateway.connector import ConnectorError, Refusal, VenueUpdate
-from core.gateway.live_venue import venue_address
 from core.gateway.settings import GatewaySettings
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S

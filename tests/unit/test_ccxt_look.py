@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.doctor_venue import doctor_venue
-from core.gateway.connectors import look_at
+from core.gateway.adapters.factory import look_at
 from core.launch.start import check_data, take_from_exchange
 from core.runtime.settings import ConfigError, Settings, load_settings
 

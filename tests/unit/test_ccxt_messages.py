@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from core.gateway import ccxt as ccxt_module
-from core.gateway import ccxt_exchange
-from core.gateway.ccxt import CcxtConnector
-from core.gateway.ccxt_exchange import CcxtRequests, CcxtVenue, said
-from core.gateway.ccxt_messages import CcxtMessages, first_number_after, number_of, rules_of, trade_number
+from core.gateway.adapters.ccxt import connector as ccxt_module
+from core.gateway.adapters.ccxt import exchange as ccxt_exchange
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtRequests, CcxtVenue, said
+from core.gateway.adapters.ccxt.messages import CcxtMessages, first_number_after, number_of, rules_of, trade_number
 from core.gateway.connector import Answer, ConnectorError, NoAnswer
 from core.gateway.settings import GatewaySettings
 from core.market.symbol_rules import TRADING, SymbolRules

@@ -15,7 +15,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-import tui.commands
+import tui.cli.commands
 from core.commands import keys
 from core.commands.kernel_commands import market_of
 from core.commands.session_argument import named_session, newest_session, running_session, session_directory
@@ -24,10 +24,10 @@ from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from net.identity import ROLES
 from tests.running_session import session_that_runs
-from tui.commands import GROUPS, build_parser, main
-from tui.completion import SHELLS, script
+from tui.cli.commands import GROUPS, build_parser, main
+from tui.cli.completion import SHELLS, script
 
-COMMAND = [sys.executable, "-m", "tui.commands"]
+COMMAND = [sys.executable, "-m", "tui.cli.commands"]
 
 
 def parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
@@ -64,7 +64,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
         "import sys, atexit\n"
         f"atexit.register(lambda: print([name for name in {heavy} if name in sys.modules], file=sys.stderr))\n"
         "sys.argv = ['tradetui', '--help']\n"
-        "from tui.commands import main\n"
+        "from tui.cli.commands import main\n"
         "main()\n"
     )
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8")
@@ -163,7 +163,7 @@ def test_what_a_process_writes_to_its_log_is_plain() -> None:
 
 
 def test_a_reader_that_leaves_ends_the_command_quietly() -> None:
-    program = "from tui.commands import ResultsConsole\nc = ResultsConsole()\nwhile True: c.print('x' * 1000)"
+    program = "from tui.cli.commands import ResultsConsole\nc = ResultsConsole()\nwhile True: c.print('x' * 1000)"
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as writer:
         assert writer.stdout is not None
         assert writer.stderr is not None
@@ -209,7 +209,7 @@ def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
     assert parser.parse_args(["export", name, "out"]).session == older.directory
     assert said(capsys, monkeypatch, "stop", name) == (0, f"{name}: was not running\n", "")
     for words in (("limits", name), ("members", "show", name), ("attach", "--read-only", name)):
-        monkeypatch.setattr(tui.commands, "must_have_terminal", lambda: None)
+        monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
         code, out, err = said(capsys, monkeypatch, *words)
         assert (code, out) == (2, "")
         assert f"{name} does not run" in err

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from core.runtime.settings import Settings
-from tui.command_reference import monitor_page, reference
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
+from tui.cli.reference import monitor_page, reference
 
 DOCS = Path(__file__).parents[2] / "docs"
 
 
 def test_the_pages_are_what_the_code_says():
-    again = "python -m tui.command_reference docs/commands.md docs/monitor.md"
+    again = "python -m tui.cli.reference docs/commands.md docs/monitor.md"
     assert (DOCS / "commands.md").read_text(encoding="utf-8") == reference(), again
     assert (DOCS / "monitor.md").read_text(encoding="utf-8") == monitor_page(), again
 

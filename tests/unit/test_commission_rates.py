@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from decimal import Decimal
 
-from core.gateway.commission_rates import CommissionRates
+from core.gateway.adapters.binance.commission_rates import CommissionRates
 
 TOLD = {
     "symbol": "BTCUSDT",

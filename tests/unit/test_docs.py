@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tui.command_reference import reference
+from tui.cli.reference import reference
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted((ROOT / "docs").glob("*.md"))

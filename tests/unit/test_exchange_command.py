@@ -9,7 +9,7 @@ import pytest
 from core.commands.exchange import open_exchange
 from core.venue.process import TRADER, Venue
 from tests.unit.test_tape import panel
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 
 @pytest.fixture(autouse=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.gateway.fix_messages import FixMessages
+from core.gateway.adapters.fix.messages import FixMessages
 from core.model.records import OrderState as S
 from core.model.scale import MarketScale
 from core.protocols.fix_message import FixError, FixMessage, FixParser, encode, timestamp

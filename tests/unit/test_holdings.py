@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from core.gateway.binance_messages import BinanceMessages
+from core.gateway.adapters.binance.messages import BinanceMessages
 from core.gateway.connector import VenueTrade
 from core.gateway.holdings import Holdings
 from core.market.symbol_rules import SymbolRules

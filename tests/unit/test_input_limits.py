@@ -16,8 +16,8 @@ import pytest
 from core.analysis import experiment_log
 from core.bench.all import BenchStore
 from core.bench.published import PublishError, read_document
-from core.bench.sweep_run import read_spec
 from core.client.place import LocalPlace
+from core.launch.sweep_run import read_spec
 from core.protocols.credentials import CredentialsError, load_credentials
 from core.report.comparison import load_series
 from core.report.stored_experiments import read_valid_experiments
@@ -88,7 +88,7 @@ def test_a_kept_profile_cannot_expand_into_a_huge_table(tmp_path: Path) -> None:
 
 
 def test_a_sweep_is_counted_before_it_is_expanded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.bench.sweep_run.SweepSpec.cells", lambda _: pytest.fail("the grid was expanded"))
+    monkeypatch.setattr("core.launch.sweep_run.SweepSpec.cells", lambda _: pytest.fail("the grid was expanded"))
     factors = "".join(f"{name} = {list(range(1, 1001))}\n" for name in ("nodes", "pattern_count", "window_steps"))
     (file := tmp_path / "sweep.toml").write_text(f"[factors]\n{factors}", encoding="utf-8")
     with pytest.raises(ConfigError, match="2,000,000,000 runs; at most 10,000"):

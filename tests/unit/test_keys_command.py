@@ -10,7 +10,7 @@ import pytest
 from core.runtime.endpoints import listen_address
 from core.runtime.session import SessionError
 from net.identity import Identity, Roster, RosterEntry
-from tui.commands import main
+from tui.cli.commands import main
 
 
 def tradetui(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway import live_venue
-from core.gateway.connectors import make_connector
-from core.gateway.live_venue import (
+from core.gateway.adapters import live_venue
+from core.gateway.adapters.factory import make_connector
+from core.gateway.adapters.live_venue import (
     confirm_live,
     give_leave,
     needs_leave,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.market.recognise import (
+from core.market.files.recognise import (
     Kind,
     Unrecognised,
     day_comes_first,

@@ -12,17 +12,17 @@ import pytest
 from rich.console import Console
 
 import core.launch.start
-import tui.commands
-import tui.monitor_command
-import tui.serve
+import tui.cli.commands
+import tui.cli.monitor
+import tui.cli.serve
 from core.client.place import RemotePlace
 from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
 from core.runtime.settings import ConfigError, load_settings
 from net.identity import Identity, Roster, RosterEntry
 from tests.running_session import session_that_runs
 from tests.tui.fixtures import FakeSession
-from tui.commands import build_parser
-from tui.monitor_command import left_elsewhere
+from tui.cli.commands import build_parser
+from tui.cli.monitor import left_elsewhere
 
 
 class Shown:
@@ -51,7 +51,7 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
         return False
 
     monkeypatch.setattr(core.launch.start, "start_swarm", start)
-    monkeypatch.setattr(tui.monitor_command, "_show", show)
+    monkeypatch.setattr(tui.cli.monitor, "_show", show)
     return shown
 
 
@@ -70,7 +70,7 @@ def test_whoever_only_looks_on_does_not_start_a_stopped_swarm(
     shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     served: list[Session] = []
-    monkeypatch.setattr(tui.serve, "serve", lambda session, *_, **__: served.append(session))
+    monkeypatch.setattr(tui.cli.serve, "serve", lambda session, *_, **__: served.append(session))
     for words in (("attach", "--read-only"), ("serve",)):
         with pytest.raises(SessionError, match=r"^one does not run; `tradetui attach --session"):
             shown.command(*words, "--session", session.directory)
@@ -169,9 +169,9 @@ def test_a_stopped_session_whose_recording_is_gone_is_not_started(
     session.settings_file.write_text('data = "/none/mine.csv"\n', encoding="utf-8")
     for words in (("attach", "--session"), ("pnl",)):
         monkeypatch.setattr(sys, "argv", ["tradetui", *words, str(session.directory)])
-        monkeypatch.setattr(tui.commands, "must_have_terminal", lambda: None)
+        monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
         with pytest.raises(SystemExit) as ended:
-            tui.commands.main()
+            tui.cli.commands.main()
         assert ended.value.code == 2
         assert "/none/mine.csv: there is neither a file" in capsys.readouterr().err
     assert shown.started == []

@@ -192,7 +192,7 @@ def test_every_locale_shows_what_it_can(variables: dict[str, str], shown: str) -
 def test_the_command_tells_of_a_refused_file_in_one_line(tmp_path: Path) -> None:
     (tmp_path / "session.toml").write_text("nodes = 4\n", encoding="utf-8")
     (tmp_path / "machine.json").mkdir()
-    command = module_command("tui.commands", "keys", "roster", str(tmp_path))
+    command = module_command("tui.cli.commands", "keys", "roster", str(tmp_path))
     ended = subprocess.run(command, capture_output=True, text=True, encoding="utf-8")
     assert ended.returncode == 2
     assert "Traceback" not in ended.stderr

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from core.runtime.output_file import output_file
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 
 def parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:

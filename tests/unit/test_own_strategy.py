@@ -26,7 +26,7 @@ from core.strategy.load import StrategyError, check_strategies, load_strategy
 from core.strategy.market_view import BarHistory, market_before
 from core.strategy.tradetui import Indicators, Market
 from kernels.indicator_table import Column
-from tui import monitor_command
+from tui.cli import monitor as monitor_command
 
 HEAD = "import numpy as np\nfrom tradetui import Market, Strategy\n\n\nclass Mine(Strategy):\n"
 MARKET = Market(np.linspace(100.0, 110.0, 60).reshape(2, 30), ("ONE", "TWO"))

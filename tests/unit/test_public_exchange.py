@@ -11,14 +11,14 @@ import pytest
 
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials, load_or_create_credentials, signature
-from core.venue.api import ApiSession, SpotApi
+from core.venue.binance.api import ApiSession, SpotApi
+from core.venue.binance.public_market import PublicMarket
+from core.venue.binance.rest import RestRequest, RestServer
+from core.venue.binance.streams import MarketStreams
 from core.venue.exchange import Exchange
 from core.venue.faults import FaultSource
-from core.venue.public_market import PublicMarket
 from core.venue.rate_limits import LimitSettings, RateLimit, RateLimits
-from core.venue.rest import RestRequest, RestServer
 from core.venue.settings import AccountKind, Commission, ExchangeSettings, FeeSchedule, Injection
-from core.venue.streams import MarketStreams
 from core.venue.tape import Pace, Tape
 from tests.unit.test_tape import NOW, panel
 

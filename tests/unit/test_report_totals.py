@@ -24,7 +24,7 @@ from tests.recorded_session import recorded_session
 from tests.tui.recorded import load
 from tests.unit.test_released_sessions import RELEASED
 from tests.unit.test_report import experiment
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 
 def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):

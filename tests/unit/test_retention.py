@@ -15,7 +15,7 @@ from core.launch.start import new_session
 from core.runtime.session import SessionError, sessions_root
 from core.runtime.session_use import in_use
 from core.runtime.settings import ConfigError, load_settings, write_settings
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 OUTSIDE = "ws://127.0.0.1:9/ws-api/v3"
 

@@ -11,8 +11,8 @@ import numpy as np
 import pytest
 
 from core.analysis.designs import effects, student_t_quantile
-from core.bench.sweep import FIGURES, SweepFile, sweep
-from core.bench.sweep_run import read_spec, runs_of
+from core.launch.sweep import FIGURES, SweepFile, sweep
+from core.launch.sweep_run import read_spec, runs_of
 from core.model.toggles import parse_toggles
 from core.runtime.session import SessionError
 from core.runtime.settings import ConfigError

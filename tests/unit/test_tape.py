@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 
 from core.market.events import MarketData, PanelEvents, TickEvents, Trades
+from core.market.files.recording import Recording, finish
 from core.market.intervals import (
     INTERVALS,
     earlier_opening_ms,
@@ -16,7 +17,6 @@ from core.market.intervals import (
     opening_ms,
     zone_offset_ms,
 )
-from core.market.recording import Recording, finish
 from core.venue.tape import Bar, Pace, Tape
 
 ROWS = 200

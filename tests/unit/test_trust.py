@@ -8,10 +8,10 @@ import pytest
 from rich.console import Console
 
 import core.launch.start
-import tui.monitor_command
+import tui.cli.monitor
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
-from tui.commands import build_parser
+from tui.cli.commands import build_parser
 
 
 class User:
@@ -27,7 +27,7 @@ class User:
             return False
 
         monkeypatch.setattr(core.launch.start, "start_swarm", start)
-        monkeypatch.setattr(tui.monitor_command, "_show", show)
+        monkeypatch.setattr(tui.cli.monitor, "_show", show)
 
     def run(self, *words, answer="", terminal=True):
         def ask(_):

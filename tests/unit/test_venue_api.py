@@ -21,7 +21,7 @@ from core.protocols.credentials import (
     load_or_create_credentials,
     signature,
 )
-from core.venue.api import ApiSession, SpotApi
+from core.venue.binance.api import ApiSession, SpotApi
 from core.venue.exchange import Exchange
 from core.venue.settings import ExchangeSettings
 

@@ -12,8 +12,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given
 
-from core.venue.faults import FaultSource
-from core.venue.rest import (
+from core.venue.binance.rest import (
     BODY_BYTES_MAX,
     HEAD_BYTES_MAX,
     PIPELINED_MAX,
@@ -23,6 +22,7 @@ from core.venue.rest import (
     RestServer,
     response,
 )
+from core.venue.faults import FaultSource
 from core.venue.settings import Injection
 from tests.unit.test_venue_api import NOW, api
 

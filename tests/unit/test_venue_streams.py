@@ -10,10 +10,10 @@ import pytest
 
 from core.model.orders import TimeInForce as T
 from core.model.scale import MarketScale
-from core.venue.answers import Answers
+from core.venue.binance.responses import Answers
+from core.venue.binance.streams import STREAMS_MAX, MarketStreams
 from core.venue.exchange import Exchange, NewOrder
 from core.venue.settings import ExchangeSettings
-from core.venue.streams import STREAMS_MAX, MarketStreams
 
 
 class Listener:

@@ -52,7 +52,7 @@ class MonitorServer(Server):
     """textual-serve's server, with access checks, a limit on pages, and a page that loads nothing from other hosts."""
 
     def __init__(self, session: Session, host: str, port: int, access: Access) -> None:
-        command = module_command("tui.commands", "attach", "--session", str(session.directory))
+        command = module_command("tui.cli.commands", "attach", "--session", str(session.directory))
         super().__init__(shlex.join(command), host=host, port=port, title="tradetui", public_url=".")
         self._session = session
         self._access = access

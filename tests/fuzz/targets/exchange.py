@@ -18,9 +18,9 @@ from unittest import mock
 
 import aiohttp
 
-from core.gateway.binance import BinanceConnector
-from core.gateway.binance_wire import BinanceWire
-from core.gateway.ccxt_messages import CcxtMessages
+from core.gateway.adapters.binance.connection import BinanceWire
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.adapters.ccxt.messages import CcxtMessages
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live import ccxt_market

@@ -13,9 +13,9 @@ from random import Random
 from typing import Any
 from unittest import mock
 
-from core.gateway import fix
+from core.gateway.adapters.fix import connector as fix
+from core.gateway.adapters.fix.messages import FixMessages
 from core.gateway.connector import Answer, ConnectorError, Refusal, VenueUpdate
-from core.gateway.fix_messages import FixMessages
 from core.gateway.settings import GatewaySettings
 from core.protocols import fix_rules
 from core.protocols.credentials import Credentials

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from core.bench.sweep import SweepFile, describe
-from core.bench.sweep_run import Factor, SweepSpec, runs_of
+from core.launch.sweep import SweepFile, describe
+from core.launch.sweep_run import Factor, SweepSpec, runs_of
 from core.runtime.session import SessionError
 
 

@@ -11,8 +11,8 @@ import pytest
 
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
+from core.market.files.recognise import Kind, recognise
 from core.market.load import load_market
-from core.market.recognise import Kind, recognise
 from core.market.spec import Instruments
 
 NEW_YORK = ZoneInfo("America/New_York")

@@ -1,0 +1,1 @@
+"""The connector for Binance Spot's WebSocket API."""

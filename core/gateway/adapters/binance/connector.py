@@ -1,0 +1,432 @@
+"""Connector for Binance Spot's WebSocket API, with many requests in flight on one connection.
+
+It speaks to our own venue, to the exchange, and to whoever speaks the same.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from asyncio import Future
+from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
+from typing import Any, Final
+
+from core.gateway.adapters.binance.client import BinanceClient, error_code, error_text, reading, result_of
+from core.gateway.adapters.binance.commission_rates import CommissionRates
+from core.gateway.adapters.binance.connection import MISSED_HEARTBEATS_MAX as MISSED_HEARTBEATS_MAX
+from core.gateway.adapters.binance.connection import PENDING_MAX as PENDING_MAX
+from core.gateway.adapters.binance.connection import TOO_MANY_ORDERS, UNREADABLE, BinanceWire, Reply, now_ms
+from core.gateway.adapters.binance.messages import BinanceMessages
+from core.gateway.connector import (
+    SKEW_MS_MAX,
+    AccountTrade,
+    Answer,
+    Balances,
+    ConnectorError,
+    EncodedOrder,
+    LinkHandler,
+    NoAnswer,
+    Refusal,
+    VenueUpdate,
+    fail,
+    receive_window_over,
+)
+from core.gateway.settings import GatewaySettings
+from core.market.live.request_budget import Counted
+from core.market.live.responses import decimal_of, integer_of, symbol_rules_of, time_ms_of
+from core.market.symbol_rules import SymbolRules
+from core.model.book_ladder import Level
+from core.model.orders import OrderRequest
+from core.model.records import OrderState
+from core.model.scale import DecimalScale, MarketScale
+from core.protocols.credentials import Credentials
+from core.protocols.websocket import PATH, WebSocketConnection
+from net.bounded import shorten
+
+TRADES_PAGE: Final = 1_000
+PROCESSING_MS_MAX: Final = 10_000
+"""How long the exchange may work on a request that it took in time; beyond it, it says itself that it does not know."""
+HISTORY_LAG_MS_MAX: Final = 5_000
+"""How long an order may be there before questions find it: their answers come from caches and databases."""
+PRICES_EVERY_S: Final = 60.0
+_STATUS_UNKNOWN: Final = (-1006, -1007)
+"""Binance: the request was passed on, and what became of it is not known."""
+_FILTER_FAILURE: Final = -1013
+_NO_SUCH_ORDER: Final = -2013
+_ARCHIVED: Final = -2026
+"""Ended without a fill over 90 days ago; the exchange tells no more of it."""
+_NO_SUCH_SYMBOL: Final = -1121
+_DUPLICATE: Final = "Duplicate order sent."
+_FEE_ASSET: Final = "BNB"
+"""What commissions may be paid in beside the assets of a trade."""
+
+
+class BinanceConnector:
+    """Implements `core.gateway.connector.Connector`, `BookSource` and `AccountHistory`."""
+
+    def __init__(
+        self,
+        endpoint: Callable[[], tuple[str, int]],
+        credentials: Callable[[], Credentials],
+        scale: MarketScale,
+        settings: GatewaySettings,
+        *,
+        path: str = PATH,
+        tls: bool = False,
+        replays: bool = True,
+    ) -> None:
+        """`endpoint` (host, port) and `credentials` are asked anew at each connect: a venue may come back elsewhere.
+
+        What they raise as OSError or RuntimeError counts as "not there yet". `replays`: it is our own venue, which has
+        our ticks and lots, handles a request at once or never, tells what is so now, and limits nobody.
+        """
+        self._client = BinanceClient(endpoint, credentials, settings, self, path=path, tls=tls, has_limits=not replays)
+        self._scale = scale
+        self._settings = settings
+        self._messages = BinanceMessages(scale)
+        self._rules: tuple[SymbolRules, ...] = ()
+        """By instrument; empty at our own venue, which checks orders as fast as we could."""
+        self._averages: dict[int, Decimal] = {}
+        """By instrument: its price over the last minutes, which some filters are about."""
+        self._open_ids: dict[str, int] = {}
+        """The exchange's ids of what it holds open, by ours: once cancelled, an order is not found by ours any more."""
+        self._watching: asyncio.Task[None] | None = None
+        self._handler: LinkHandler | None = None
+        self.captions: tuple[str, ...] = ()
+        self.replays = replays
+
+    @property
+    def clock_skew_ms(self) -> float:
+        """Venue's clock less ours, measured at the last connect."""
+        return self._client.clock_skew_ms
+
+    # Connecting
+
+    async def connect(self, handler: LinkHandler) -> None:
+        """See `Connector.connect`."""
+        self._stop_watching()
+        self._handler = None
+        await self._client.connect()
+        self._handler = handler
+        if self._rules:
+            self._watching = asyncio.create_task(self._watch_prices())
+
+    async def close(self) -> None:
+        """See `Connector.close`."""
+        self._handler = None
+        self._stop_watching()
+        await self._client.close()
+
+    def _stop_watching(self) -> None:
+        if self._watching is not None:
+            self._watching.cancel()
+
+    async def greet(self, wire: BinanceWire) -> None:
+        """See `ClientOwner.greet`: the venue's clock must be ours, and it must trade our instruments."""
+        skew_ms = self.clock_skew_ms
+        if abs(skew_ms) - self._client.clock_error_ms > SKEW_MS_MAX:
+            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; set this machine's clock")
+        await self._check_market(wire)
+        await self._client.ask("userDataStream.subscribe.signature", {}, wire)
+
+    async def _check_market(self, wire: BinanceWire | None = None) -> None:
+        reply = await self._symbols(self._scale.instruments, wire)
+        if error_code(reply) == _NO_SUCH_SYMBOL:
+            raise ConnectorError(f"venue does not trade {await self._missing(wire)}; is it the venue of this session?")
+        info = result_of("exchangeInfo", reply)
+        with reading("exchangeInfo"):
+            self._read_market(info)
+            self._client.budget.learn(info.get("rateLimits", ()), self._client.clock_ms())
+
+    async def _symbols(self, names: Sequence[str], wire: BinanceWire | None) -> dict[str, Any]:
+        """What the exchange says of some symbols: of all that it has is more than one message may hold."""
+        asked = {"symbols": list(names), "showPermissionSets": False}
+        return await self._client.reply("exchangeInfo", asked, wire, is_signed=False)
+
+    async def _missing(self, wire: BinanceWire | None) -> str:
+        """A symbol that the exchange does not know. It only says that there is one."""
+        names = self._scale.instruments
+        while len(names) > 1:
+            half = names[: len(names) // 2]
+            is_here = error_code(await self._symbols(half, wire)) == _NO_SUCH_SYMBOL
+            names = half if is_here else names[len(half) :]
+        return names[0]
+
+    def _read_market(self, info: Mapping[str, Any]) -> None:
+        symbols = {row["symbol"]: row for row in info["symbols"]}
+        rules = []
+        for instrument, name in enumerate(self._scale.instruments):
+            if name not in symbols:
+                raise ConnectorError(f"venue does not trade {name}; is it the venue of this session?")
+            told = symbol_rules_of(symbols[name])
+            self._refuse_other_units(instrument, told)
+            rules.append(told.in_orders_of(self._scale.order_step(instrument)))
+        quotes = sorted({each.quote for each in rules})
+        if len(quotes) > 1:
+            raise ConnectorError(f"the symbols are quoted in {', '.join(quotes)}; one swarm counts in one currency")
+        pairs = [(each.base, each.quote) for each in rules]
+        self._rules, before = () if self.replays else tuple(rules), self._messages
+        self._messages = BinanceMessages(self._scale, pairs, self._rules, before.prices, before.rates)
+        self.captions = tuple(map(str, info.get("captions", ())))
+
+    def _refuse_other_units(self, instrument: int, rules: SymbolRules) -> None:
+        """Our own venue has our units. At an exchange its own count: prices are rounded to its ticks."""
+        tick, lot, name = rules.price.step, rules.quantity.step, rules.symbol
+        ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
+        if self.replays and (DecimalScale(tick).step, DecimalScale(lot).step) != ours:
+            raise ConnectorError(f"venue's {name} has tick {tick} and lot {lot}; ours are {ours[0]} and {ours[1]}")
+        if trouble := rules.other_lots(ours[1]):
+            raise ConnectorError(trouble)
+
+    async def _watch_prices(self) -> None:
+        """Ask each minute for what filters and the worth of commissions depend on."""
+        try:
+            while True:
+                for instrument, rules in enumerate(self._rules):
+                    self._averages[instrument] = await self._average(rules.symbol) or Decimal(0)
+                quote = self._rules[0].quote
+                if quote != _FEE_ASSET and (price := await self._average(f"{_FEE_ASSET}{quote}")):
+                    self._messages.prices[_FEE_ASSET] = price
+                elif not self._messages.rates:
+                    await self._read_commissions()
+                await asyncio.sleep(PRICES_EVERY_S)
+                await self._check_market()
+        except ConnectorError:
+            return  # the link went, and whoever opens the next one starts this again; or the exchange changed its rules
+
+    async def _read_commissions(self) -> None:
+        """What a commission is worth where its asset has no price in our currency."""
+        for instrument, rules in enumerate(self._rules):
+            told = await self._client.ask("account.commission", {"symbol": rules.symbol})
+            with reading("account.commission"):
+                self._messages.rates[instrument] = CommissionRates.of(told)
+
+    async def _average(self, symbol: str) -> Decimal | None:
+        """The price of the last minutes; None where the exchange does not tell."""
+        reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
+        if reply.get("status") != 200:
+            return None
+        with reading("avgPrice"):
+            return decimal_of(reply["result"]["price"])
+
+    # Orders
+
+    def encode(self, request: OrderRequest) -> EncodedOrder:
+        """See `Connector.encode`."""
+        signed_ms = now_ms()
+        body = self._client.body("order.place", self._messages.place_params(request), timestamp_ms=signed_ms)
+        return EncodedOrder(request, signed_ms, body)
+
+    def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.place`."""
+        clock_ms = self._client.clock_ms()
+        if refusal := self._refusal(order.request, clock_ms):
+            asyncio.get_running_loop().call_soon(self._refuse, answered, refusal)
+            return
+        age_ms = now_ms() - order.signed_ms
+        if not 0 <= age_ms <= self._settings.recv_window_ms // 2:  # below 0 where the clock was set back
+            order = self.encode(order.request)
+        self._client.budget.spend(Counted.ORDERS, 1, clock_ms)
+        self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
+
+    def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:
+        """Why the exchange would refuse an order. Whoever asks it all the same is banned, and could not even cancel."""
+        if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
+            # Held back, it would be priced on an old market.
+            return Refusal(TOO_MANY_ORDERS, f"not sent: the venue takes no more orders for {wait_ms / 1e3:.1f} s")
+        if not self._rules:
+            return None
+        quantity, price = self._messages.terms(request)
+        average = self._averages.get(request.instrument)
+        broken = self._rules[request.instrument].refusal(request.side, quantity, price, average)
+        return Refusal(_FILTER_FAILURE, f"not sent: {broken}") if broken else None
+
+    def _refuse(self, answered: Callable[[Answer], None], refusal: Refusal) -> None:
+        answered(refusal)
+        self.drained()
+
+    def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.cancel`."""
+        if wait_ms := self._client.budget.paused_ms(self._client.clock_ms()):
+            asyncio.get_running_loop().call_later(wait_ms / 1e3, self.cancel, request, answered)
+            return
+        body = self._client.body("order.cancel", self._messages.name_params(request))
+        self._client.send(body, lambda reply: answered(self._order_answer(reply, request)))
+
+    def recall_unsent(self, reason: str) -> None:
+        """See `Connector.recall_unsent`: `place` writes at once."""
+
+    def advance(self, step: int) -> Future[int]:
+        """See `Connector.advance`."""
+        future: Future[int] = asyncio.get_running_loop().create_future()
+
+        def answered(reply: Reply) -> None:
+            if future.done():
+                return
+            if isinstance(reply, NoAnswer) or reply.get("status") != 200:
+                fail(future, ConnectorError(f"replay.advance to step {step}: {error_text(reply)}"))
+                return
+            try:
+                with reading("replay.advance"):
+                    future.set_result(integer_of(reply["result"]["step"], -1))
+            except ConnectorError as error:
+                fail(future, error)
+
+        self._client.send(self._client.body("replay.advance", {"step": step}), answered)
+        return future
+
+    # Questions
+
+    async def query(self, request: OrderRequest) -> VenueUpdate | None:
+        """See `Connector.query`."""
+        name, instrument = request.client_order_id, request.instrument
+        params = self._messages.name_params(request)
+        if name in self._open_ids:
+            params = {"symbol": params["symbol"], "orderId": self._open_ids[name]}
+        reply = await self._client.reply("order.status", params)
+        if error_code(reply) == _NO_SUCH_ORDER:
+            return None
+        if error_code(reply) == _ARCHIVED:
+            return VenueUpdate(
+                name, 0, instrument, OrderState.EXPIRED, 0, (), "archived without a fill", time.time_ns()
+            )
+        result = result_of(f"order.status of {name}", reply)
+        with reading("order.status"):
+            order_id = integer_of(result["orderId"])
+            has_traded = decimal_of(result["executedQty"]) > 0
+        rows = await self._trades(instrument, {"orderId": order_id}, 0) if has_traded else ()
+        with reading("order.status"):
+            trades = self._messages.trades_of_order(rows)
+            return self._noted(self._messages.status(result | {"clientOrderId": name}, trades))
+
+    def _noted(self, update: VenueUpdate) -> VenueUpdate:
+        if update.state in (OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.PENDING_CANCEL):
+            self._open_ids[update.client_order_id] = update.venue_order_id
+        else:
+            self._open_ids.pop(update.client_order_id, None)
+        return update
+
+    async def open_orders(self) -> Sequence[VenueUpdate]:
+        """See `Connector.open_orders`; those of other symbols than ours are nobody's business here."""
+        rows = await self._client.ask("openOrders.status", {})
+        with reading("openOrders.status"):
+            return [
+                self._noted(self._messages.status(row, ())) for row in rows if self._messages.is_ours(row["symbol"])
+            ]
+
+    async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
+        """See `Connector.trades_after`."""
+        rows = await self._trades(instrument, {}, trade_id + 1)
+        with reading("myTrades"):
+            return [self._messages.account_trade(row) for row in rows]
+
+    async def newest_trade_id(self, instrument: int) -> int:
+        """See `AccountHistory.newest_trade_id`."""
+        rows = await self._client.ask("myTrades", {"symbol": self._scale.instruments[instrument], "limit": 1})
+        with reading("myTrades"):
+            return max((integer_of(row["id"]) for row in rows), default=0)
+
+    async def _trades(self, instrument: int, which: Mapping[str, Any], first_id: int) -> list[dict[str, Any]]:
+        """Rows of myTrades from `first_id` on, as many pages as there are."""
+        found: list[dict[str, Any]] = []
+        while True:
+            params = {"symbol": self._scale.instruments[instrument], **which, "limit": TRADES_PAGE}
+            rows = await self._client.ask("myTrades", params | ({"fromId": first_id} if first_id else {}))
+            with reading("myTrades"):
+                # A venue that does not know `fromId` beside an order tells the first page again.
+                fresh = [row for row in rows if row["id"] >= first_id]
+                found += fresh
+                if len(rows) < TRADES_PAGE or not fresh:
+                    return found
+                first_id = int(fresh[-1]["id"]) + 1
+
+    async def balances(self) -> Balances:
+        """See `Connector.balances`."""
+        result = await self._client.ask("account.status", {})
+        with reading("account.status"):
+            return self._messages.balances(result["balances"])
+
+    async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
+        """See `core.gateway.connector`."""
+        asked = {"symbol": self._scale.instruments[instrument], "limit": levels}
+        result = await self._client.ask("depth", asked, is_signed=False)
+        tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
+        with reading("depth"):
+            bids, asks = (
+                [
+                    (integer_of(tick.count_nearest(decimal_of(p))), integer_of(lot.count_nearest(decimal_of(q))))
+                    for p, q in result[side]
+                ]
+                for side in ("bids", "asks")
+            )
+            return bids, asks
+
+    async def cannot_arrive(self, signed_until_ms: int) -> None:
+        """See `Connector.cannot_arrive`: the venue's own clock must have passed the receive window, and the time that a
+        request may take from there to where questions find it.
+        """
+
+        async def venue_ms() -> int:
+            result = await self._client.ask("time", None)
+            with reading("time"):
+                return time_ms_of(result["serverTime"])
+
+        later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
+        await receive_window_over(venue_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
+
+    def _order_answer(self, reply: Reply, request: OrderRequest) -> Answer:
+        if isinstance(reply, NoAnswer):
+            return reply
+        if reply.get("status") == 200:
+            try:
+                return self._noted(self._messages.order_result(reply["result"], request))
+            except UNREADABLE as odd:
+                return NoAnswer(
+                    f"the venue answered something that is not an order of this market: {shorten(repr(odd))}"
+                )
+        error = reply.get("error") or {}
+        code, message = error.get("code", 0), shorten(error.get("msg", ""), 300)
+        # Only a client error with a code says that the order does not exist.
+        if not (400 <= reply.get("status", 0) < 500 and 0 < abs(code) < 1 << 31):
+            return NoAnswer(f"{shorten(code)} {message} (status {shorten(reply.get('status'))})")
+        if code in _STATUS_UNKNOWN or message == _DUPLICATE:
+            return NoAnswer(f"{code} {message}")
+        return Refusal(code, message)
+
+    # ClientOwner
+
+    def told(self, event: Mapping[str, Any]) -> None:
+        """An event of the user stream."""
+        update = self._messages.execution_report(event) if event.get("e") == "executionReport" else None
+        if update is not None and self._handler is not None:
+            self._handler.updated(self._noted(update))
+
+    def drained(self, connection: WebSocketConnection | None = None) -> None:
+        """Every message of one read was handed over."""
+        if connection is not None:
+            self._to_wire(BinanceWire.drained, connection)
+        elif self._handler is not None:
+            self._handler.drained()
+
+    # In release 0.1 the connector was the `ConnectionHandler` of its WebSocket, as `BinanceWire` is now.
+
+    def opened(self, connection: WebSocketConnection) -> None:
+        self._to_wire(BinanceWire.opened, connection)
+
+    def message(self, connection: WebSocketConnection, data: bytes) -> None:
+        self._to_wire(BinanceWire.message, connection, data)
+
+    def closed(self, connection: WebSocketConnection, reason: str) -> None:
+        self._to_wire(BinanceWire.closed, connection, reason)
+
+    def _to_wire(self, method: Callable[..., None], *arguments: object) -> None:
+        if self._client.wire is not None:
+            method(self._client.wire, *arguments)
+
+    def lost(self, reason: str) -> None:
+        """The link is gone."""
+        self._stop_watching()
+        handler, self._handler = self._handler, None
+        if handler is not None:
+            handler.lost(reason)

@@ -1,0 +1,230 @@
+"""Translates between Binance Spot's JSON and the gateway's records, for one market."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from decimal import Decimal
+from itertools import accumulate
+from typing import Any, Final
+
+from core.gateway.adapters.binance.commission_rates import CommissionRates
+from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
+from core.gateway.holdings import in_steps, whole_lots
+from core.gateway.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
+from core.market.live.responses import decimal_of, integer_of
+from core.market.symbol_rules import SymbolRules
+from core.model.orders import OrderRequest, TimeInForce
+from core.model.records import OrderState
+from core.model.scale import MarketScale
+
+_STATES: Final = {
+    "NEW": OrderState.ACCEPTED,
+    "PENDING_NEW": OrderState.ACCEPTED,
+    "PARTIALLY_FILLED": OrderState.PARTIALLY_FILLED,
+    "PENDING_CANCEL": OrderState.PENDING_CANCEL,
+    "FILLED": OrderState.FILLED,
+    "CANCELED": OrderState.CANCELLED,
+    "EXPIRED": OrderState.EXPIRED,
+    "EXPIRED_IN_MATCH": OrderState.EXPIRED,
+    "REJECTED": OrderState.REJECTED,
+}
+_REASONS: Final = {
+    "EXPIRED": "not filled at once",
+    "EXPIRED_IN_MATCH": "would have traded with an own order",
+    "CANCELED": "cancelled",
+}
+_MS: Final = 1_000_000
+_NOTHING: Final = Decimal()
+
+
+class BinanceMessages:
+    """Builds parameters and reads results. Readers raise KeyError, ValueError or ArithmeticError on what is none."""
+
+    def __init__(
+        self,
+        scale: MarketScale,
+        pairs: Sequence[tuple[str, str]] = (),
+        rules: Sequence[SymbolRules] = (),
+        prices: dict[str, Decimal] | None = None,
+        rates: dict[int, CommissionRates] | None = None,
+    ) -> None:
+        """`pairs`: base and quote asset of each instrument, as the venue names them; none before it was asked.
+
+        `rules` are an exchange's, by instrument: it may count finer than we do, and takes commissions out of any asset.
+        `prices` are those of such assets in the quote currency, kept up to date by who asks for them; where there is
+        none, commissions count by the `rates` of the instrument.
+        """
+        self._scale = scale
+        self._pairs = tuple(pairs)
+        self._rules = tuple(rules)
+        self.prices = {} if prices is None else prices
+        self.rates = {} if rates is None else rates
+
+    def terms(self, request: OrderRequest) -> tuple[Decimal, Decimal | None]:
+        """Quantity and price as they are sent; no price for a market order."""
+        scale, at = self._scale, request.instrument
+        quantity = request.quantity_lots * scale.lots[at].step
+        price = request.limit_ticks * scale.ticks[at].step if request.limit_ticks else None
+        return self._rules[at].fitted(request.side, quantity, price) if self._rules else (quantity, price)
+
+    def place_params(self, request: OrderRequest) -> dict[str, Any]:
+        """Parameters of order.place, unsigned."""
+        scale, at = self._scale, request.instrument
+        lots, price = request.quantity_lots, scale.ticks[at].text(request.limit_ticks)
+        if self._rules:
+            quantity, limit = self.terms(request)
+            lots, price = int(quantity / scale.lots[at].step), f"{limit or 0:f}"
+        params = {
+            "symbol": scale.instruments[at],
+            "side": "BUY" if request.side > 0 else "SELL",
+            "quantity": scale.lots[at].text(lots),
+            "newClientOrderId": request.client_order_id,
+            "newOrderRespType": "FULL",
+        }
+        if request.limit_ticks == 0:
+            return params | {"type": "MARKET"}
+        params["price"] = price
+        if request.time_in_force is TimeInForce.POST_ONLY:
+            return params | {"type": "LIMIT_MAKER"}
+        return params | {"type": "LIMIT", "timeInForce": str(request.time_in_force)}
+
+    def name_params(self, request: OrderRequest) -> dict[str, Any]:
+        """Parameters that name an order, unsigned."""
+        return {
+            "symbol": self._scale.instruments[request.instrument],
+            "origClientOrderId": request.client_order_id,
+        }
+
+    def order_result(self, result: dict[str, Any], request: OrderRequest) -> VenueUpdate:
+        """The result of order.place or order.cancel."""
+        ts_ns = _ts_ns(result["transactTime"])
+        fills = result.get("fills", ())
+        trades = tuple(
+            self._trade(row["tradeId"], request.instrument, request.side, row, ts_ns, before=before)
+            for row, before in _with_filled(fills)
+        )
+        return checked_update(
+            VenueUpdate(
+                request.client_order_id,
+                result["orderId"],
+                request.instrument,
+                _STATES[result["status"]],
+                self._filled(request.instrument, result["executedQty"]),
+                trades,
+                _REASONS.get(result["status"], ""),
+                ts_ns,
+            )
+        )
+
+    def status(self, result: dict[str, Any], trades: tuple[VenueTrade, ...]) -> VenueUpdate:
+        """A row of order.status or openOrders.status, with the trades that were asked for apart."""
+        instrument = self._scale.index[result["symbol"]]
+        return checked_update(
+            VenueUpdate(
+                result["clientOrderId"],
+                result["orderId"],
+                instrument,
+                _STATES[result["status"]],
+                self._filled(instrument, result["executedQty"]),
+                trades,
+                _REASONS.get(result["status"], ""),
+                _ts_ns(result["updateTime"]),
+            )
+        )
+
+    def is_ours(self, symbol: str) -> bool:
+        """Whether an instrument of ours has this name: an account may trade others beside."""
+        return symbol in self._scale.index
+
+    def execution_report(self, event: Mapping[str, Any]) -> VenueUpdate | None:
+        """An event of the user stream; None for another symbol than ours."""
+        scale = self._scale
+        if not self.is_ours(event["s"]):
+            return None
+        instrument, trades = scale.index[event["s"]], tuple[VenueTrade, ...]()
+        if event["x"] == "TRADE":
+            row = {"qty": event["l"], "price": event["L"], "commission": event["n"], "commissionAsset": event["N"]}
+            side = -1 if event.get("S") == "SELL" else 1
+            before, is_maker = decimal_of(event["z"]) - decimal_of(event["l"]), event.get("m", False)
+            trades = (self._trade(event["t"], instrument, side, row, _ts_ns(event["T"]), is_maker, before),)
+        return checked_update(
+            VenueUpdate(
+                # A cancel's own id stands in `c`; the order's then stands in `C`.
+                event["C"] or event["c"],
+                event["i"],
+                instrument,
+                _STATES[event["X"]],
+                self._filled(instrument, event["z"]),
+                trades,
+                _REASONS.get(event["X"], ""),
+                _ts_ns(event["T"]),
+            )
+        )
+
+    def _filled(self, instrument: int, text: str) -> int:
+        lot = self._scale.lots[instrument]
+        return int(decimal_of(text) / lot.step) if self._rules else lot.count(text)
+
+    def trades_of_order(self, rows: Sequence[dict[str, Any]]) -> tuple[VenueTrade, ...]:
+        """All rows of myTrades of one order, oldest first."""
+        return tuple(self.account_trade(row, before).trade for row, before in _with_filled(rows))
+
+    def account_trade(self, row: dict[str, Any], before: Decimal = _NOTHING) -> AccountTrade:
+        """A row of myTrades; `before` it, so much of its order was filled."""
+        instrument, side = self._scale.index[row["symbol"]], 1 if row["isBuyer"] else -1
+        trade = self._trade(row["id"], instrument, side, row, _ts_ns(row["time"]), row.get("isMaker", False), before)
+        return checked_account_trade(AccountTrade(row["orderId"], instrument, side, trade))
+
+    def balances(self, rows: Sequence[Mapping[str, Any]]) -> Balances:
+        """The account's `balances`, in whole lots and quanta, and what there is beside."""
+        totals = {row["asset"]: decimal_of(row["free"]) + decimal_of(row["locked"]) for row in rows}
+        scale, nothing = self._scale, Decimal()
+        steps = [(scale.quantum, self._pairs[0][1])]
+        steps += [(lot, base) for lot, (base, _) in zip(scale.lots, self._pairs, strict=True)]
+        exact = [in_steps(totals.get(asset, nothing), step) for step, asset in steps]
+        cash, *lots = (int(count) for count in exact)
+        return checked_balances(Balances(cash, tuple(lots), tuple(count - int(count) for count in exact)))
+
+    def _trade(
+        self,
+        trade_id: int,
+        instrument: int,
+        side: int,
+        row: Mapping[str, Any],
+        ts_ns: int,
+        is_maker: bool = False,
+        before: Decimal = _NOTHING,
+    ) -> VenueTrade:
+        scale, asset = self._scale, row.get("commissionAsset")
+        price, fee, pair = decimal_of(row["price"]), decimal_of(row["commission"]), self._pairs[instrument]
+        quanta = fee_quanta(scale, fee, asset, pair, price)
+        lot, tick = scale.lots[instrument], scale.ticks[instrument]
+        if not self._rules:
+            return checked_trade(VenueTrade(trade_id, lot.count(row["qty"]), tick.count(row["price"]), quanta, ts_ns))
+        quantity, (base, quote) = decimal_of(row["qty"]), pair
+        aside = 0
+        if fee and asset not in (base, quote):
+            worth = fee * self.prices.get(str(asset), Decimal())
+            if not worth and instrument in self.rates:
+                worth = quantity * price * self.rates[instrument].rate(side, is_maker)
+            aside = scale.quantum.count_nearest(worth)
+        settlement = Settlement(
+            in_steps(side * quantity - (fee if asset == base else 0), lot),
+            in_steps(-side * quantity * price - (fee if asset == quote else 0), scale.quantum),
+            asset or quote,
+            fee,
+            aside,
+            bool(is_maker),
+        )
+        lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
+        return checked_trade(VenueTrade(trade_id, lots, ticks, quanta + aside, ts_ns, settlement))
+
+
+def _ts_ns(time_ms: object) -> int:
+    # Checked first, because text or a list would be repeated a million times.
+    return integer_of(time_ms) * _MS
+
+
+def _with_filled(rows: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Any, Decimal]]:
+    """Fills of one order, each with what was filled before it."""
+    return zip(rows, accumulate((decimal_of(row["qty"]) for row in rows), initial=_NOTHING), strict=False)

@@ -1,0 +1,1 @@
+"""The connector for exchanges that ccxt supports."""

@@ -1,0 +1,461 @@
+"""Connector for the exchanges listed in `order_ids.py`, through ccxt's REST and WebSocket clients.
+
+It needs the optional extra `ccxt`. Orders, cancels and queries go over REST; the account's orders arrive on the
+stream. A stream update does not contain fills, so they are queried.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from asyncio import Future
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from decimal import Decimal
+from functools import partial
+from typing import Any, Final
+
+from core.gateway.adapters.ccxt.exchange import (
+    CcxtRequests,
+    CcxtVenue,
+    answered_within,
+    ccxt_pro,
+    new_exchange,
+    read_markets,
+    said,
+    watch_wire,
+)
+from core.gateway.adapters.ccxt.messages import CcxtMessages, rules_of
+from core.gateway.adapters.ccxt.order_ids import WAYS, Ways, id_there
+from core.gateway.connector import (
+    SKEW_MS_MAX,
+    AccountTrade,
+    Answer,
+    Balances,
+    ConnectorError,
+    EncodedOrder,
+    LinkHandler,
+    NoAnswer,
+    Refusal,
+    VenueUpdate,
+    receive_window_over,
+)
+from core.gateway.settings import GatewaySettings
+from core.gateway.trade_numbers import first_number_after, number_of
+from core.model.book_ladder import Level
+from core.model.orders import OrderRequest
+from core.model.scale import MarketScale
+from core.protocols.credentials import Credentials
+
+TRADES_PAGE: Final = 1_000
+LISTED_MAX: Final = 100
+"""Orders of a list that we look through for one of ours."""
+RENAMED_MAX: Final = 20_000
+"""Names of orders that we remember."""
+GREETING_S: Final = 30.0
+"""So much longer a real exchange may take to open its order stream: some allow a question in three seconds."""
+MARKETS_AGE_S_MAX: Final = 3_600.0
+"""So long the exchange's ticks and lots are believed."""
+
+
+class CcxtConnector:
+    """Implements `core.gateway.connector.Connector`."""
+
+    def __init__(
+        self,
+        venue: CcxtVenue,
+        credentials: Callable[[], Credentials],
+        scale: MarketScale,
+        settings: GatewaySettings,
+    ) -> None:
+        """`credentials` are asked anew at each connect; what they raise as RuntimeError counts as "not there yet"."""
+        self._venue = venue
+        self._ways = WAYS.get(venue.exchange, Ways())
+        self._read_credentials = credentials
+        self._scale = scale
+        self._settings = settings
+        self._messages = CcxtMessages(scale, ())
+        self._exchange: Any = None
+        self._handler: LinkHandler | None = None
+        self._requests = CcxtRequests(settings.answer_timeout_ms, self._drained)
+        self._placing: set[str] = set()
+        self._markets: tuple[float, list[dict[str, Any]], dict[str, Any]] | None = None
+        """When they were read, and what `read_markets` found."""
+        self._ours: dict[str, str] = {}
+        """Our names of orders by those that the exchange knows."""
+        self._history: Future[list[AccountTrade]] | None = None
+        self._watchers: list[asyncio.Task[None]] = []
+        self._tasks: set[Future[Any]] = set()
+        self._moving: Future[int] | None = None
+        """The venue's last change of the market step."""
+        self.captions: tuple[str, ...] = ()
+        self.replays = venue.local is not None
+
+    # Connecting
+
+    async def connect(self, handler: LinkHandler) -> None:
+        """See `Connector.connect`."""
+        errors = await asyncio.to_thread(ccxt_pro)  # a second of work: the swarm's links must not wait for it
+        exchange, watchers = new_exchange(self._venue, self._read_credentials, self._settings), self._watchers
+        try:
+            await self._set_markets(exchange)
+            watch_wire(exchange)
+            async with asyncio.timeout(self._settings.answer_timeout_ms / 1e3 + (0 if self.replays else GREETING_S)):
+                await self._check_clock(exchange)
+                symbols = self._messages.symbols if self._ways.each_symbol else (None,)
+                watchers += [asyncio.create_task(self._watch(exchange, symbol)) for symbol in symbols]
+                await _is_watching(exchange, watchers, self._ways.stream)
+        except BaseException as error:
+            self._stop_watching()
+            await exchange.close()
+            if isinstance(error, TimeoutError):
+                raise ConnectorError(f"{self._venue.exchange} does not answer") from None
+            if isinstance(error, errors.BaseError):
+                raise ConnectorError(f"{self._venue.exchange}: {said(error)}") from None
+            if isinstance(error, ConnectorError | OSError) or not isinstance(error, Exception):
+                raise
+            raise ConnectorError(f"{self._venue.exchange} lists markets that cannot be read: {error!r}") from error
+        self._exchange, self._handler = exchange, handler
+        where = " (sandbox)" if self._venue.sandbox and not self.replays else ""
+        self.captions = (f"ccxt: {self._venue.exchange}{where}",)
+        if any(watcher.done() for watcher in watchers):
+            raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once")
+
+    async def _check_clock(self, exchange: Any) -> None:
+        if not exchange.has.get("fetchTime"):
+            return
+        before = time.time_ns() / 1e6
+        theirs = await exchange.fetch_time()
+        after = time.time_ns() / 1e6
+        skew_ms = theirs - (before + after) / 2
+        if abs(skew_ms) - (after - before) / 2 > SKEW_MS_MAX:
+            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; set this machine's clock")
+
+    async def _set_markets(self, exchange: Any) -> None:
+        """Give the exchange our markets alone. They are read again only once they are old."""
+        if self._markets is None or time.monotonic() - self._markets[0] > MARKETS_AGE_S_MAX:
+            read = partial(read_markets, self._venue, self._read_credentials, self._settings, self._scale)
+            self._markets = (time.monotonic(), *await asyncio.to_thread(read))
+        _, markets, exchange.options = self._markets
+        exchange.set_markets(markets)
+        self._check_market(markets)
+
+    def _check_market(self, markets: Sequence[dict[str, Any]]) -> None:
+        """Our own venue has our units. At an exchange its own count: prices are rounded to its ticks."""
+        scale, rules = self._scale, list(map(rules_of, self._scale.instruments, markets))
+        for each, tick, lot, order_lots in zip(rules, scale.ticks, scale.lots, scale.order_lots, strict=True):
+            theirs, ours = (each.price.step, each.quantity.step), (tick.step, lot.step * order_lots)
+            if not all(theirs) or (self.replays and theirs != ours):
+                steps = "tick {} and lot {}; ours are {} and {}".format(*theirs, *ours)
+                raise ConnectorError(f"venue's {each.symbol} has {steps}")
+            if trouble := each.other_lots(ours[1]):
+                raise ConnectorError(trouble)
+        rules = [each.in_orders_of(scale.order_step(at)) for at, each in enumerate(rules)]
+        self._messages = CcxtMessages(scale, [each["symbol"] for each in markets], () if self.replays else rules)
+
+    async def close(self) -> None:
+        """See `Connector.close`."""
+        self._handler = None
+        exchange, self._exchange = self._exchange, None
+        self._stop_watching()
+        self._requests.fail("the gateway closed the link")
+        if exchange is not None:
+            await exchange.close()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _stop_watching(self) -> None:
+        while self._watchers:
+            self._watchers.pop().cancel()
+
+    # Orders
+
+    def expect(self, names: Iterable[str]) -> None:
+        """See `core.gateway.connector.RenamesOrders`."""
+        for name in names:
+            self._there(name)
+
+    def _there(self, name: str) -> str:
+        """What the exchange calls an order of ours."""
+        there = id_there(self._ways, name)
+        if there != name:
+            self._ours[there] = name
+            if len(self._ours) > RENAMED_MAX:
+                del self._ours[next(iter(self._ours))]
+        return there
+
+    def _name_of(self, order: Mapping[str, Any]) -> str:
+        """What we call an order that the exchange tells of; for some, ccxt leaves our id in the raw answer."""
+        there = order.get("clientOrderId") or (order.get("info") or {}).get("clientOrderId") or ""
+        return self._ours.get(there, there.removeprefix(self._ways.id_prefix))
+
+    def encode(self, request: OrderRequest) -> EncodedOrder:
+        """See `Connector.encode`. ccxt signs as it sends: nothing is built before."""
+        return EncodedOrder(request, time.time_ns() // 1_000_000, b"")
+
+    def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.place`."""
+        moving = self._moving
+        self._spawn(lambda exchange: self._place(exchange, order.request, moving), answered, is_order=True)
+
+    async def _place(self, exchange: Any, request: OrderRequest, moving: Future[int] | None) -> Answer:
+        if moving is not None:
+            await asyncio.wait([moving])
+        if broken := self._messages.refusal(request):
+            return Refusal(0, f"not sent: {broken}")
+        self._placing.add(request.client_order_id)
+        try:
+            symbol, kind, side, amount, price, params = self._messages.place_arguments(request)
+            params[self._ways.place] = self._there(str(params.pop("clientOrderId")))
+            if price is not None and request.time_in_force in self._ways.in_force:
+                words = self._ways.in_force[request.time_in_force]
+                if words is None:
+                    return Refusal(0, f"{self._venue.exchange} has no {request.time_in_force} orders")
+                params = {key: value for key, value in params.items() if key not in ("timeInForce", "postOnly")}
+                params |= words
+            placed = await exchange.create_order(symbol, kind, side, amount, price, params)
+            if placed.get("status") is not None:
+                return self._messages.update(placed, request.client_order_id)
+            try:
+                update = await self._query(exchange, request)
+            except ccxt_pro().BaseError as error:
+                # Only the query failed. Passed on, the error would count as a rejection of the order.
+                return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
+            return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
+        finally:
+            self._placing.discard(request.client_order_id)
+
+    def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.cancel`."""
+        self._spawn(lambda exchange: self._cancel(exchange, request), answered, is_order=False)
+
+    def recall_unsent(self, reason: str) -> None:
+        """See `Connector.recall_unsent`: ccxt keeps requests back, in its throttle and while it connects."""
+        self._requests.recall(reason)
+
+    async def _cancel(self, exchange: Any, request: OrderRequest) -> Answer:
+        there, symbol = self._there(request.client_order_id), self._messages.symbols[request.instrument]
+        if self._ways.cancel == "id":
+            await exchange.cancel_order(there, symbol)
+        elif self._ways.cancel:
+            await exchange.cancel_order(None, symbol, {self._ways.cancel: there})
+        else:
+            order = await self._find(exchange, symbol, there)
+            if order is None:
+                return NoAnswer("the exchange does not know the order")
+            await exchange.cancel_order(order["id"], symbol)
+        # Exchanges answer a cancel in many ways, some with nothing: how the order stands is asked.
+        update = await self._query(exchange, request)
+        return update if update is not None else NoAnswer("the exchange took the cancel and does not know the order")
+
+    def advance(self, step: int) -> Future[int]:
+        """See `Connector.advance`. Each request has its own connection: only answers tell what came before what."""
+        self._moving = task = asyncio.ensure_future(self._advance(step, self._requests.orders()))
+        self._background(task)
+        return task
+
+    async def _advance(self, step: int, before: list[asyncio.Task[None]]) -> int:
+        if not self.replays:
+            raise ConnectorError("this venue does not replay; it keeps its own time")
+        if before:
+            await asyncio.wait(before)
+        result = await self._ask(lambda exchange: exchange.request("replay/advance", "private", "POST", {"step": step}))
+        return int(result["step"])
+
+    def _background(self, task: Future[Any]) -> None:
+        """Keep a task until it is done; who does not wait for it wants no warning of its failure either."""
+        self._tasks.add(task)
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())
+        task.add_done_callback(self._tasks.discard)
+
+    # Questions
+
+    async def query(self, request: OrderRequest) -> VenueUpdate | None:
+        """See `Connector.query`."""
+        update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
+        return update
+
+    async def _query(self, exchange: Any, request: OrderRequest) -> VenueUpdate | None:
+        symbol, name = self._messages.symbols[request.instrument], request.client_order_id
+        order = await self._find(exchange, symbol, self._there(name))
+        if order is None:
+            return None
+        rows: Sequence[Mapping[str, Any]] = ()
+        if Decimal(order.get("filled") or 0):
+            if exchange.has.get("fetchOrderTrades") is True:  # where it is emulated it wants what we do not have
+                rows = await exchange.fetch_order_trades(order["id"], symbol)
+            else:
+                rows = await exchange.fetch_my_trades(symbol, order.get("timestamp"), TRADES_PAGE)
+        of_it = [row for row in rows if number_of(row["order"]) == number_of(order["id"])]
+        return self._messages.update(order, name, self._messages.trades_of_order(of_it))
+
+    async def _find(self, exchange: Any, symbol: str, there: str) -> Mapping[str, Any] | None:
+        """The order that the exchange knows by our id, or None."""
+        ways = self._ways
+        if ways.query:
+            try:
+                order: Mapping[str, Any] = await exchange.fetch_order("", symbol, {ways.query: there})
+            except ccxt_pro().OrderNotFound:
+                return None
+            return order
+        narrowed = {ways.narrows: there} if ways.narrows else {}
+        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):  # it may end between the two
+            for row in await listed(symbol, None, None if ways.narrows else LISTED_MAX, narrowed):
+                found: Mapping[str, Any] = row
+                if found.get("clientOrderId") == there:
+                    return found
+        return None
+
+    async def open_orders(self) -> Sequence[VenueUpdate]:
+        """See `Connector.open_orders`."""
+        updates: list[VenueUpdate] = await self._ask(self._open_orders)
+        return updates
+
+    async def _open_orders(self, exchange: Any) -> list[VenueUpdate]:
+        ours, asked = self._messages.symbols, self._messages.symbols if self._ways.lists_each_symbol else (None,)
+        rows = [row for symbol in asked for row in await exchange.fetch_open_orders(symbol) if row["symbol"] in ours]
+        return [self._messages.update(row, self._name_of(row) or str(row["id"])) for row in rows]
+
+    async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
+        """See `Connector.trades_after`. Only Binance goes on from an id; another exchange gives its last page."""
+        symbol, found = self._messages.symbols[instrument], list[AccountTrade]()
+        if self._ways.trades_together:
+            first = first_number_after(trade_id)
+            newer = [each for each in await self._newest_trades() if each.trade.trade_id >= first]
+            return [each for each in newer if each.instrument == instrument and each.trade.trade_id != trade_id]
+        while True:
+            params: dict[str, object] = {"fromId": trade_id + 1} if self._venue.exchange.startswith("binance") else {}
+            page: list[AccountTrade] = await self._ask(partial(self._my_trades, symbol=symbol, params=params))
+            first = first_number_after(trade_id)
+            found += [each for each in page if each.trade.trade_id >= first and each.trade.trade_id != trade_id]
+            if len(page) < TRADES_PAGE or not params:
+                return sorted(found, key=lambda each: each.trade.trade_id)
+            trade_id = page[-1].trade.trade_id
+
+    async def newest_trade_id(self, instrument: int) -> int:
+        """See `core.gateway.connector.AccountHistory`."""
+        if self._ways.trades_together:
+            found = await self._newest_trades()
+        else:
+            found = await self._ask(partial(self._my_trades, symbol=self._messages.symbols[instrument], params={}))
+        return max((each.trade.trade_id for each in found if each.instrument == instrument), default=0)
+
+    async def _newest_trades(self) -> list[AccountTrade]:
+        """Of all instruments, oldest first. Whoever asks while that is being asked gets the same answer."""
+        if self._history is None:
+            self._history = asyncio.ensure_future(self._ask(partial(self._my_trades, symbol=None, params={})))
+            self._history.add_done_callback(self._forget_history)
+            self._background(self._history)
+        return sorted(await asyncio.shield(self._history), key=lambda each: each.trade.trade_id)
+
+    def _forget_history(self, done: Future[Any]) -> None:
+        self._history = None
+
+    async def _my_trades(self, exchange: Any, symbol: str | None, params: dict[str, object]) -> list[AccountTrade]:
+        rows = await exchange.fetch_my_trades(symbol, None, TRADES_PAGE, params)
+        return [self._messages.account_trade(row) for row in rows if row["symbol"] in self._messages.symbols]
+
+    async def balances(self) -> Balances:
+        """See `Connector.balances`."""
+        balances: Balances = await self._ask(self._balances)
+        return balances
+
+    async def _balances(self, exchange: Any) -> Balances:
+        return self._messages.balances((await exchange.fetch_balance())["total"])
+
+    async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
+        """See `core.gateway.connector`."""
+        bids, asks = await self._ask(partial(self._depth, instrument=instrument, levels=levels))
+        return bids, asks
+
+    async def _depth(self, exchange: Any, instrument: int, levels: int) -> list[list[Level]]:
+        book = await exchange.fetch_order_book(self._messages.symbols[instrument], levels)
+        tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
+        # An order book's numbers are floats whatever `exchange.number` says: they print as they were sent.
+        return [
+            [
+                (tick.count_decimal(Decimal(str(row[0]))), lot.count_decimal(Decimal(str(row[1]))))
+                for row in book[side][:levels]
+            ]
+            for side in ("bids", "asks")
+        ]
+
+    async def cannot_arrive(self, signed_until_ms: int) -> None:
+        """See `Connector.cannot_arrive`: the venue's own clock must have passed the receive window."""
+        await receive_window_over(lambda: self._ask(self._now_ms), signed_until_ms, self._settings.recv_window_ms)
+
+    @staticmethod
+    async def _now_ms(exchange: Any) -> int:
+        if exchange.has.get("fetchTime"):
+            return int(await exchange.fetch_time())
+        return time.time_ns() // 1_000_000
+
+    # The wire
+
+    def _spawn(
+        self, work: Callable[[Any], Coroutine[Any, Any, Answer]], answered: Callable[[Answer], None], is_order: bool
+    ) -> None:
+        exchange = self._exchange
+        if exchange is None:
+            answered(NoAnswer("no link to the venue", link_lost=True))
+            return
+        self._requests.start(lambda: work(exchange), answered, is_order)
+
+    def _drained(self) -> None:
+        if self._handler is not None:
+            self._handler.drained()
+
+    async def _ask(self, work: Callable[[Any], Coroutine[Any, Any, Any]]) -> Any:
+        if self._exchange is None:
+            raise ConnectorError("no link to the venue")
+        errors = ccxt_pro()
+        try:
+            async with answered_within(self._settings.answer_timeout_ms):
+                return await work(self._exchange)
+        except TimeoutError:
+            raise ConnectorError(f"no answer within {self._settings.answer_timeout_ms:g} ms") from None
+        except (errors.BaseError, OSError) as error:
+            raise ConnectorError(said(error)) from None
+        except ConnectorError:
+            raise
+        except Exception as error:
+            # ccxt and an exchange's odd answers raise anything at all; a link must not die of it for good.
+            raise ConnectorError(f"the venue's answer is of no use: {said(repr(error))}") from error
+
+    async def _watch(self, exchange: Any, symbol: str | None = None) -> None:
+        """The account's orders, until the stream fails: what it then missed only a new connect finds."""
+        try:
+            while True:
+                for order in await exchange.watch_orders(symbol):
+                    self._watched(order)
+                if self._handler is not None and exchange is self._exchange:
+                    self._handler.drained()
+        except Exception as error:  # whatever it was, nobody reads the stream any more
+            if exchange is self._exchange:
+                self._lose(f"order stream: {said(repr(error))}")
+
+    def _watched(self, order: dict[str, Any]) -> None:
+        name = self._name_of(order)
+        # An order that is being placed is told by its own answer, with its fills.
+        if self._handler is None or not name or name in self._placing or order["symbol"] not in self._messages.symbols:
+            return
+        self._handler.updated(self._messages.update(order, name))
+
+    def _lose(self, reason: str) -> None:
+        exchange, self._exchange = self._exchange, None
+        handler, self._handler = self._handler, None
+        self._background(asyncio.ensure_future(exchange.close()))
+        self._requests.fail(f"link lost: {reason}")
+        if handler is not None:
+            handler.lost(reason)
+
+
+async def _is_watching(exchange: Any, watchers: Sequence[asyncio.Task[None]], stream: str) -> None:
+    """Returns once the order streams are subscribed: from then on nothing is missed."""
+
+    def waits() -> int:
+        names = [str(name).lower() for client in exchange.clients.values() for name in client.futures]
+        return sum(stream in name for name in names)
+
+    while waits() < len(watchers):
+        if any(watcher.done() for watcher in watchers):
+            raise ConnectorError("the order stream ended before it began; see whether the keys may read orders")
+        await asyncio.sleep(0.005)

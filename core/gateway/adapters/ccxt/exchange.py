@@ -1,0 +1,277 @@
+"""Loads the optional ccxt library, prepares an exchange object, and keeps signatures out of its error messages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import types
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, Final
+
+import aiohttp
+
+from core.gateway.adapters.ccxt.order_ids import ways_of
+from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
+from core.gateway.settings import GatewaySettings
+from core.market.live.ccxt_limits import bounded_exchange
+from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
+from core.market.live.source import SourceError
+from core.model.scale import MarketScale
+from core.protocols.credentials import Credentials
+
+_CODE: Final = re.compile(r'"code":\s*"?(-?\d{1,18})')
+
+
+@dataclass(frozen=True, slots=True)
+class CcxtVenue:
+    """Which exchange, and where."""
+
+    exchange: str = "binance"
+    """Its id in ccxt."""
+    sandbox: bool = True
+    """Its test network. False is the real one."""
+    local: Callable[[], tuple[str, str]] | None = None
+    """Our own venue, which speaks Binance's language, in its place: gives the URLs of its REST and WebSocket."""
+
+
+def ccxt_pro() -> Any:
+    """The library, which takes a second to import and is optional. Raises ConnectorError where it is not installed."""
+    try:
+        return ccxt_library()
+    except SourceError as error:
+        raise ConnectorError(str(error)) from None
+
+
+def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], settings: GatewaySettings) -> Any:
+    """An exchange object with keys and URLs, not connected. Raises ConnectorError."""
+    library = ccxt_pro()
+    kind = getattr(library, venue.exchange, None)
+    if kind is None:
+        raise ConnectorError(f"ccxt knows no exchange {venue.exchange!r}")
+    try:
+        ways = ways_of(venue.exchange, sandbox=venue.sandbox and venue.local is None)
+        keys = credentials()
+        local = None if venue.local is None else venue.local()
+    except (RuntimeError, OSError, ValueError) as error:
+        raise ConnectorError(str(error)) from error
+    options = {
+        "defaultType": "spot",
+        "recvWindow": settings.recv_window_ms,
+        "warnOnFetchOpenOrdersWithoutSymbol": False,
+        **ways.options,
+    }
+    config: dict[str, Any] = {"apiKey": keys.api_key, "secret": keys.secret, "options": options}
+    config["password"] = keys.passphrase or None
+    config["timeout"] = round(settings.answer_timeout_ms)
+    if local is not None:
+        options |= {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False}
+        config |= {"enableRateLimit": False, "has": {"fetchCurrencies": False}}
+    exchange = bounded_exchange(kind, config)
+    exchange.number = str
+    if not exchange.has.get("watchOrders"):
+        raise ConnectorError(f"{venue.exchange} has no order stream in ccxt; the gateway needs one")
+    if local is not None:
+        rest, stream = local
+        for name in ("public", "private"):
+            exchange.urls["api"][name] = f"{rest}/api/v3"
+        exchange.urls["api"]["ws"]["ws-api"]["spot"] = f"{stream}/ws-api/v3"
+        exchange.urls["api"]["ws"]["spot"] = f"{stream}/ws"
+    elif venue.sandbox:
+        exchange.set_sandbox_mode(True)
+    return exchange
+
+
+def read_markets(
+    venue: CcxtVenue, credentials: Callable[[], Credentials], settings: GatewaySettings, scale: MarketScale
+) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    """The exchange's markets of our instruments, in their order, and what ccxt learned beside. Raises ConnectorError.
+
+    An exchange lists thousands, and ccxt takes seconds of work to read them: call this in a thread of its own.
+    """
+    return asyncio.run(_read_markets(venue, credentials, settings, scale))
+
+
+async def _read_markets(
+    venue: CcxtVenue, credentials: Callable[[], Credentials], settings: GatewaySettings, scale: MarketScale
+) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    exchange = new_exchange(venue, credentials, settings)
+    try:
+        async with asyncio.timeout(MARKETS_TIMEOUT_S):
+            await exchange.load_markets()
+        return [spot_market(exchange, name, scale.quote_asset) for name in scale.instruments], exchange.options
+    except SourceError as error:
+        raise ConnectorError(f"{error}; is it the venue of this session?") from None
+    except TimeoutError:
+        raise ConnectorError(f"{venue.exchange} does not list its markets within {MARKETS_TIMEOUT_S:g} s") from None
+    finally:
+        await exchange.close()
+
+
+def said(error: BaseException | str) -> str:
+    """An error without what follows a question mark: requests carry their signature there."""
+    return re.sub(r"\?\S*", "", str(error))[:200] or type(error).__name__
+
+
+def code_of(error: BaseException) -> int:
+    """The venue's own code within an error's text; 0 where there is none."""
+    found = _CODE.search(str(error))
+    return int(found[1]) if found else 0
+
+
+# Which order requests have left this process, and one answer for each.
+#
+# ccxt holds a request back while it throttles or connects, so a request may leave long after it was made. The kill
+# switch must be able to stop it until then. aiohttp's trace tells when the first byte of a request is about to be
+# written.
+
+PENDING_MAX: Final = 4_096
+
+_DUPLICATE: Final = "Duplicate order"
+
+
+@dataclass(slots=True, eq=False)
+class _Request:
+    """One order or cancel that waits for its answer."""
+
+    answered: Callable[[Answer], None]
+    is_order: bool
+    is_on_wire: bool = False
+    is_recalled: bool = False
+    """Nothing more of it may leave."""
+    status: int = 0
+    """HTTP status of its latest response."""
+
+
+_CURRENT: ContextVar[_Request | None] = ContextVar("ccxt_request", default=None)
+
+
+class _Recalled(Exception):
+    """A request was recalled before it was on the wire."""
+
+
+class CcxtRequests:
+    """Runs order requests as tasks. Each is answered exactly once, whatever it raises."""
+
+    def __init__(self, timeout_ms: float, drained: Callable[[], None]) -> None:
+        """`drained` is called after each answer."""
+        self._timeout_ms = timeout_ms
+        self._drained = drained
+        self._pending: dict[asyncio.Task[None], _Request] = {}
+
+    def start(
+        self, work: Callable[[], Coroutine[Any, Any, Answer]], answered: Callable[[Answer], None], is_order: bool
+    ) -> None:
+        """Run `work`; `answered` gets what it returns. Only orders can be recalled. Raises ConnectorError."""
+        if len(self._pending) >= PENDING_MAX:
+            raise ConnectorError(f"{PENDING_MAX} requests wait for the venue; it does not keep up")
+        request = _Request(answered, is_order)
+        self._pending[asyncio.create_task(self._run(request, work))] = request
+
+    def orders(self) -> list[asyncio.Task[None]]:
+        """Those that wait for their answer."""
+        return [task for task, request in self._pending.items() if request.is_order]
+
+    def recall(self, reason: str) -> None:
+        """When this returns no order leaves any more. Those that were not on the wire are answered with NoAnswer."""
+        for task, request in list(self._pending.items()):
+            if not request.is_order:
+                continue
+            request.is_recalled = True
+            if not request.is_on_wire:
+                del self._pending[task]
+                task.cancel()
+                request.answered(NoAnswer(reason))
+
+    def fail(self, reason: str) -> None:
+        """The link is gone: nothing that waits will be answered."""
+        pending, self._pending = self._pending, {}
+        for task, request in pending.items():
+            task.cancel()
+            request.answered(NoAnswer(reason, link_lost=True))
+
+    async def _run(self, request: _Request, work: Callable[[], Coroutine[Any, Any, Answer]]) -> None:
+        _CURRENT.set(request)
+        answer = await self._answer_of(work)
+        current = asyncio.current_task()
+        if current is not None and self._pending.pop(current, None) is not None:
+            request.answered(answer)
+            self._drained()
+
+    async def _answer_of(self, work: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
+        errors = ccxt_pro()
+        try:
+            async with answered_within(self._timeout_ms):
+                return await work()
+        except TimeoutError:
+            return NoAnswer(f"no answer within {self._timeout_ms:g} ms")
+        except errors.OperationFailed as error:
+            return NoAnswer(said(error))
+        except errors.BaseError as error:
+            return Refusal(code_of(error), said(error)) if _is_rejection(error) else NoAnswer(said(error))
+        except Exception as error:
+            # ccxt and an exchange's odd answers raise anything at all: the order may be there, so it is asked after.
+            return NoAnswer(f"the answer is of no use: {said(repr(error))}")
+
+
+def _is_rejection(error: Exception) -> bool:
+    """Return whether a ccxt error shows that the exchange did not take the current request."""
+    request = _CURRENT.get()
+    if _DUPLICATE in str(error) or (request is not None and request.status >= 500):
+        return False
+    # ccxt raises the bare class for a truncated response too, and for any other that it cannot interpret.
+    return type(error).__name__ != "ExchangeError" or (error.__cause__ is None and code_of(error) != 0)
+
+
+_ANSWERED_WITHIN: ContextVar[tuple[asyncio.Timeout | None, float]] = ContextVar("answered_within", default=(None, 0.0))
+
+
+@asynccontextmanager
+async def answered_within(timeout_ms: float) -> AsyncIterator[None]:
+    """Raises TimeoutError where a request within goes without an answer for so long. The time in which ccxt holds it
+    back, as the exchange allows one a second or fewer, does not count."""
+    async with asyncio.timeout(None) as limit:
+        before = _ANSWERED_WITHIN.set((limit, timeout_ms / 1e3))
+        try:
+            yield
+        finally:
+            _ANSWERED_WITHIN.reset(before)
+
+
+def _limit_to(when: float | None) -> None:
+    limit, _ = _ANSWERED_WITHIN.get()
+    if limit is not None:
+        with contextlib.suppress(RuntimeError):  # it has just run out
+            limit.reschedule(when)
+
+
+async def _is_over(session: Any, context: types.SimpleNamespace, params: Any) -> None:
+    """aiohttp has an answer, or gave up."""
+    _limit_to(None)
+    if (request := _CURRENT.get()) is not None and hasattr(params, "response"):
+        request.status = params.response.status
+
+
+def watch_wire(exchange: Any) -> None:
+    """From now on the requests of this exchange are known to be on the wire as they get there. Needs a running loop."""
+    trace = aiohttp.TraceConfig()
+    trace.on_request_headers_sent.append(_leaves)
+    trace.on_request_end.append(_is_over)
+    trace.on_request_exception.append(_is_over)
+    trace.freeze()
+    exchange.open()
+    exchange.session.trace_configs.append(trace)
+
+
+async def _leaves(session: Any, context: types.SimpleNamespace, params: Any) -> None:
+    """aiohttp is about to write a request. Raising keeps it from that."""
+    _limit_to(asyncio.get_running_loop().time() + _ANSWERED_WITHIN.get()[1])
+    request = _CURRENT.get()
+    if request is None:
+        return
+    if request.is_recalled:
+        raise _Recalled("recalled before it left")
+    request.is_on_wire = True

@@ -1,0 +1,79 @@
+"""Creates the connector that a session's settings name, for the session's own venue or another."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.adapters.ccxt.connector import CcxtConnector
+from core.gateway.adapters.ccxt.exchange import CcxtVenue
+from core.gateway.adapters.fix.connector import FixConnector
+from core.gateway.adapters.live_venue import refuse_without_leave, venue_address, venue_credentials
+from core.gateway.adapters.preflight import ExchangeLook
+from core.gateway.adapters.preflight_ccxt import CcxtLook
+from core.gateway.connector import Connector
+from core.gateway.settings import GatewaySettings
+from core.model.scale import MarketScale
+from core.protocols.credentials import Credentials
+from core.protocols.fix_party import Counterparty, parse_fields, parse_questions
+from core.protocols.websocket import PATH
+from core.runtime.session import Session
+from core.runtime.settings import ConfigError, Settings
+from net.transport.loopback import host_port, loopback
+
+
+def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
+    """Raises ConfigError for a bad address, SessionError where it is beyond this machine and no leave was given."""
+    refuse_without_leave(session, settings)
+    address = venue_address(settings)
+    environment = dict(os.environ)
+
+    def credentials() -> Credentials:
+        return venue_credentials(settings, session, environment)
+
+    if settings.gateway_protocol == "ccxt":
+        venue = CcxtVenue(local=lambda: _local_urls(session))
+        if address is not None:
+            venue = CcxtVenue(address.exchange, address.sandbox)
+        return CcxtConnector(venue, credentials, scale, chosen)
+    is_fix = settings.gateway_protocol == "fix"
+    port_file = session.venue_fix_port_file if is_fix else session.venue_port_file
+
+    def endpoint() -> tuple[str, int]:
+        if address is None:
+            return loopback(), int(port_file.read_text(encoding="utf-8"))
+        return address.host, address.port
+
+    tls, replays = address is not None and address.tls, address is None
+    if is_fix:
+        party = _counterparty(settings)
+        return FixConnector(endpoint, credentials, scale, chosen, tls=tls, replays=replays, counterparty=party)
+    path = (address.path if address is not None else "") or PATH
+    return BinanceConnector(endpoint, credentials, scale, chosen, path=path, tls=tls, replays=replays)
+
+
+def look_at(settings: Settings, symbols: Sequence[str]) -> ExchangeLook | CcxtLook:
+    """What asks the exchange of `settings` about itself. Raises ConfigError where they name none that tells."""
+    if settings.gateway_protocol == "fix":
+        raise ConfigError("a FIX venue is not asked about itself; this needs gateway_protocol binance or ccxt")
+    return (CcxtLook if settings.gateway_protocol == "ccxt" else ExchangeLook)(settings, symbols)
+
+
+def _counterparty(settings: Settings) -> Counterparty:
+    return Counterparty(
+        sender=settings.fix_sender,
+        target=settings.fix_target,
+        logon=settings.fix_logon,
+        heartbeat_s=settings.fix_heartbeat_s,
+        resets=settings.fix_reset,
+        questions=parse_questions(settings.fix_questions),
+        order_fields=parse_fields(settings.fix_order_fields),
+    )
+
+
+def _local_urls(session: Session) -> tuple[str, str]:
+    """REST and WebSocket of the session's own venue. Raises OSError where it is not there yet."""
+    rest = session.venue_rest_port_file.read_text(encoding="utf-8")
+    stream = session.venue_port_file.read_text(encoding="utf-8")
+    return f"http://{host_port(loopback(), rest)}", f"ws://{host_port(loopback(), stream)}"

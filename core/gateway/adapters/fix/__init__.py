@@ -1,0 +1,1 @@
+"""The connector for FIX 4.4."""

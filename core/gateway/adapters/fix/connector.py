@@ -1,0 +1,480 @@
+"""Connector for FIX 4.4: the gateway is the initiator of one session that survives lost connections.
+
+An order that may rest is answered by its first ExecutionReport, any other by its last. After a lost connection the
+venue resends its messages. The gateway does not resend its own: an order that did not arrive has expired by then, so
+the session fills the gap.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from asyncio import Future
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from core.gateway.adapters.fix.messages import CORRECTION, PENDING, FixMessages, Pairs
+from core.gateway.adapters.fix.pending import Placed, Question, Refused
+from core.gateway.connector import (
+    AccountTrade,
+    Answer,
+    Balances,
+    ConnectorError,
+    Dialer,
+    EncodedOrder,
+    LinkHandler,
+    NoAnswer,
+    Refusal,
+    VenueUpdate,
+    fail,
+    reading,
+)
+from core.gateway.ranges import checked_balances
+from core.gateway.settings import GatewaySettings
+from core.gateway.trade_numbers import first_number_after, is_by_time
+from core.market.live.responses import MALFORMED
+from core.model.orders import FINAL, OrderRequest, TimeInForce
+from core.model.scale import MarketScale
+from core.protocols.credentials import Credentials
+from core.protocols.fix_connection import FixConnection
+from core.protocols.fix_message import FixError, FixMessage, body_of, timestamp
+from core.protocols.fix_party import OF_ANY, ORDERS, POSITIONS, QUESTIONS, SECURITIES, TRADES, Counterparty
+from core.protocols.fix_party import SENDER as SENDER
+from core.protocols.fix_session import (
+    ADVANCE,
+    COMP_ID,
+    COMP_ID_PROBLEM,
+    REJECT,
+    SENDING_TIME,
+    STEP_TAG,
+    FixSession,
+    SessionIdentity,
+)
+from core.protocols.fix_store import MessageStore
+from net.bounded import shorten
+
+PENDING_MAX: Final = 4_096
+_DUPLICATE: Final = "Duplicate order"
+
+BUSINESS_REJECT: Final = "j"
+_UNKNOWN_ID: Final = "1"
+"""A BusinessRejectReason (380)."""
+_UNKNOWN_ORDER, _DUPLICATE_ORDER = "5", "6"
+"""Values of OrdRejReason (103)."""
+
+
+class FixConnector:
+    """Implements `core.gateway.connector.Connector`."""
+
+    def __init__(
+        self,
+        endpoint: Callable[[], tuple[str, int]],
+        credentials: Callable[[], Credentials] | None,
+        scale: MarketScale,
+        settings: GatewaySettings,
+        *,
+        target: str = COMP_ID,
+        asks_account: bool = True,
+        tls: bool = False,
+        replays: bool = True,
+        counterparty: Counterparty | None = None,
+    ) -> None:
+        """`counterparty` says it all; without it `target` is the venue's CompID, `credentials` None means that it wants
+        no signature, and `asks_account` False that it answers for orders alone. `replays`: it is our own venue."""
+        if counterparty is None:
+            questions = frozenset(QUESTIONS if asks_account else (ORDERS,))
+            counterparty = Counterparty(target=target, questions=questions)
+        self._party = counterparty
+        self._dialer = Dialer(endpoint, settings.answer_timeout_ms, tls)
+        self._credentials = credentials
+        self._scale = scale
+        self._settings = settings
+        self._messages = FixMessages(scale, TRADES in counterparty.questions)
+        self._store = MessageStore(settings.directory / "fix.sqlite")
+        self._session = FixSession(
+            SessionIdentity(
+                counterparty.sender,
+                counterparty.target,
+                initiates=True,
+                heartbeat_s=counterparty.heartbeat_s or max(1, round(settings.heartbeat_ms / 1e3)),
+                reset_on_logon=counterparty.resets,
+                resends=False,
+            ),
+            self._store,
+            self._logon_fields,
+        )
+        self._connection: FixConnection | None = None
+        self._handler: LinkHandler | None = None
+        self._opened: Future[None] | None = None
+        self._orders: dict[str, Placed] = {}
+        self._cancels: dict[str, Placed] = {}
+        self._questions: dict[str, Question] = {}
+        self._next_id = time.time_ns() // 1_000
+        self.captions: tuple[str, ...] = ()
+        self.replays = replays and credentials is not None
+
+    def _logon_fields(self, sequence: int, sent: str) -> Pairs:
+        if self._credentials is None or self._party.logon == "none":
+            return []
+        return self._party.logon_fields(self._credentials(), sequence, sent)
+
+    # Connecting
+
+    async def connect(self, handler: LinkHandler) -> None:
+        """See `Connector.connect`."""
+        self._opened = asyncio.get_running_loop().create_future()
+        self._handler = handler
+        try:
+            self._logon_fields(1, "")
+        except RuntimeError as error:
+            raise ConnectorError(str(error)) from error
+        await self._dialer.open(self._new_connection, self._greet, self.close)
+
+    def _new_connection(self, host: str, port: int) -> FixConnection:
+        self._connection = FixConnection(self, self._session)
+        return self._connection
+
+    async def _greet(self) -> None:
+        assert self._opened is not None
+        await self._opened
+        if SECURITIES in self._party.questions:
+            await self._check_market()
+
+    async def _check_market(self) -> None:
+        """The venue must trade our instruments in our ticks and lots, else every number would be wrong."""
+        request_id = str(self._take_id())
+        (listed,) = await self._ask(request_id, "x", [(320, request_id), (559, 4)], lambda message: True)
+        with reading("SecurityList"):
+            steps = self._messages.steps(listed)
+        traded = {value for tag, value in body_of(listed) if tag == 55}
+        for instrument, name in enumerate(self._scale.instruments):
+            if name not in traded:
+                raise ConnectorError(f"venue does not trade {name}; is it the venue of this session?")
+            ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
+            tick, lot = steps.get(name, ours)
+            if (tick, lot) != ours:
+                raise ConnectorError(f"venue's {name} has tick {tick} and lot {lot}; ours are {ours[0]} and {ours[1]}")
+
+    async def close(self) -> None:
+        """See `Connector.close`."""
+        self._handler = None
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.abort("the gateway closes")
+        self._fail_pending("the gateway closed the link")
+        self._store.rest()
+
+    # Orders
+
+    def encode(self, request: OrderRequest) -> EncodedOrder:
+        """See `Connector.encode`. A session's messages are numbered as they leave: the body is built then."""
+        return EncodedOrder(request, time.time_ns() // 1_000_000, b"")
+
+    def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.place`."""
+        request = order.request
+        if not self._is_open(answered):
+            return
+        timer = self._timer(self._order_timed_out, request.client_order_id)
+        at_once = request.time_in_force in (TimeInForce.IOC, TimeInForce.FOK)
+        self._orders[request.client_order_id] = Placed(answered, timer, at_once, self._store.next_out)
+        self._send("D", self._party.with_fields(self._messages.new_order(request, timestamp(time.time()))))
+
+    def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
+        """See `Connector.cancel`."""
+        if not self._is_open(answered):
+            return
+        cancel_id = f"c-{self._take_id()}"
+        timer = self._timer(self._cancel_timed_out, cancel_id)
+        self._cancels[cancel_id] = Placed(answered, timer, False, self._store.next_out)
+        pairs = self._messages.cancel(request, cancel_id, timestamp(time.time()))
+        self._send("F", self._party.with_fields(pairs, OF_ANY))
+
+    def recall_unsent(self, reason: str) -> None:
+        """See `Connector.recall_unsent`: `place` writes at once."""
+
+    def advance(self, step: int) -> Future[int]:
+        """See `Connector.advance`."""
+        future: Future[int] = asyncio.get_running_loop().create_future()
+        if not self.replays:
+            fail(future, ConnectorError("this venue does not replay; it keeps its own time"))
+            return future
+        request_id = str(self._take_id())
+        question = self._questions[request_id] = Question(lambda message: True, self._store.next_out)
+        question.future.add_done_callback(lambda done: self._advanced(request_id, done, future))
+        if self._connection is None:
+            question.fail("no link to the venue")
+        else:
+            self._send(ADVANCE, [(568, request_id), (STEP_TAG, step)])
+        return future
+
+    def _advanced(self, request_id: str, done: Future[list[FixMessage]], future: Future[int]) -> None:
+        self._questions.pop(request_id, None)
+        error = done.exception()
+        if error is not None:
+            fail(future, error)
+        elif not future.done():
+            try:
+                future.set_result(done.result()[0].integer(STEP_TAG))
+            except FixError as unreadable:
+                fail(future, ConnectorError(f"{ADVANCE}: {unreadable}"))
+
+    # Questions
+
+    async def query(self, request: OrderRequest) -> VenueUpdate | None:
+        """See `Connector.query`."""
+        request_id = str(self._take_id())
+        pairs = self._party.with_fields([*self._messages.names(request), (790, request_id)], OF_ANY)
+        try:
+            (report,) = await self._ask(request_id, "H", pairs, lambda message: True, request.client_order_id)
+        except Refused as refused:
+            if refused.is_unknown:
+                return None
+            raise
+        if report.get(39) == "8" and (report.get(37) in (None, "NONE") or report.get(103) == _UNKNOWN_ORDER):
+            return None
+        with reading("OrderStatusRequest"):
+            update = self._messages.update(report)
+            if not update.cumulative_quantity:
+                return update
+            if TRADES not in self._party.questions:
+                return replace(update, value_quanta=self._messages.value_quanta(report))
+        request_id = str(self._take_id())
+        asked: Pairs = [(568, request_id), (569, 1), (263, "0"), *self._messages.names(request)]
+        trades = self._trades(await self._ask(request_id, "AD", asked, _is_last_trade))
+        return replace(update, trades=tuple(found.trade for found in trades))
+
+    async def open_orders(self) -> Sequence[VenueUpdate]:
+        """See `Connector.open_orders`. Where nobody tells, each order is asked after by itself."""
+        if ORDERS not in self._party.questions:
+            return []
+        request_id = str(self._take_id())
+        reports = await self._ask(request_id, "AF", [(584, request_id), (585, 7)], lambda m: m.get(912, "Y") == "Y")
+        ours = [report for report in reports if report.get(39) != "8" and self._messages.is_ours(report)]
+        with reading("OrderMassStatusRequest"):
+            return [self._messages.update(report) for report in ours]
+
+    async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
+        """See `Connector.trades_after`."""
+        if TRADES not in self._party.questions:
+            return []
+        request_id = str(self._take_id())
+        symbol = self._scale.instruments[instrument]
+        pairs: Pairs = [(568, request_id), (569, 1), (263, "0"), (55, symbol)]
+        if not is_by_time(trade_id):
+            pairs.append((818, trade_id + 1))
+        found = self._trades(await self._ask(request_id, "AD", pairs, _is_last_trade))
+        first = first_number_after(trade_id)
+        return [each for each in found if each.trade.trade_id >= first and each.trade.trade_id != trade_id]
+
+    def _trades(self, messages: Sequence[FixMessage]) -> list[AccountTrade]:
+        with reading("TradeCaptureReport"):
+            return [self._messages.account_trade(message) for message in messages if message.kind == "AE"]
+
+    async def balances(self) -> Balances | None:
+        """See `Connector.balances`."""
+        count = len(self._scale.instruments)
+        if POSITIONS not in self._party.questions:
+            return None
+        request_id = str(self._take_id())
+        sent, account = timestamp(time.time()), dict(self._party.order_fields).get(1, "1")
+        pairs: Pairs = [(710, request_id), (724, 0), (1, account), (581, 1), (715, sent[:8]), (60, sent)]
+        heard = 0
+
+        def is_last(message: FixMessage) -> bool:
+            nonlocal heard
+            heard += 1
+            return heard >= message.integer(727)
+
+        reports = await self._ask(request_id, "AN", pairs, is_last)
+        with reading("PositionReport"):
+            found = dict(map(self._messages.position, reports))
+            return checked_balances(Balances(found.get(None, 0), tuple(found.get(at, 0) for at in range(count))))
+
+    async def cannot_arrive(self, signed_until_ms: int) -> None:
+        """See `Connector.cannot_arrive`: a session keeps its order, so what was sent before this question is there."""
+        await self.open_orders()
+
+    # The wire
+
+    def _is_open(self, answered: Callable[[Answer], None]) -> bool:
+        if self._connection is None or not self._connection.is_logged_on:
+            answered(NoAnswer("no link to the venue", link_lost=True))
+            return False
+        if len(self._orders) + len(self._cancels) >= PENDING_MAX:
+            raise ConnectorError(f"{PENDING_MAX} requests wait for the venue; it does not keep up")
+        return True
+
+    def _take_id(self) -> int:
+        self._next_id += 1
+        return self._next_id
+
+    def _timer(self, expired: Callable[[str], None], name: str) -> asyncio.TimerHandle:
+        return asyncio.get_running_loop().call_later(self._settings.answer_timeout_ms / 1e3, expired, name)
+
+    def _send(self, kind: str, pairs: Pairs) -> None:
+        if self._connection is not None:
+            self._connection.send(kind, pairs)
+
+    async def _ask(
+        self, request_id: str, kind: str, pairs: Pairs, is_last: Callable[[FixMessage], bool], order: str = ""
+    ) -> list[FixMessage]:
+        """`order`: whose status it is about; not everybody repeats the id of such a request."""
+        if self._connection is None or not self._connection.is_logged_on:
+            raise ConnectorError(f"{kind}: no link to the venue")
+        question = self._questions[request_id] = Question(is_last, self._store.next_out)
+        if order:
+            self._questions[order] = question
+        try:
+            self._send(kind, pairs)
+            async with asyncio.timeout(self._settings.answer_timeout_ms / 1e3):
+                return await question.future
+        except TimeoutError:
+            raise ConnectorError(f"{kind}: no answer within {self._settings.answer_timeout_ms:g} ms") from None
+        finally:
+            self._questions.pop(request_id, None)
+            self._questions.pop(order, None)
+
+    def _order_timed_out(self, name: str) -> None:
+        self._orders.pop(name).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
+        if self._handler is not None:
+            self._handler.drained()
+
+    def _cancel_timed_out(self, cancel_id: str) -> None:
+        self._cancels.pop(cancel_id).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
+        if self._handler is not None:
+            self._handler.drained()
+
+    def _fail_pending(self, reason: str) -> None:
+        lost = NoAnswer(reason, link_lost=True)
+        orders, self._orders = self._orders, {}
+        cancels, self._cancels = self._cancels, {}
+        for placed in (*orders.values(), *cancels.values()):
+            placed.answer(lost)
+        for question in list(self._questions.values()):
+            question.fail(reason)
+
+    # FixHandler
+
+    def session_of(self, connection: FixConnection, first: FixMessage) -> FixSession | None:
+        """We initiate: nobody opens a session with us."""
+        return None
+
+    def logged_on(self, connection: FixConnection) -> None:
+        """The venue has answered our Logon."""
+        if self._opened is not None and not self._opened.done():
+            self._opened.set_result(None)
+
+    def message(self, connection: FixConnection, message: FixMessage) -> None:
+        """Of an order, or the answer to a question."""
+        try:
+            self._take(message)
+        except MALFORMED as error:
+            connection.abort(
+                f"the venue sent something that is not a message of this protocol: {shorten(repr(error), 150)}"
+            )
+
+    def _take(self, message: FixMessage) -> None:
+        request_id = next((value for tag in (790, 584, 568, 710, 320) if (value := message.get(tag))), None)
+        is_status = message.kind == "8" and message.get(150) == "I"
+        question = self._questions.get(request_id or (is_status and message.get(11)) or "")
+        if question is not None:
+            question.hear(message)
+        elif message.kind == "8" and not self._messages.is_ours(message):
+            return
+        elif message.kind == "8" and not is_status:
+            self._take_report(message)
+        elif message.kind == "8" and request_id is None:
+            self._take_duplicate(message)
+        elif message.kind == "9":
+            self._take_cancel_reject(message)
+        elif message.kind in (BUSINESS_REJECT, REJECT):
+            self._take_refused(message)
+
+    def _take_report(self, message: FixMessage) -> None:
+        name, kind = self._messages.client_order_id(message), message.get(150)
+        placed = self._orders.get(name)
+        if kind in PENDING:
+            return
+        if kind in CORRECTION:
+            # The fill stands in the journal. Connecting anew compares balances, and takes the venue's.
+            raise FixError(f"it changed or took back trade {message.get(19)} of order {name}; balances are compared")
+        text = message.get(58) or "refused"
+        is_duplicate = kind == "8" and (_DUPLICATE in text or message.get(103) == _DUPLICATE_ORDER)
+        if placed is not None and kind == "8":
+            del self._orders[name]
+            # A rejection whose OrdStatus says otherwise, or that reports a fill, leaves the order in doubt.
+            is_in_doubt = is_duplicate or message.get(39) != "8" or bool((message.get(14) or "").strip("0."))
+            placed.answer(NoAnswer(text) if is_in_doubt else Refusal(*_code(text)))
+        if (placed is not None and kind == "8") or is_duplicate:
+            return
+        update = self._messages.update(message)
+        if placed is not None and placed.ends_at_once and update.state not in FINAL:
+            # More is on its way at once: the answer is how the order ends.
+            placed = None
+        cancel = self._cancels.pop(message.get(11) or "", None)
+        if cancel is not None:
+            cancel.answer(update)
+        elif placed is not None:
+            del self._orders[name]
+            placed.answer(update)
+        elif self._handler is not None:
+            self._handler.updated(update)
+
+    def _take_duplicate(self, message: FixMessage) -> None:
+        """The venue has that order already, on the same terms: ask it for all of it."""
+        placed = self._orders.pop(self._messages.client_order_id(message), None)
+        if placed is not None:
+            placed.answer(NoAnswer("the venue holds this order already"))
+
+    def _take_cancel_reject(self, message: FixMessage) -> None:
+        cancel = self._cancels.pop(message.text(11), None)
+        if cancel is not None:
+            cancel.answer(Refusal(*_code(message.get(58) or "refused")))
+
+    def _take_refused(self, message: FixMessage) -> None:
+        """A reject of the session or of the application names our message by its number."""
+        number, text = message.integer(45, 0), message.get(58) or f"refused by {message.kind}"
+        if message.kind == REJECT and message.integer(373, 0) in (COMP_ID_PROBLEM, SENDING_TIME):
+            return  # the session ends, and what became of its orders is asked
+        for pending in (self._orders, self._cancels):
+            for name in [name for name, placed in pending.items() if placed.number == number]:
+                pending.pop(name).answer(Refusal(*_code(text)))
+        is_unknown = message.kind == BUSINESS_REJECT and message.get(380) == _UNKNOWN_ID
+        for question in list(self._questions.values()):
+            if question.number == number or not number:
+                fail(question.future, Refused(f"refused: {text}", is_unknown))
+
+    def drained(self, connection: FixConnection) -> None:
+        """Every message of one read was handed over."""
+        if self._handler is not None and connection is self._connection:
+            self._handler.drained()
+
+    def closed(self, connection: FixConnection, reason: str) -> None:
+        """The link is gone; the session stays."""
+        if connection is not self._connection:
+            return
+        self._connection = None
+        if self._opened is not None and not self._opened.done():
+            way_out = "; fix_reset = true begins at 1 with each Logon" if "MsgSeqNum too low" in reason else ""
+            self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}{way_out}"))
+            self._handler = None
+        self._fail_pending(f"link lost: {reason}")
+        handler, self._handler = self._handler, None
+        if handler is not None:
+            handler.lost(reason)
+
+
+def _is_last_trade(message: FixMessage) -> bool:
+    """The acknowledgement says how many follow: none ends it, else the last report does."""
+    if message.kind == "AQ":
+        return message.integer(748, 0) == 0
+    return message.get(912) == "Y"
+
+
+def _code(text: str) -> tuple[int, str]:
+    """Our venue's code and words; another's text has no code."""
+    first, _, rest = text.partition(" ")
+    return (int(first), rest) if re.fullmatch(r"-?[0-9]{1,9}", first) else (0, text)

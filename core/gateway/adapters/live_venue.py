@@ -1,0 +1,193 @@
+"""Which venue the orders go to, and the permission that a venue on another machine needs.
+
+A session trades with its own embedded venue unless `venue_address` names another. If that is not on loopback, it must
+be an exchange's sandbox, as prices are recorded ones, and the swarm starts only with `--live` and after a person has
+typed the address. The permission is a file that the gateway checks before it connects; stopping the swarm deletes it.
+API keys come from environment variables, which only the gateway process gets, or from a file that only its owner can
+read.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from core.gateway.adapters.ccxt.order_ids import ways_of
+from core.protocols.credentials import Credentials, CredentialsError, load_credentials
+from core.runtime.masking import mask_url
+from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
+from core.runtime.session import Session, SessionError
+from core.runtime.settings import ConfigError, Settings
+
+SANDBOX_HOSTS: Final = ("ws-api.testnet.binance.vision", "demo-ws-api.binance.com", "fix-oe.testnet.binance.vision")
+"""Source: Binance Spot API documentation, "General API Information", "Demo Mode". Orders there are play money."""
+
+
+BINANCE_DOMAINS: Final = (".binance.com",)
+
+
+@dataclass(frozen=True, slots=True)
+class VenueAddress:
+    """A venue that is not the session's own."""
+
+    text: str
+    """As it was given; this is what a person types to confirm."""
+    host: str
+    """Empty where ccxt knows it."""
+    port: int = 0
+    path: str = ""
+    tls: bool = False
+    exchange: str = ""
+    """Its id in ccxt."""
+    sandbox: bool = False
+    """Nothing there is worth anything."""
+
+    @property
+    def is_loopback(self) -> bool:
+        if self.host == "localhost":
+            return True
+        try:
+            return ipaddress.ip_address(self.host).is_loopback
+        except ValueError:
+            return False
+
+
+def venue_address(settings: Settings) -> VenueAddress | None:
+    """The venue of `settings`; None is the session's own. Raises ConfigError that names the bad setting."""
+    text = settings.venue_address
+    if not text:
+        return None
+    if settings.gateway_protocol == "ccxt":
+        exchange, _, network = text.partition(":")
+        if not exchange.isidentifier() or network not in ("", "sandbox"):
+            raise ConfigError(
+                f"venue_address = {mask_url(text)!r}; with ccxt want EXCHANGE or EXCHANGE:sandbox, as kraken"
+            )
+        try:
+            ways_of(exchange, sandbox=network == "sandbox")
+        except ValueError as error:
+            raise ConfigError(f"venue_address = {mask_url(text)!r}: {error}") from None
+        return VenueAddress(text, "", exchange=exchange, sandbox=network == "sandbox")
+    is_fix = settings.gateway_protocol == "fix"
+    schemes = {"tcp": False, "tls": True} if is_fix else {"ws": False, "wss": True}
+    try:
+        parts = urlsplit(text)
+        host, port = parts.hostname or "", parts.port
+    except ValueError:
+        raise _bad_address(text, schemes) from None
+    extra = parts.username or parts.query or parts.fragment or (is_fix and parts.path)
+    if parts.scheme not in schemes or not host or extra or (is_fix and port is None):
+        raise _bad_address(text, schemes)
+    tls = schemes[parts.scheme]
+    return VenueAddress(text, host, port or (443 if tls else 80), parts.path, tls, sandbox=host in SANDBOX_HOSTS)
+
+
+def _bad_address(text: str, schemes: Iterable[str]) -> ConfigError:
+    wanted = " or ".join(f"{scheme}://HOST:PORT" for scheme in schemes)
+    return ConfigError(f"venue_address = {mask_url(text)!r}; with this gateway_protocol want {wanted}")
+
+
+def venue_credentials(settings: Settings, session: Session, environment: Mapping[str, str]) -> Credentials:
+    """The gateway's keys. Raises CredentialsError that says where they are looked for."""
+    if not settings.venue_address:
+        return load_credentials(session.venue_keys_file)
+    if settings.venue_keys:
+        return load_credentials(Path(settings.venue_keys))
+    key, secret = environment.get(KEY_VARIABLE), environment.get(SECRET_VARIABLE)
+    if not key or not secret:
+        raise CredentialsError(
+            f"no keys: set {KEY_VARIABLE} and {SECRET_VARIABLE}, or venue_keys to a file of mode 600"
+        )
+    return Credentials(key, secret, environment.get(PASSPHRASE_VARIABLE, ""))
+
+
+def needs_leave(settings: Settings) -> bool:
+    """Whether orders would go beyond this machine. Raises ConfigError for a bad address."""
+    address = venue_address(settings)
+    return address is not None and not address.is_loopback
+
+
+def why_kept_here(settings: Settings) -> str:
+    """Why no order may go to the venue of `settings`, in a sentence; empty where it may. Raises ConfigError."""
+    address = venue_address(settings)
+    if address is None or address.is_loopback or address.sandbox:
+        return ""
+    if settings.market:
+        return _why_another_exchange(settings, address)
+    return (
+        f"orders priced from recorded data do not leave this machine, except to an exchange's sandbox, which "
+        f"{mask_url(address.text)} is not"
+    )
+
+
+def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
+    """Live prices are those of one exchange: orders priced from them go there, and nowhere else."""
+    exchange = settings.market.partition(":")[0].strip().lower()
+    there = address.exchange or ("binance" if address.host.endswith(BINANCE_DOMAINS) else address.host)
+    if exchange == there and not settings.market_address:
+        return ""
+    prices = settings.market_address or exchange
+    return f"orders priced from {prices} go to no other exchange, which {mask_url(address.text)} is"
+
+
+def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | None = None) -> None:
+    """Have a person type where real orders will go. Returns at once where none leave this machine.
+
+    Raises ConfigError where they may not go, without `live`, without a terminal, or where something else was typed.
+    """
+    if not needs_leave(settings):
+        return
+    if reason := why_kept_here(settings):
+        raise ConfigError(reason)
+    where = settings.venue_address
+    if not live:
+        raise ConfigError(f"orders would go to {mask_url(where)}, beyond this machine; add --live to allow that")
+    if ask is None:
+        if not sys.stdin.isatty():
+            raise ConfigError("--live needs a terminal, where you type the address that orders go to")
+        ask = input
+    try:
+        typed = ask(f"Orders will be sent to {where} with real keys. Type {where} to continue: ")
+    except EOFError:
+        typed = ""
+    if typed.strip() != where:
+        raise ConfigError(f"{mask_url(where)} was not typed: nothing is started")
+
+
+def give_leave(session: Session, settings: Settings, live: bool) -> None:
+    """Write the leave where `live`, and take an old one away. Raises SessionError where it is needed and not given."""
+    take_leave_away(session)
+    if not needs_leave(settings):
+        return
+    if not live:
+        raise SessionError(
+            f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started"
+        )
+    session.live_file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    descriptor = os.open(session.live_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        file.write(settings.venue_address)
+
+
+def take_leave_away(session: Session) -> None:
+    """From now on no gateway of this session connects beyond this machine."""
+    session.live_file.unlink(missing_ok=True)
+
+
+def refuse_without_leave(session: Session, settings: Settings) -> None:
+    """The gateway's own look, whoever started it. Raises SessionError."""
+    if not needs_leave(settings):
+        return
+    if reason := why_kept_here(settings):
+        raise SessionError(reason)
+    given = session.live_file.read_text(encoding="utf-8") if session.live_file.exists() else ""
+    if given != settings.venue_address:
+        raise SessionError(
+            f"no leave to send orders to {mask_url(settings.venue_address)}: start the session with --live"
+        )

@@ -1,0 +1,205 @@
+"""Asks an exchange once what trading there would be like: its rules, the account, and what a test order comes to.
+
+`tradetui doctor --venue` shows it, and a new session takes its balances and lots from it. Nothing is ordered.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Final
+
+from core.gateway.adapters.binance.client import BinanceClient, error_text, reading, result_of
+from core.gateway.adapters.binance.commission_rates import CommissionRates
+from core.gateway.adapters.binance.connection import BinanceWire
+from core.gateway.adapters.live_venue import venue_address, venue_credentials
+from core.gateway.connector import SKEW_MS_MAX, ConnectorError
+from core.gateway.settings import GatewaySettings
+from core.market.live.responses import decimal_of, symbol_rules_of
+from core.market.symbol_rules import SymbolRules
+from core.protocols.websocket import PATH
+from core.runtime.session import Session
+from core.runtime.settings import ConfigError, Settings
+
+_NO_SUCH_SYMBOL: Final = -1121
+TEST_ID: Final = "tt-test"
+LOTS_ENOUGH: Final = 10_000_000
+"""An account that is worth so many lots is counted finely enough; much finer, its money would not fit into 64 bits."""
+
+
+@dataclass(frozen=True, slots=True)
+class Balance:
+    """Of one asset."""
+
+    free: Decimal
+    locked: Decimal
+
+    @property
+    def total(self) -> Decimal:
+        return self.free + self.locked
+
+
+@dataclass(frozen=True, slots=True)
+class ExchangeView:
+    """What an exchange said of itself and of the account."""
+
+    clock_skew_ms: float
+    symbols: tuple[SymbolRules, ...]
+    prices: tuple[Decimal, ...]
+    """By symbol, over the last minutes; 0 where the exchange does not tell."""
+    limits: tuple[str, ...]
+    kind: str
+    """`spot` or `margin`."""
+    can_trade: bool
+    balances: Mapping[str, Balance]
+
+    def holding(self, asset: str) -> Decimal:
+        """What the account has of an asset, open orders' share included."""
+        return self.balances[asset].total if asset in self.balances else Decimal(0)
+
+
+class ExchangeLook:
+    """A connection to the exchange that `settings` name, as long as `async with` lasts. Implements `ClientOwner`."""
+
+    verdict = "would pass"
+    """Of an order that neither the rules nor `test_order` have anything against."""
+
+    def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
+        """Raises ConfigError where they name none, or one that speaks another protocol."""
+        address = venue_address(settings)
+        if address is None:
+            raise ConfigError("venue_address names no exchange that speaks Binance Spot, such as ws://127.0.0.1:9000")
+        environment, session = dict(os.environ), Session(Path())
+        self._symbols = tuple(symbols)
+        self._client = BinanceClient(
+            lambda: (address.host, address.port),
+            lambda: venue_credentials(settings, session, environment),
+            GatewaySettings(Path(), recv_window_ms=5_000),
+            self,
+            path=address.path or PATH,
+            tls=address.tls,
+        )
+
+    async def __aenter__(self) -> ExchangeLook:
+        """Raises ConnectorError or OSError."""
+        await self._client.connect()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._client.close()
+
+    async def greet(self, wire: BinanceWire) -> None:
+        """Nothing to ask before the first question."""
+
+    def told(self, event: Mapping[str, Any]) -> None:
+        """No events were asked for."""
+
+    def drained(self) -> None:
+        """Nothing waits for it."""
+
+    def lost(self, reason: str) -> None:
+        """Whoever asks next is told."""
+
+    async def view(self) -> ExchangeView:
+        """Everything but orders. Raises ConnectorError that names a symbol which is not traded."""
+        rules = [await self._rules(symbol) for symbol in self._symbols]
+        account = await self._client.ask("account.status", {"omitZeroBalances": True})
+        prices = [await self._price(symbol) for symbol in self._symbols]
+        info = await self._client.ask("exchangeInfo", {"symbol": self._symbols[0]}, is_signed=False)
+        with reading("account.status"):
+            balances = {
+                row["asset"]: Balance(Decimal(row["free"]), Decimal(row["locked"])) for row in account["balances"]
+            }
+            return ExchangeView(
+                self._client.clock_skew_ms,
+                tuple(rules),
+                tuple(prices),
+                tuple(map(_limit_text, info.get("rateLimits", ()))),
+                "spot" if account.get("accountType", "SPOT") == "SPOT" else "margin",
+                bool(account.get("canTrade", True)),
+                balances,
+            )
+
+    async def _rules(self, symbol: str) -> SymbolRules:
+        asked = {"symbol": symbol, "showPermissionSets": False}
+        reply = await self._client.reply("exchangeInfo", asked, is_signed=False)
+        if reply.get("status") != 200:
+            raise ConnectorError(f"it does not trade {symbol} ({error_text(reply)})")
+        with reading("exchangeInfo"):
+            return symbol_rules_of({row["symbol"]: row for row in reply["result"]["symbols"]}[symbol])
+
+    async def _price(self, symbol: str) -> Decimal:
+        reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
+        with reading("avgPrice"):
+            return decimal_of(reply["result"]["price"]) if reply.get("status") == 200 else Decimal(0)
+
+    async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
+        """Have the exchange check an order that it does not take; empty where it has nothing against it."""
+        params = {
+            "symbol": symbol,
+            "side": side,
+            "type": "LIMIT",
+            "timeInForce": "IOC",
+            "quantity": f"{quantity.normalize():f}",
+            "price": f"{price.normalize():f}",
+            "newClientOrderId": TEST_ID,
+        }
+        reply = await self._client.reply("order.test", params)
+        return "" if reply.get("status") == 200 else error_text(reply)
+
+    async def commission(self, symbol: str) -> str:
+        """What a trade costs the account, in words."""
+        rates = result_of("account.commission", await self._client.reply("account.commission", {"symbol": symbol}))
+        with reading("account.commission"):
+            found = CommissionRates.of(rates)
+        maker, taker = (float(found.rate(1, is_maker)) for is_maker in (True, False))
+        return f"{maker:.4%} as maker, {taker:.4%} as taker{f', paid in {found.asset}' if found.asset else ''}"
+
+
+def clock_trouble(view: ExchangeView) -> str:
+    """Why orders would be refused for their time; empty where they would not."""
+    if abs(view.clock_skew_ms) <= SKEW_MS_MAX:
+        return ""
+    return f"its clock is {view.clock_skew_ms:.0f} ms from ours; set this machine's clock"
+
+
+def settings_from(view: ExchangeView, settings: Settings) -> Settings:
+    """The settings of a session that starts with what the account holds, in lots that the exchange takes.
+
+    Raises ConfigError where that is nothing.
+    """
+    quote = view.symbols[0].quote
+    held, priced = [], list(zip(view.symbols, view.prices, strict=True))
+    for rules, price in priced:
+        if price and (amount := view.holding(rules.base)) >= rules.quantity.step:
+            held.append(f"{rules.symbol}={amount.normalize():f}@{price.normalize():f}")
+    cash = view.holding(quote)
+    if not cash and not held:
+        raise ConfigError(f"the account holds no {quote}, and nothing else that this data trades")
+    worth = cash + sum(view.holding(rules.base) * price for rules, price in priced)
+    steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
+    lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
+    changes = {
+        "account": view.kind,
+        # Some cash is always there, if only too little for an order.
+        "starting_cash": max(float(cash), 1e-8),
+        "starting_holdings": ",".join(held),
+        "lot_sizes": settings.lot_sizes or lots,
+    }
+    return settings.model_copy(update=changes)
+
+
+def _order_step(step: Decimal, price: Decimal, worth: Decimal) -> Decimal:
+    """The exchange's step, or a coarser one that is fine enough."""
+    while step and price and step * 10 * price * LOTS_ENOUGH <= worth:
+        step *= 10
+    return step
+
+
+def _limit_text(row: Mapping[str, Any]) -> str:
+    count, interval = int(row["intervalNum"]), str(row["interval"]).lower()
+    what = str(row["rateLimitType"]).lower().replace("_", " ")
+    return f"{row['limit']:,} {what} in {f'{count} {interval}s' if count > 1 else f'a {interval}'}"

@@ -1,0 +1,108 @@
+"""Asks an exchange of ccxt's once what trading there would be like: its rules and the account. Nothing is ordered."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Final
+
+from core.gateway.adapters.ccxt.exchange import CcxtVenue, ccxt_pro, new_exchange, said
+from core.gateway.adapters.ccxt.messages import rules_of
+from core.gateway.adapters.live_venue import venue_address, venue_credentials
+from core.gateway.adapters.preflight import Balance, ExchangeView
+from core.gateway.connector import ConnectorError
+from core.gateway.settings import GatewaySettings
+from core.market.live.ccxt_market import spot_market
+from core.market.live.source import SourceError
+from core.runtime.session import Session
+from core.runtime.settings import ConfigError, Settings
+
+QUOTE: Final = "USD"
+"""What a bare name is traded for, as the gateway's connector has it."""
+
+
+class CcxtLook:
+    """A connection to the exchange that `settings` name, as long as `async with` lasts."""
+
+    verdict = "keeps to the exchange's rules"
+
+    def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
+        """Raises ConfigError where they name none."""
+        address = venue_address(settings)
+        if address is None:
+            raise ConfigError("venue_address names no exchange, such as okx:sandbox")
+        self._venue = CcxtVenue(address.exchange, address.sandbox)
+        self._settings = settings
+        self._symbols = tuple(symbols)
+        self._markets: dict[str, dict[str, Any]] = {}
+        self._exchange: Any = None
+
+    async def __aenter__(self) -> CcxtLook:
+        """Raises ConnectorError."""
+        environment, session = dict(os.environ), Session(Path())
+        self._exchange = new_exchange(
+            self._venue, lambda: venue_credentials(self._settings, session, environment), GatewaySettings(Path())
+        )
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._exchange.close()
+
+    async def view(self) -> ExchangeView:
+        """Everything but orders. Raises ConnectorError that names a symbol which is not traded."""
+        try:
+            return await self._view()
+        except SourceError as error:
+            raise ConnectorError(str(error)) from None
+        except ccxt_pro().BaseError as error:
+            raise ConnectorError(said(error)) from None
+        except (KeyError, TypeError, ArithmeticError) as error:
+            raise ConnectorError(f"{self._venue.exchange} answers what cannot be read: {error!r}") from error
+
+    async def _view(self) -> ExchangeView:
+        exchange = self._exchange
+        await exchange.load_markets()
+        self._markets = {name: spot_market(exchange, name, QUOTE) for name in self._symbols}
+        tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
+        return ExchangeView(
+            await self._clock_skew_ms(),
+            tuple(rules_of(name, market) for name, market in self._markets.items()),
+            tuple(Decimal(ticker["last"] or 0) for ticker in tickers),
+            (),
+            "spot",
+            True,
+            _balances(await exchange.fetch_balance()),
+        )
+
+    async def _clock_skew_ms(self) -> float:
+        if not self._exchange.has.get("fetchTime"):
+            return 0.0
+        before = time.time_ns() / 1e6
+        theirs = float(await self._exchange.fetch_time())
+        return theirs - (before + time.time_ns() / 1e6) / 2
+
+    async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
+        """Empty: ccxt has no test orders."""
+        return ""
+
+    async def commission(self, symbol: str) -> str:
+        """What a trade costs the account, in words."""
+        rates: Mapping[str, Any] = self._markets[symbol]
+        if self._exchange.has.get("fetchTradingFee"):
+            try:
+                rates = await self._exchange.fetch_trading_fee(rates["symbol"])
+            except ccxt_pro().BaseError as error:
+                raise ConnectorError(said(error)) from None
+        maker, taker = (float(rates.get(side) or 0) for side in ("maker", "taker"))
+        return f"{maker:.4%} as maker, {taker:.4%} as taker"
+
+
+def _balances(told: Mapping[str, Any]) -> dict[str, Balance]:
+    locked = {asset: Decimal(amount or 0) for asset, amount in told["used"].items()}
+    return {
+        asset: Balance(Decimal(total or 0) - locked.get(asset, Decimal(0)), locked.get(asset, Decimal(0)))
+        for asset, total in told["total"].items()
+    }

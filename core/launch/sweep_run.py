@@ -1,0 +1,257 @@
+"""One run of a sweep, in processes of its own: a child compiles the kernels that its machine's cache lacks, trades the
+cycles and writes what they took.
+
+The child ends when whoever started it is gone: it waits for the end of its standard input. So a worker that was killed
+leaves no swarm behind that would slow the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import math
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from core.model.toggles import ANY_FIELD_OF_KEY
+from core.runtime.module_command import module_command
+from core.runtime.private_file import write_private
+from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
+from net.bounded import shorten
+
+TIMEOUT_S = 1_800.0
+
+
+def execute(run: Run) -> dict[str, Any]:
+    """The result of `tradetui run --json`, with where and how long; `error` holds what went wrong, else empty."""
+    began = time.time()
+    with tempfile.TemporaryDirectory(prefix="tradetui-sweep-") as folder:
+        out = Path(folder) / "result.json"
+        # Settings can hold secrets, and every user can read a command line. The folder has mode 0700.
+        write_private(Path(folder) / "flags.json", json.dumps(run.flags))
+        order = json.dumps({"cycles": run.cycles, "folder": folder, "out": str(out)})
+        child = subprocess.Popen(
+            module_command("core.launch.sweep_run", order),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            encoding="utf-8",
+        )
+        told = _wait(child)
+        found: dict[str, Any] = {
+            "error": "" if out.exists() else told.strip()[-400:] or f"exit code {child.returncode}"
+        }
+        if out.exists():
+            found["result"] = json.loads(out.read_text(encoding="utf-8"))
+    return found | {"host": socket.gethostname(), "pid": os.getpid(), "took_s": round(time.time() - began, 1)}
+
+
+def _wait(child: subprocess.Popen[str]) -> str:
+    """What it told, once it has ended. Its standard input stays open until then: `communicate` would close it."""
+    assert child.stderr is not None
+    assert child.stdin is not None
+    deadline = threading.Timer(TIMEOUT_S, child.terminate)
+    deadline.start()
+    try:
+        told = child.stderr.read()
+        child.wait()
+    finally:
+        deadline.cancel()
+        child.stdin.close()
+        child.stderr.close()
+    return told
+
+
+def _end_with_owner() -> None:
+    """Stop as Ctrl-C does when standard input ends."""
+
+    def wait() -> None:
+        while os.read(0, 1):
+            pass
+        os.kill(os.getpid(), signal.SIGTERM)
+
+    threading.Thread(target=wait, daemon=True).start()
+
+
+def main() -> None:
+    """Entry point of the child."""
+    from core.launch.run import run_cycles
+    from core.runtime.consoles import PlainConsole
+    from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
+    from core.runtime.settings import load_settings
+
+    order = json.loads(sys.argv[1])
+    _end_with_owner()
+    flags = order["flags"] if "flags" in order else json.loads((Path(order["folder"]) / "flags.json").read_bytes())
+    settings = load_settings(**flags).model_copy(update={"recording_mb_max": 0})
+
+    async def work() -> None:
+        if not all_compiled():
+            await compile_in_subprocess(lambda _: None)
+        await run_cycles(
+            settings, order["cycles"], Path(order["out"]), Path(order["folder"]) / "session", PlainConsole(stderr=True)
+        )
+
+    try:
+        asyncio.run(work())
+    except KeyboardInterrupt:
+        sys.exit(130)
+    except CompilerError as error:
+        sys.exit(f"the kernels do not compile: {error}")
+
+
+# What a sweep runs: a full factorial over toggles and settings, every cell so many times, in an order as drawn.
+
+RUNS_MAX = 10_000
+
+CYCLES_MIN = 10
+
+_KEYS = frozenset(("cycles", "replicates", "seed", "settings", "factors"))
+
+
+@dataclass(frozen=True, slots=True)
+class Factor:
+    """A toggle's key or a setting's name, and the values that it takes; effects are against the first."""
+
+    name: str
+    levels: tuple[Any, ...]
+
+    @property
+    def labels(self) -> list[Any]:
+        """The levels as they are shown and stored, without secrets."""
+        return [_label(self.name, level) for level in self.levels]
+
+
+def _label(name: str, value: Any) -> Any:
+    """Mask a setting. Sixteen bits of a hash tell masked values apart, and are too few to confirm a guessed secret."""
+    shown = shown_value(name, value)
+    return value if shown == value else f"{shown} ({hashlib.sha256(str(value).encode()).hexdigest()[:4]})"
+
+
+@dataclass(frozen=True, slots=True)
+class SweepSpec:
+    """`settings` hold for every run."""
+
+    factors: tuple[Factor, ...]
+    settings: dict[str, Any]
+    cycles: int
+    replicates: int
+    seed: int
+
+    def as_dict(self, *, masked: bool = True) -> dict[str, Any]:
+        """JSON-ready: two sweeps with the same one can share a file."""
+        return {
+            "factors": {factor.name: factor.labels if masked else list(factor.levels) for factor in self.factors},
+            "settings": {name: _label(name, value) if masked else value for name, value in self.settings.items()},
+            "cycles": self.cycles,
+            "replicates": self.replicates,
+            "seed": self.seed,
+        }
+
+    def cells(self) -> tuple[tuple[int, ...], ...]:
+        """Every combination, as the place of each factor's level; the last factor changes fastest."""
+        return tuple(product(*(range(len(factor.levels)) for factor in self.factors)))
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One run of one cell. `flags` are settings as `load_settings` takes them; it is plain, so that it can travel."""
+
+    cell: tuple[int, ...]
+    replicate: int
+    flags: dict[str, Any]
+    cycles: int
+
+
+def read_spec(path: Path) -> SweepSpec:
+    """Read a specification; every cell's settings are checked. Raises ConfigError that names what is wrong."""
+    values = read_toml(path)
+    unknown = set(values) - _KEYS
+    if unknown:
+        raise ConfigError(
+            f"{path}: {shorten(', '.join(sorted(unknown)))} is unknown; known are {', '.join(sorted(_KEYS))}"
+        )
+    numbers = {name: values.get(name, default) for name, default in (("cycles", 60), ("replicates", 2), ("seed", 1))}
+    for name, value in numbers.items():
+        if type(value) is not int or value < (CYCLES_MIN if name == "cycles" else 1 if name == "replicates" else 0):
+            raise ConfigError(
+                f"{path}: {name} = {shorten(repr(value))}: must be a whole number "
+                f"({CYCLES_MIN} cycles, 1 replicate or more)"
+            )
+    spec = SweepSpec(_factors(path, values.get("factors", {})), _settings(path, values.get("settings", {})), **numbers)
+    runs = math.prod(len(factor.levels) for factor in spec.factors) * spec.replicates
+    if runs > RUNS_MAX:
+        raise ConfigError(f"{path}: {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,}")
+    for cell in spec.cells():
+        load_settings(**flags_of(spec, cell))
+    return spec
+
+
+def _settings(path: Path, values: Any) -> dict[str, Any]:
+    if not isinstance(values, dict):
+        raise ConfigError(
+            f"{path}: settings = {shorten(repr(values))}: must be a table [settings], such as venue_latency_ms = 3"
+        )
+    return values
+
+
+def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
+    if not isinstance(values, dict) or not values:
+        raise ConfigError(f"{path}: must be a table [factors], such as b = ['off', 'on']")
+    found = []
+    for name, levels in values.items():
+        if name not in ANY_FIELD_OF_KEY and (name not in Settings.model_fields or name in ("toggles", "cycles")):
+            raise ConfigError(
+                f"{path}: factor {shorten(name)!r} is neither a toggle ({' '.join(ANY_FIELD_OF_KEY)}) nor a setting"
+            )
+        if not isinstance(levels, list) or len(levels) < 2 or len({repr(level) for level in levels}) < len(levels):
+            raise ConfigError(f"{path}: factor {name} = {shorten(repr(levels))}: must be two different values or more")
+        found.append(Factor(name, tuple(levels)))
+    return tuple(found)
+
+
+def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
+    """The settings of a cell. Toggles that are factors are set on top of `settings.toggles`."""
+    flags = dict(spec.settings)
+    toggles = [str(flags.get("toggles", "baseline"))]
+    for factor, place in zip(spec.factors, cell, strict=True):
+        level = factor.levels[place]
+        if factor.name not in ANY_FIELD_OF_KEY:
+            flags[factor.name] = level
+        elif level in ("off", False):
+            toggles.append(f"-{factor.name}")
+        elif level in ("on", True):
+            toggles.append(factor.name)
+        else:
+            toggles.append(f"{factor.name}={level}")
+    flags["toggles"] = ",".join(toggles)
+    return flags
+
+
+def runs_of(spec: SweepSpec) -> tuple[Run, ...]:
+    """All runs: replicate after replicate, the cells of each in an order of its own, so that drift hits none more."""
+    random = np.random.default_rng(spec.seed)
+    cells = spec.cells()
+    return tuple(
+        Run(cells[k], replicate, flags_of(spec, cells[k]), spec.cycles)
+        for replicate in range(spec.replicates)
+        for k in random.permutation(len(cells)).tolist()
+    )
+
+
+if __name__ == "__main__":
+    main()

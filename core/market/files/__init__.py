@@ -1,0 +1,1 @@
+"""Reads market data files: recognises their format and columns, checks them and builds a recording."""

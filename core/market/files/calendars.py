@@ -1,0 +1,140 @@
+"""Which times of a panel are played where not every instrument has a price at each, and jumps that look like splits."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.choices import Choices
+from core.market.errors import MarketDataError
+from core.market.files.limits import check_cells
+from core.market.layout import STEPS_LEAST
+
+_NAMED_MOST: Final = 5
+_SPLITS: Final = np.array([2, 3, 4, 5, 6, 7, 8, 10, 15, 20, 25, 30, 40, 50, 100], dtype=np.float64)
+_SPLIT_TOLERANCE: Final = 0.06
+"""A split comes with the day's own return."""
+
+
+def rows_to_play(
+    source: str, ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64], choices: Choices
+) -> tuple[NDArray[np.int64], NDArray[np.int64], tuple[str, ...]]:
+    """The rows from the first by which all have traded: those that all share, or all with the last price carried.
+
+    close: int64 [rows, n], 0 where there is no price. Returns the rows, their closes, and what was done in words.
+    Raises MarketDataError where too few are left.
+    """
+    step, instrument = np.nonzero(close > 0)
+    rows, said = steps_to_play(source, ts_ns, symbols, step, instrument, choices)
+    return rows, closes_at(rows, len(symbols), step, instrument, close[step, instrument]), said
+
+
+def closes_at(
+    rows: NDArray[np.int64],
+    width: int,
+    step: NDArray[np.int64],
+    instrument: NDArray[np.int64],
+    price: NDArray[np.int64],
+) -> NDArray[np.int64]:
+    """Build the table int64 [rows, width] of the steps `rows`; a gap gets the instrument's last price.
+
+    step, instrument, price: int64 [prices], with prices above 0.
+    """
+    close = np.zeros((len(rows), width), np.int64)
+    played, row = rows_of_steps(rows, step)
+    close[row, instrument[played]] = price[played]
+    if len(row) < close.size:
+        earlier = np.flatnonzero(step <= rows[0])
+        latest = np.zeros(width, np.int64)
+        np.maximum.at(latest, instrument[earlier], step[earlier])
+        earlier = earlier[step[earlier] == latest[instrument[earlier]]]
+        close[0, instrument[earlier]] = price[earlier]
+        for column in close.T:
+            column[:] = column[np.maximum.accumulate(np.where(column > 0, np.arange(len(rows)), 0))]
+    return close
+
+
+def rows_of_steps(
+    rows: NDArray[np.int64], step: NDArray[np.int64]
+) -> tuple[NDArray[np.bool_] | slice, NDArray[np.int64]]:
+    """Select the prices whose step is one of `rows`, and return the index in `rows` of each selected price."""
+    steps = int(step.max()) + 1
+    if len(rows) == steps:
+        return slice(None), step
+    index = np.full(steps, -1)
+    index[rows] = np.arange(len(rows))
+    row = index[step]
+    return row >= 0, row[row >= 0]
+
+
+def steps_to_play(
+    source: str,
+    ts_ns: NDArray[np.int64],
+    symbols: Sequence[str],
+    step: NDArray[np.int64],
+    instrument: NDArray[np.int64],
+    choices: Choices,
+) -> tuple[NDArray[np.int64], tuple[str, ...]]:
+    """Choose the steps as `rows_to_play` does, from the step and instrument of each price, int64 [prices].
+
+    No table of all steps by all instruments is built: for a sparse panel it would be far larger than the file.
+    """
+    first_of_each = np.full(len(symbols), len(ts_ns) - 1)
+    np.minimum.at(first_of_each, instrument, step)
+    start = int(first_of_each.max())
+    shared = np.flatnonzero(np.bincount(step, minlength=len(ts_ns)) == len(symbols))
+    rows = np.arange(start, len(ts_ns)) if choices.gaps == "carry" else shared
+    counts = np.bincount(instrument, minlength=len(symbols))
+    order = np.argsort(counts, kind="stable")
+    rare = [symbols[index] for index in order[counts[order] < counts.max()]]
+    if len(rows) < STEPS_LEAST:
+        names = named(rare or list(symbols))
+        carried = choices.gaps != "carry" and len(ts_ns) - start >= STEPS_LEAST
+        remedy = f"Leave instruments out, as with without={(rare or list(symbols))[0]} in data_reading"
+        latest = symbols[int(first_of_each.argmax())]
+        raise MarketDataError(
+            source,
+            f"only {len(rows)} steps have a price of every instrument, at least {STEPS_LEAST} are needed: "
+            f"{latest} begins on {day(ts_ns[start])}; {names} have the fewest prices",
+            remedy + (", or carry the last price over gaps with gaps=carry" if carried else ""),
+        )
+    remedy = "Leave out rarely traded instruments with without= in data_reading, or read a shorter span"
+    check_cells(source, len(rows), len(symbols), len(step), remedy)
+    said = []
+    if start:
+        late = [symbols[index] for index in np.argsort(-first_of_each, kind="stable") if first_of_each[index] == start]
+        said.append(f"it starts on {day(ts_ns[start])}, when {named(late)} begins ({start} earlier steps are left out)")
+    gaps = len(ts_ns) - start - len(shared)
+    if gaps and choices.gaps == "carry":
+        said.append(f"the last price is carried over gaps in {gaps} steps")
+    elif gaps:
+        said.append(f"{gaps} steps are left out at which not every instrument has a price (gaps=carry keeps them)")
+    return rows, tuple(said)
+
+
+def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64]) -> list[str]:
+    """Jumps between two rows by a whole factor, as a split leaves them in raw prices: `NVDA on 2024-06-10 (1:10)`."""
+    found = []
+    for index, symbol in enumerate(symbols):
+        prices = close[:, index].astype(np.float64)
+        ratios = prices[1:] / prices[:-1]
+        factors = np.maximum(ratios, 1.0 / ratios)
+        for row in np.flatnonzero(factors > 1.9):
+            nearest = _SPLITS[np.abs(_SPLITS / factors[row] - 1.0).argmin()]
+            if abs(nearest / factors[row] - 1.0) < _SPLIT_TOLERANCE:
+                ratio = f"1:{nearest:.0f}" if ratios[row] < 1.0 else f"{nearest:.0f}:1"
+                found.append(f"{symbol} on {day(ts_ns[row + 1])} ({ratio})")
+    return found
+
+
+def day(ts_ns: np.int64 | int) -> str:
+    return str(np.datetime64(int(ts_ns), "ns").astype("datetime64[D]"))
+
+
+def named(names: Sequence[str]) -> str:
+    """At most five of them."""
+    rest = len(names) - _NAMED_MOST
+    return ", ".join(names[:_NAMED_MOST]) + (f" and {rest} more" if rest > 0 else "")

@@ -1,0 +1,346 @@
+"""What the columns and values of a recording mean. Names and texts in, meaning out: nothing here reads a file."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final
+
+from core.market.files.values import ZONE_SUFFIX
+
+TIMES: Final = (
+    *("ts_ns", "ts_event", "sip_timestamp", "datetime", "date_time", "timestamp", "gmt_time", "open_time"),
+    *("window_start", "time", "date", "time_utc", "utc", "unix", "unix_time", "unix_timestamp", "epoch", "ts", "dt"),
+    *("snapped_at", "observation_date", "trade_date", "quote_date", "begin", "t", "unnamed_0", "index", ""),
+)
+"""Names of a time column, spelled as `plain_name` does; the first that a file has is taken. The last has no name."""
+INSTRUMENTS: Final = (
+    *("instrument", "symbol", "ticker", "tic", "sym", "pair", "ts_code", "code", "name", "secid", "paper", "asset"),
+    "instrument_id",
+)
+ADJUSTED: Final = ("adj_close", "adjusted_close", "adjclose", "close_adj", "close_adjusted", "adjusted")
+CLOSES: Final = ("close", "closing_price", "close_price", "close_last", "c")
+PRICES: Final = ("price", "px", "trade_price", "last_price", "last")
+QUANTITIES: Final = ("quantity", "qty", "size", "amount", "volume", "vol", "trade_size", "last_size")
+_BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
+_ASKS: Final = ("ask", "ask_price", "askprice", "best_ask", "best_ask_price", "ask_px", "ask_px_00", "offer")
+_BARS: Final = ("open", "high", "low")
+_BAR_COLUMNS: Final = (("open", "o"), ("high", "h"), ("low", "l"), ("volume", "vol", "v"))
+_NO_INSTRUMENT: Final = {
+    *(*INSTRUMENTS, *ADJUSTED, *CLOSES, *PRICES, *QUANTITIES, *_BARS),
+    *("bid", "ask", "bid_price", "ask_price", "bid_qty", "ask_qty", "bid_size", "ask_size", "mid", "spread", "vwap"),
+    *("last", "return", "returns", "change", "id", "side", "u", "trades", "count"),
+}
+"""What is no ticker above a column of a wide table."""
+_BAR_TICKERS: Final = {"c", "o", "h", "l", "v", "u", "low"}
+_TICKERS_TOO: Final = {*_BAR_TICKERS, "open", "high", "vol", "px", "size", "sym", "tic", "mid", "bid", "ask", "id"}
+"""Names of fields that are also tickers, such as C (Citigroup) and LOW (Lowe's)."""
+_FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
+_MANY_TICKERS: Final = 20
+"""With this many other columns, no set of field names makes a table a panel."""
+
+NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
+"""How a wide table says that an instrument has no price."""
+_NUMBER: Final = re.compile(r"[-+]?(\d+([.,]\d*)?|[.,]\d+)([eE][-+]?\d+)?")
+_CLOCK: Final = re.compile(r"\d{1,2}:\d{2}(:\d{2}([.,]\d+)?)?( ?[AaPp][Mm])?|\d{6}|0")
+_DATE: Final = (
+    r"(\d{4}[-/.]\d{1,2}[-/.]\d{1,2}|\d{1,2}[-/.]\d{1,2}[-/.]\d{4}"
+    r"|\d{1,2}[- ][A-Za-z]{3,9}\.?[- ,]+\d{2,4}|[A-Za-z]{3,9}\.? \d{1,2},? \d{4})"
+)
+_DAY: Final = re.compile(_DATE + r"|(19|20)\d{6}")
+DATE_TEXT: Final = re.compile(_DATE + r"([^\d].*)?")
+
+
+class Unrecognised(ValueError):
+    """No meaning, or more than one. `column` is to blame, where one is."""
+
+    def __init__(self, problem: str, remedy: str, column: str | None = None) -> None:
+        super().__init__(problem, remedy, column)
+        self.problem = problem
+        self.remedy = remedy
+        self.column = column
+
+
+class Kind(Enum):
+    PANEL = "panel"
+    WIDE = "table with a column for each instrument"
+    TICKS = "trades"
+    QUOTES = "quotes"
+
+
+@dataclass(frozen=True, slots=True)
+class Form:
+    """Columns by their place in the file."""
+
+    kind: Kind
+    time: int
+    clock: int | None = None
+    """The time of day, where it stands apart from the date."""
+    instrument: int | None = None
+    prices: tuple[int, ...] = ()
+    """One, but for a wide table."""
+    quantity: int | None = None
+    aside: tuple[int, ...] = ()
+    """Other columns that would do for the price."""
+    ask: int | None = None
+    """In a file of quotes; `prices` then holds the bid."""
+    notice: str = ""
+    """A guess that the user should hear of."""
+
+
+def plain_name(name: str) -> str:
+    """`<CLOSE>`, `Adj Close` and `Gmt time` as `close`, `adj_close` and `gmt_time`."""
+    return re.sub(r"[\W_]+", "_", name.casefold()).strip("_")
+
+
+def instrument_name(text: object) -> str:
+    """Without the spaces around it, and an accent written in one way."""
+    return unicodedata.normalize("NFC", str(text)).strip()
+
+
+def is_value(text: str) -> bool:
+    """A number or a date, not a column's name."""
+    return bool(_NUMBER.fullmatch(text.strip())) or is_date(text.strip())
+
+
+def is_date(text: str) -> bool:
+    """Not a Unix time: with marks between year, month and day, or as 20241231 or 20241231153000."""
+    together = text[:8].isdecimal() and "19000101" <= text[:8] <= "21001231" and text[8:9] not in tuple(".0123456789")
+    return bool(DATE_TEXT.fullmatch(text)) or together or (len(text) == 14 and text.isdecimal() and text < "2101")
+
+
+def has_only_days(texts: Sequence[str]) -> bool:
+    """Whether there are dates, all without a time of day or at midnight."""
+    return bool(texts) and all(_DAY.fullmatch(text.removesuffix(" 00:00:00")) for text in texts)
+
+
+def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
+    """The columns of an export that has no header, by its first rows: bars, and the trades of Binance's and Kraken's
+    archives and of freqtrade. None for another.
+    """
+    cells = [cell.strip() for cell in rows[0]]
+    flags = [cell.lower() in ("true", "false") for cell in cells]
+    numbers = [bool(_NUMBER.fullmatch(cell)) for cell in cells]
+    if len(cells) == 8 and all(numbers[:6]) and all(flags[6:]):
+        return ["id", "price", "qty", "first_id", "last_id", "time", "buyer_maker", "best_match"]
+    if len(cells) in (6, 7) and all(numbers[:5]) and all(flags[5:]):
+        return ["id", "price", "qty", "quote_qty", "time", "buyer_maker", "best_match"][: len(cells)]
+    if len(cells) == 3 and all(numbers) and _is_unix(cells[0]):
+        return ["time", "price", "volume"]
+    if len(cells) == 7 and _is_unix(cells[0]) and cells[3] in ("buy", "sell", "") and all(numbers[4:6]):
+        return ["time", "id", "type", "side", "price", "amount", "cost"]
+    return _bars(rows)
+
+
+def _bars(rows: Sequence[Sequence[str]]) -> list[str] | None:
+    """An instrument or none, a time in one or two columns, then open, high, low and close: the numbers prove it."""
+    cells = [cell.strip() for cell in rows[0]]
+    before = ["date"] if is_value(cells[0]) else ["instrument", "date"]
+    place = len(before)
+    if len(cells) < place + 4 or not (is_date(cells[place - 1]) or _is_unix(cells[place - 1])):
+        return None
+    for names in (before, [*before, "time"] if _CLOCK.fullmatch(cells[place]) else before):
+        if all(_is_bar(row[len(names) : len(names) + 4]) for row in rows if row):
+            names = [*names, "open", "high", "low", "close", "volume"]
+            return [*names, *(f"other_{place}" for place in range(len(names), len(cells)))][: len(cells)]
+    return None
+
+
+def _is_bar(cells: Sequence[str]) -> bool:
+    if len(cells) < 4 or not all(_NUMBER.fullmatch(cell.strip()) for cell in cells):
+        return False
+    first, high, low, last = (float(cell.replace(",", ".")) for cell in cells)
+    return low <= min(first, last) and max(first, last) <= high
+
+
+def _is_unix(text: str) -> bool:
+    return bool(_NUMBER.fullmatch(text)) and _unit(float(text.replace(",", "."))) is not None
+
+
+def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
+    """Find what each column is. `sample` has the first rows as texts; `price` and `layout` are the user's choices.
+
+    Raises Unrecognised.
+    """
+    columns = _Columns(names, sample)
+    time, clock = columns.time()
+    others = [place for place in range(len(names)) if place not in (time, clock)]
+    if layout == "wide" and others:
+        return Form(Kind.WIDE, _needed(time, "date", names), clock, prices=tuple(others))
+    if time is not None and not price and not layout and (doubtful := columns.tickers_named_as_fields(others)):
+        notice = f"read as tickers, not as parts of a bar: {', '.join(doubtful)} (layout=long changes that)"
+        return Form(Kind.WIDE, time, clock, prices=tuple(others), notice=notice)
+    instrument, quantity, trade = columns.find(INSTRUMENTS), columns.find(QUANTITIES), columns.find(PRICES)
+    closes = [found for found in (columns.find(ADJUSTED), columns.find(CLOSES)) if found is not None]
+    bars = columns.find(_BARS) is not None
+    chosen = _chosen(names, price)
+    lone = trade is not None and quantity is None and (instrument is not None or names[time or 0] != "ts_ns")
+    daily = trade is not None and time is not None and clock is None and columns.has_days(time)
+    if closes or bars or lone or daily:
+        candidates = closes or ([trade] if trade is not None else [])
+        prices = [chosen] if chosen is not None else candidates
+        if not prices:
+            raise _missing("close", names)
+        aside = tuple(other for other in candidates if other != prices[0])
+        # both in one file of release 0.1's form: the date was taken
+        time = names.index("date") if time is not None and names[time] == "ts_ns" and "date" in names else time
+        notice = ""
+        if plain_name(names[prices[0]]) == "c" and instrument is None and not (price or layout) and len(others) > 1:
+            notice = f"the column {names[prices[0]]} is read as the close (layout=wide reads each column as a ticker)"
+        time = _needed(time, "date", names)
+        return Form(Kind.PANEL, time, clock, instrument, (prices[0],), aside=aside, notice=notice)
+    if time is not None and trade is None and None not in (quote := (columns.find(_BIDS), columns.find(_ASKS))):
+        bid, ask = (_needed(quote[0], "bid", names), quote[1]) if chosen is None else (chosen, None)
+        kind = Kind.PANEL if clock is None and columns.has_days(time) else Kind.QUOTES
+        return Form(kind, time, clock, instrument, (bid,), ask=ask)
+    if trade is not None or (quantity is not None and time is not None and instrument is not None):
+        prices = [_needed(chosen if chosen is not None else trade, "price", names)]
+        time = _needed(time, "ts_ns", names)
+        return Form(Kind.TICKS, time, clock, instrument, (prices[0],), _needed(quantity, "quantity", names))
+    if instrument is not None and plain_name(names[instrument]) == "instrument":
+        raise _missing("close", names)
+    if time is not None and others and all(columns.is_ticker(place) for place in others):
+        return Form(Kind.WIDE, time, clock, prices=tuple(others))
+    listed = ", ".join(names[:20])
+    remedy = "A panel has date (or ts_ns), instrument, close; ticks have ts_ns, price, quantity"
+    raise Unrecognised(f"the columns {listed} are neither a panel's nor ticks", remedy)
+
+
+def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
+    """Open, high, low and volume beside a column of closes; none where one is missing, or where the closes are
+    adjusted and the others are not.
+    """
+    plain = [plain_name(name) for name in names]
+    found = [[place for place, name in enumerate(plain) if name in spellings] for spellings in _BAR_COLUMNS]
+    is_whole = plain[close] in CLOSES and all(len(places) == 1 for places in found)
+    return tuple(places[0] for places in found) if is_whole else ()
+
+
+def _chosen(names: Sequence[str], price: str) -> int | None:
+    if not price:
+        return None
+    if price not in names:
+        raise Unrecognised(
+            f"the column is missing; the file has {', '.join(names)}", "Change price= in data_reading", price
+        )
+    return names.index(price)
+
+
+def _missing(column: str, names: Sequence[str]) -> Unrecognised:
+    return Unrecognised(
+        f"the column is missing; the file has {', '.join(names[:20])}",
+        "Add it, or rename the one that holds it",
+        column,
+    )
+
+
+def _needed(place: int | None, column: str, names: Sequence[str]) -> int:
+    if place is None:
+        raise _missing(column, names)
+    return place
+
+
+class _Columns:
+    def __init__(self, names: Sequence[str], sample: Sequence[Sequence[str | None]]) -> None:
+        self._names = names
+        self._plain = [plain_name(name) for name in names]
+        self._sample = sample
+
+    def find(self, wanted: Iterable[str]) -> int | None:
+        """The first that a file has. Raises Unrecognised where two columns have this name."""
+        for name in wanted:
+            found = [place for place, plain in enumerate(self._plain) if plain == name]
+            exact = [place for place in found if self._names[place] == name]
+            if len(exact or found) > 1:
+                raise Unrecognised("two columns have this name", "Rename or remove one", self._names[found[0]])
+            if found:
+                return (exact or found)[0]
+        return None
+
+    def texts(self, place: int) -> list[str]:
+        return [text.strip() for row in self._sample if place < len(row) and (text := row[place])]
+
+    def has_days(self, place: int) -> bool:
+        """Dates without a time of day, or all at midnight."""
+        return has_only_days(self.texts(place))
+
+    def time(self) -> tuple[int | None, int | None]:
+        """The time column, and that of the time of day where it stands apart."""
+        date, clock = self.find(("date",)), self.find(("time",))
+        if date is not None and clock is not None:
+            clocks = self.texts(clock)
+            if clocks and all(_CLOCK.fullmatch(re.sub(ZONE_SUFFIX, "", text[:100])) for text in clocks):
+                return date, clock
+        return self.find(TIMES), None
+
+    def is_ticker(self, place: int) -> bool:
+        """Mostly numbers, under a name that is no part of a price bar or quote."""
+        return self._plain[place] not in _NO_INSTRUMENT and self._has_numbers(place)
+
+    def _has_numbers(self, place: int) -> bool:
+        texts = self.texts(place)
+        numbers = sum(bool(_NUMBER.fullmatch(text)) or text.lower() in NO_VALUE for text in texts)
+        return bool(self._names[place].strip()) and 2 * numbers >= len(texts)
+
+    def tickers_named_as_fields(self, places: Sequence[int]) -> list[str]:
+        """Return names such as C and LOW if the other columns show that they are tickers of a wide table."""
+        fields = {self._plain[place]: place for place in places if self._plain[place] in _FIELDS}
+        others = len(places) - len(fields)
+        doubtful = [self._names[place] for name, place in fields.items() if name not in ("vw", "n", "oi")]
+        if not fields.keys() & {"c", *_NO_INSTRUMENT} or fields.keys() & _NO_INSTRUMENT - _TICKERS_TOO:
+            return []
+        if others >= _MANY_TICKERS:
+            is_wide = True
+        elif self._are_bars(fields) or fields.keys() & {"px", "bid", "ask", "sym", "tic"}:
+            is_wide = False
+        elif all(name.isupper() for name in doubtful):
+            is_wide = others > 0 or ("low" in fields and "high" not in fields and len(places) > 1)
+        else:
+            is_wide = others > 1 and fields.keys() <= _BAR_TICKERS
+        return doubtful if is_wide and all(map(self._has_numbers, places)) else []
+
+    def _are_bars(self, fields: Mapping[str, int]) -> bool:
+        """Whether there are highs and lows, and most opens and closes lie between them."""
+        high, low = (fields.get(name, fields.get(name[0])) for name in ("high", "low"))
+        if high is None or low is None:
+            return False
+        first, last = fields.get("open", fields.get("o", low)), fields.get("c", low)
+        bars = [
+            [row[place] or "" for place in (first, high, low, last) if place < len(row)] for row in self._sample if row
+        ]
+        return 2 * sum(map(_is_bar, bars)) >= len(bars)
+
+
+EARLIEST_S: Final = 315_532_800
+_LATEST_S: Final = 4_102_444_800
+"""1980 and 2100: in no two units does one number lie between them."""
+
+
+def _unit(value: float) -> int | None:
+    """Nanoseconds of the unit in which a number is a time between 1980 and 2100."""
+    return next(
+        (unit for unit in (1, 10**3, 10**6, 10**9) if EARLIEST_S <= value * unit / 10**9 < _LATEST_S),
+        None,
+    )
+
+
+def unit_ns(lowest: float, highest: float) -> int | None:
+    """Nanoseconds in the unit of a column of Unix times; None where they are no times of one unit."""
+    low, high = _unit(lowest), _unit(highest)
+    return low if low == high else None
+
+
+def day_comes_first(first: int, second: int, separator: str, choice: str) -> bool | None:
+    """Of dates such as 02.01.2024: whether the day does; None where the file leaves it open.
+
+    `first` and `second` are the highest numbers in these places in the whole file. Dots are written between day and
+    month in that order alone.
+    """
+    if first > 12 or second > 12:
+        return first > 12
+    if choice:
+        return choice == "day-first"
+    return True if separator == "." else None

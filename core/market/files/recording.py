@@ -1,0 +1,104 @@
+"""What every format ends in: the spec and the layout of a recording."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.choices import NOTHING_WANTED, Wanted
+from core.market.errors import MarketDataError
+from core.market.events import Events, MarketData, QuoteAgreement
+from core.market.files.limits import check_instruments
+from core.market.layout import STEPS_LEAST, layout_of
+from core.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
+from core.market.units import PriceRange, tick_sizes_for, units_for
+
+_NS_PER_YEAR: Final = 365.25 * 86_400e9
+
+
+@dataclass(frozen=True, slots=True)
+class Recording:
+    """What is known of a recording before it is read; None is found out from the data."""
+
+    name: str
+    source: str
+    tick_size: float | None = None
+    lot_size: float | None = None
+    annualisation: float | None = None
+    symbol: str | None = None
+    """Of a recording whose file names no instrument."""
+    wanted: Wanted = NOTHING_WANTED
+
+    def units(
+        self,
+        symbols: Sequence[str],
+        every: Callable[[], PriceRange],
+        each: Callable[[], Sequence[PriceRange]],
+        recorded_lots: Callable[[], Sequence[float]] | None = None,
+    ) -> Instruments:
+        """Tick and lot of each instrument: as a session has them, or from all prices, those of each instrument, and
+        what its quantities are counted in. What is not needed is not asked for.
+
+        Raises MarketDataError for lots that cannot be.
+        """
+        wanted, names = self.wanted, tuple(symbols)
+        if wanted.traded is not None and wanted.traded.symbols == names:
+            return wanted.traded
+        if wanted.together:
+            prices = every()
+            tick = self.tick_size or tick_size_of_parts(prices.exact, prices.lowest, prices.highest)
+            return Instruments(names, tick, self.lot_size or min(recorded_lots() if recorded_lots else [1.0]))
+        prices = every()
+        ticks = (self.tick_size,) * len(names) if self.tick_size else tick_sizes_for(prices, each, len(names))
+        ranges = [prices] * len(names) if len(set(ticks)) == 1 else each()
+        lots = recorded_lots() if recorded_lots else [1.0] * len(names)
+        if self.lot_size:
+            wanted = replace(wanted, lots={"": self.lot_size} | dict(wanted.lots or {}))
+        try:
+            return units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
+        except ValueError as error:
+            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/market-data.md") from error
+
+
+def finish(
+    recording: Recording,
+    *,
+    symbols: Sequence[str],
+    units: Instruments | tuple[float, float],
+    ts_ns: NDArray[np.int64],
+    events: Events,
+    step_label: str,
+    step_text: str,
+    agreement: tuple[QuoteAgreement, ...] = (),
+) -> MarketData:
+    """The checked recording. `units` may be one tick and one lot for all; `step_text` is for example `1 day`.
+
+    Raises MarketDataError for a recording with too few steps or too many instruments.
+    """
+    steps = len(ts_ns)
+    each = units if isinstance(units, Instruments) else Instruments(tuple(symbols), *units)
+    if steps < STEPS_LEAST:
+        problem = f"{steps} steps are too few: the pattern library and the warm-up need {STEPS_LEAST}"
+        raise MarketDataError(recording.source, problem, "Give a longer recording", row=None)
+    check_instruments(recording.source, len(symbols))
+    count = f"{len(symbols)} instrument{'' if len(symbols) == 1 else 's'}"
+    spec = MarketSpec(
+        name=recording.name,
+        title=f"{recording.name}: {count}, {step_text} a step",
+        instruments=tuple(Instrument(index, symbol) for index, symbol in enumerate(symbols)),
+        tick_size=each.tick_size,
+        lot_size=each.lot_size,
+        steps_total=steps,
+        step_label=step_label,
+        has_depth=bool(events.depth),
+        source=recording.source,
+        annualisation=recording.annualisation or (steps - 1) * _NS_PER_YEAR / float(ts_ns[-1] - ts_ns[0]),
+        tick_sizes=each.tick_sizes,
+        lot_sizes=each.lot_sizes,
+        order_lots=each.order_lots,
+    )
+    return MarketData(spec, layout_of(steps), ts_ns, events, agreement)

@@ -1,0 +1,399 @@
+"""One file of a recording as DuckDB is told to read it: nothing is left to its guesses, which differ by version."""
+
+from __future__ import annotations
+
+import codecs
+import csv
+import io
+import json
+import re
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+
+from core.market.errors import MarketDataError
+from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, long_line
+from core.market.files.recognise import Form, Kind, Unrecognised, is_date, is_value, names_without_header, plain_name
+from core.market.files.unpack import PACKED, extract, member_names, open_unpacked, unpacked_bytes
+from core.market.sql import file_pattern, identifier, literal, with_table
+
+SUFFIXES: Final = (".parquet", ".csv", ".tsv", ".txt", ".jsonl", ".ndjson", ".json")
+_ARCHIVE: Final = ".zip"
+_PLAIN: Final = "uncompressed"
+"""DuckDB 1.4 knows `none` for CSV, not for JSON."""
+_HEAD_BYTES: Final = 1 << 18
+_HEAD_LINES_MIN: Final = 5
+"""Three rows of a header, a row of values and one that may be cut."""
+_SAMPLE_ROWS: Final = 200
+_SAMPLE_CELLS: Final = 200_000
+_SAMPLE_LETTERS: Final = 100
+_PARQUET_ROW_BYTES: Final = 16
+"""A time and a price. Run-length encoding hides rows from the sizes that a Parquet file declares."""
+_JSON_BRACKET: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[\[\]{}]')
+_JSON_GAP: Final = re.compile(r"[\s,]*")
+_JSON_REMEDY: Final = "Write one object per line, or one array of objects or of [time, open, high, low, close, volume]"
+_SEPARATORS: Final = (",", ";", "\t", "|")
+_UTF16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_OLD_CODE_PAGE: Final = "latin-1"
+"""One of dozens, and the file does not name its own: they agree on digits and plain letters alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sheet:
+    """A file, its columns by place, and its first rows."""
+
+    connection: duckdb.DuckDBPyConnection
+    label: str
+    """The file in messages, as the user named it."""
+    file: Path
+    """What is read: the same, or a copy in UTF-8."""
+    scan: str
+    """SQL with one parameter, the file."""
+    names: tuple[str, ...]
+    identifiers: tuple[str, ...]
+    types: tuple[str, ...]
+    sample: tuple[tuple[str | None, ...], ...]
+    beyond: str | None = None
+    """Identifier of a column that takes what a row has beyond the header's columns."""
+    separator: str = ""
+    """Of a text file."""
+    form: Form | None = None
+    """Where the header's rows tell it."""
+    letters_known: bool = True
+    """Otherwise all but plain letters are a guess."""
+    size_bytes: int = 0
+    """Unpacked size of a text file."""
+
+    @property
+    def is_text(self) -> bool:
+        return bool(self.separator)
+
+    def query(self, sql: str) -> duckdb.DuckDBPyConnection:
+        """Run `sql` with {} standing for the file. Raises duckdb.Error."""
+        return self.connection.execute(with_table(sql, self.scan), [file_pattern(self.file)])
+
+
+def is_recording(path: Path) -> bool:
+    """By its name; what systems leave beside files, such as `._prices.csv`, is none."""
+    return not path.name.startswith((".", "~$")) and _suffix(path) in (*SUFFIXES, _ARCHIVE) and path.is_file()
+
+
+def _suffix(path: Path) -> str:
+    suffix = path.suffix.lower()
+    return Path(path.stem).suffix.lower() if suffix in PACKED else suffix
+
+
+def stem(path: Path) -> str:
+    """The name without its endings."""
+    return Path(path.stem).stem if path.suffix.lower() in PACKED else path.stem
+
+
+def without_notes(files: Sequence[Path]) -> list[Path]:
+    """Leave out `.json` and then `.txt` files, if others remain: they often hold notes on the prices."""
+    tables = [file for file in files if _suffix(file) != ".json"] or list(files)
+    return [file for file in tables if file.suffix.lower() != ".txt"] or tables
+
+
+def open_sheet(
+    connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget | None = None
+) -> Sheet:
+    """Find a file's columns. `scratch` takes UTF-8 copies of files in another encoding, and members of archives.
+
+    Raises MarketDataError for a file that cannot be read, exceeds a limit, or has no header and unknown columns.
+    """
+    if _suffix(path) not in (*SUFFIXES, _ARCHIVE):
+        problem = "the file is neither .parquet nor .csv, .tsv, .txt, .json or .jsonl, plain or as .gz, .zst or .zip"
+        raise MarketDataError(path, problem, "Save it as one of them; pandas does with to_parquet or to_csv")
+    try:
+        path.open("rb").close()
+    except OSError as error:
+        remedy = "Change its permissions, or give another file"
+        raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
+    budget = budget or UnpackBudget(path.stat().st_size)
+    file = extract(path, _only_member(path), scratch, budget) if _suffix(path) == _ARCHIVE else path
+    try:
+        is_parquet = _suffix(file) == ".parquet"
+        sheet = _parquet(connection, file, budget) if is_parquet else _text(connection, file, scratch, budget)
+        return replace(sheet, label=str(path))
+    except (Unrecognised, MarketDataError) as error:
+        raise MarketDataError(path, error.problem, error.remedy, column=error.column) from error
+    except UnicodeError as error:
+        raise MarketDataError(path, f"the file cannot be read: {error}", "Give a file in UTF-8") from error
+    except (duckdb.Error, csv.Error, OSError, EOFError) as error:
+        raise unreadable(path, error) from error
+
+
+def unreadable(path: str | Path, error: Exception) -> MarketDataError:
+    """Turn an error of DuckDB or of a decompressor into a refusal of one line."""
+    text = str(error)
+    if "Maximum line size" in text or "maximum_object_size" in text:
+        return long_line(path)
+    problem = f"the file cannot be read: {text.partition(chr(10))[0][:300]}"
+    is_encoding = "unicode" in problem.lower() or "utf" in problem.lower()
+    return MarketDataError(path, problem, "Give a file in UTF-8" if is_encoding else "Check that it is intact")
+
+
+def _is_array(head: bytes) -> bool:
+    """A JSON array needs no line ends."""
+    return head.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"[")
+
+
+def _only_member(path: Path) -> str:
+    names = [name for name in member_names(path) if _suffix(Path(name)) in SUFFIXES]
+    names = [name for name in names if _suffix(Path(name)) != ".json"] or names
+    if len(names) != 1:
+        raise MarketDataError(path, f"it has {len(names)} recordings, not one", "Unpack it and give the folder")
+    return names[0]
+
+
+def check_parquet_size(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBudget) -> None:
+    """Take what a Parquet file unpacks to from the budget. Raises MarketDataError."""
+    groups = (
+        "SELECT sum(total_uncompressed_size) AS size, max(row_group_num_rows) AS height, max(num_values) AS longest "
+        "FROM parquet_metadata(?) GROUP BY row_group_id"
+    )
+    sql = f"SELECT sum(greatest(size, {_PARQUET_ROW_BYTES}::HUGEINT * greatest(height, longest), 0)) FROM ({groups})"
+    try:
+        size = connection.execute(sql, [file_pattern(path)]).fetchall()[0][0]
+    except (duckdb.Error, UnicodeDecodeError) as error:
+        raise unreadable(path, error) from error
+    budget.spend(path, int(size or 0), is_text=False)
+
+
+def is_nested(kind: str) -> bool:
+    """Whether a DuckDB type holds several values, as a list does."""
+    return kind.endswith("]") or kind.startswith(("STRUCT", "MAP", "UNION", "VARIANT"))
+
+
+def _parquet(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBudget) -> Sheet:
+    scan, parameter = "read_parquet(?)", [file_pattern(path)]
+    described = connection.execute(f"DESCRIBE SELECT * FROM {scan}", parameter).fetchall()
+    check_columns(path, len(described))
+    check_parquet_size(connection, path, budget)
+    names, types = (tuple(str(row[part]) for row in described) for part in (0, 1))
+    identifiers = tuple(map(identifier, names))
+    texts = ", ".join(
+        "'[...]'" if is_nested(kind) else f"left(CAST({column} AS VARCHAR), {_SAMPLE_LETTERS})"
+        for column, kind in zip(identifiers, types, strict=True)
+    )
+    rows = min(_SAMPLE_ROWS, _SAMPLE_CELLS // len(names))
+    sample = connection.execute(f"SELECT {texts} FROM (FROM {scan} LIMIT {rows})", parameter).fetchall()
+    return Sheet(connection, str(path), path, scan, names, identifiers, types, tuple(sample))
+
+
+def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget) -> Sheet:
+    file, packing = path, PACKED.get(path.suffix.lower(), _PLAIN)
+    head, is_cut = _head(path)
+    size = unpacked_bytes(path, budget, has_lines=not _is_array(head))
+    head = head.removesuffix(b"\r")  # its other half may be cut off
+    returns, pairs = head.count(b"\r"), head.count(b"\r\n")
+    one_line_end = returns == pairs and pairs in (0, head.count(b"\n"))
+    encoding = _encoding(head)
+    no_header = head.startswith(codecs.BOM_UTF8) and head[3:4] in b"[{0123456789"
+    if encoding != "utf-8-sig" or no_header or not one_line_end:
+        # DuckDB reads neither another encoding nor line ends of several kinds, nor a mark before values
+        file, packing = Path(tempfile.mkdtemp(dir=scratch)) / "utf8.csv", _PLAIN
+        with open_unpacked(path) as old, file.open("w", encoding="utf-8", newline="\n") as new:
+            shutil.copyfileobj(io.TextIOWrapper(old, encoding), new)
+        head, is_cut = _head(file)
+    text = codecs.getincrementaldecoder("utf-8-sig")().decode(head)
+    lines = text.splitlines()
+    if is_cut and len(lines) > 1:
+        del lines[-1]  # it may be cut
+    if text.lstrip().startswith("["):
+        sheet = _json_array(connection, path, file, packing, text, is_cut=is_cut)
+    elif text.lstrip().startswith("{") or _suffix(path) in (".json", ".jsonl", ".ndjson"):
+        sheet = _json_lines(connection, path, file, packing, lines)
+    else:
+        sheet = replace(_separated(connection, path, file, packing, lines), letters_known=encoding != _OLD_CODE_PAGE)
+    return replace(sheet, size_bytes=size)
+
+
+def _head(path: Path) -> tuple[bytes, bool]:
+    """Return the first lines of a text file, and whether more may follow. Raises MarketDataError for a long line."""
+    with open_unpacked(path) as stream:
+        head = piece = stream.read(_HEAD_BYTES)
+        if _is_array(head):
+            return head, len(piece) == _HEAD_BYTES
+        while len(piece) == _HEAD_BYTES and max(head.count(b"\n"), head.count(b"\r")) < _HEAD_LINES_MIN:
+            head += (piece := stream.read(_HEAD_BYTES))
+            if max(map(len, head.splitlines())) > LINE_BYTES_MAX:
+                raise long_line(path)
+    return head, len(piece) == _HEAD_BYTES
+
+
+def _encoding(head: bytes) -> str:
+    if head.startswith(_UTF16):
+        return "utf-16"
+    try:
+        codecs.getincrementaldecoder("utf-8")().decode(head)
+    except UnicodeDecodeError:
+        return _OLD_CODE_PAGE
+    return "utf-8-sig"
+
+
+def _text_columns(identifiers: Sequence[str]) -> str:
+    return "{" + ", ".join(f"{column}: 'VARCHAR'" for column in identifiers) + "}"
+
+
+def _check_nesting(text: str) -> None:
+    """Python's JSON parser recurses once for each level."""
+    depth = 0
+    for token in _JSON_BRACKET.findall(text):
+        depth += (token in "[{") - (token in "]}")
+        if depth > NESTING_MAX:
+            raise Unrecognised(f"its JSON is nested deeper than the limit of {NESTING_MAX} levels", _JSON_REMEDY)
+
+
+def _json_lines(
+    connection: duckdb.DuckDBPyConnection, path: Path, file: Path, packing: str, lines: Sequence[str]
+) -> Sheet:
+    rows = []
+    for number, line in enumerate(lines[:_SAMPLE_ROWS], 1):
+        _check_nesting(line)
+        try:
+            rows += [json.loads(line, parse_float=str, parse_int=str)] if line.strip() else []
+        except json.JSONDecodeError as error:
+            raise Unrecognised(f"line {number} is not a JSON object: {error.msg}", _JSON_REMEDY) from error
+    return _json_objects(connection, path, file, f"format = 'newline_delimited', compression = '{packing}'", rows)
+
+
+def _json_objects(
+    connection: duckdb.DuckDBPyConnection, path: Path, file: Path, options: str, rows: Sequence[Any]
+) -> Sheet:
+    if not all(isinstance(row, dict) for row in rows):
+        raise Unrecognised("a row is not a JSON object", _JSON_REMEDY)
+    names = tuple(dict.fromkeys(name for row in rows for name in row))
+    if not names:
+        raise Unrecognised("the file is empty", _JSON_REMEDY)
+    check_columns(path, len(names))
+    if any(not name or re.search(r"[\x00\ud800-\udfff]", name) for name in names):
+        raise Unrecognised("a JSON key is empty or is not valid text", "Rename it")
+    identifiers = tuple(map(identifier, names))
+    scan = f"read_json(?, {options}, columns = {_text_columns(identifiers)})"
+    sample = tuple(tuple(None if (v := row.get(name)) is None else str(v) for name in names) for row in rows)
+    types = ("VARCHAR",) * len(names)
+    return Sheet(connection, str(path), file, scan, names, identifiers, types, sample, separator="{")
+
+
+def _json_array(
+    connection: duckdb.DuckDBPyConnection, path: Path, file: Path, packing: str, text: str, *, is_cut: bool
+) -> Sheet:
+    """Open one array of objects, or of arrays such as freqtrade's and ccxt's bars."""
+    _check_nesting(text)
+    decoder, at = json.JSONDecoder(parse_float=str, parse_int=str), text.index("[") + 1
+    rows: list[Any] = []
+    while len(rows) < _SAMPLE_ROWS:
+        gap = _JSON_GAP.match(text, at)
+        at = gap.end() if gap else at
+        if text.startswith("]", at):
+            break
+        try:
+            row, at = decoder.raw_decode(text, at)
+        except json.JSONDecodeError as error:
+            if is_cut and rows:
+                break
+            raise Unrecognised(f"the file is not a JSON array of rows: {error}", _JSON_REMEDY) from error
+        rows.append(row)
+    options = f"format = 'array', compression = '{packing}'"
+    if not rows or not all(isinstance(row, list) and row for row in rows):
+        return _json_objects(connection, path, file, options, rows)
+    cells = [["" if cell is None else str(cell) for cell in row] for row in rows]
+    names = names_without_header(cells)
+    if names is None:
+        raise Unrecognised("its arrays are neither bars nor freqtrade's trades", _JSON_REMEDY)
+    check_columns(path, len(names))
+    identifiers = tuple(f"c{place}" for place in range(len(names)))
+    columns = ", ".join(f"cells[{place}] AS {column}" for place, column in enumerate(identifiers, 1))
+    scan = f"(SELECT {columns} FROM read_json(?, {options}, records = false, columns = {{cells: 'VARCHAR[]'}}))"
+    sample = tuple(tuple(cell or None for cell in row) for row in cells)
+    types = ("VARCHAR",) * len(names)
+    return Sheet(connection, str(path), file, scan, tuple(names), identifiers, types, sample, separator="{")
+
+
+def _separated(
+    connection: duckdb.DuckDBPyConnection, path: Path, file: Path, packing: str, lines: Sequence[str]
+) -> Sheet:
+    declared = lines[0][4:] if lines and lines[0].lower().startswith("sep=") else ""
+    separator = declared if declared in _SEPARATORS else _separator(lines)
+    rows = list(csv.reader(lines[:_SAMPLE_ROWS], delimiter=separator))
+    top = _top(rows, 1 if declared else 0)
+    header = rows[top] if rows else []
+    if len(header) < 2:
+        raise Unrecognised("the file has no columns of prices", "Give a recording, such as date,instrument,close")
+    check_columns(path, len(header))
+    form, names, first = None, header, top + 1
+    if any(header) and (is_value(header[0]) or is_date(header[1].strip())):
+        found = names_without_header(rows[top:])
+        if found is None:
+            raise Unrecognised(
+                "the file has no header", "Add a first line that names the columns, such as date,instrument,close"
+            )
+        names, first = found, top
+    elif (stacked := _stacked(rows[top:])) is not None:
+        form, names, first = *stacked[:2], top + stacked[2]
+    identifiers = tuple(f"c{place}" for place in range(len(names) + 1))
+    scan = (
+        f"read_csv(?, columns = {_text_columns(identifiers)}, auto_detect = false, header = false, skip = {first}, "
+        f"delim = {literal(separator)}, quote = '\"', escape = '\"', null_padding = true, compression = '{packing}')"
+    )
+    sample = tuple(tuple(cell or None for cell in row) for row in rows[first:])
+    types = ("VARCHAR",) * len(names)
+    return Sheet(
+        *(connection, str(path), file, scan, tuple(names), identifiers[:-1], types, sample),
+        beyond=identifiers[-1],
+        separator=separator,
+        form=form,
+    )
+
+
+def _separator(lines: Sequence[str]) -> str:
+    """The one that cuts most of the first lines into the same number of columns, two or more."""
+    best, most = ",", 0
+    for separator in _SEPARATORS:
+        try:
+            widths = Counter(len(row) for row in csv.reader(lines[:50], delimiter=separator) if row)
+        except csv.Error:
+            continue  # cut by the wrong separator, a long line is one field beyond the module's limit
+        width, count = max(widths.items(), key=lambda item: item[1], default=(0, 0))
+        # a decimal comma cuts too, so the header has to agree
+        agrees = any(len(row) == width and not is_value(row[-1]) for row in csv.reader(lines[:10], delimiter=separator))
+        score = count * (2 if agrees else 1) if width > 1 else 0
+        if score > most:
+            best, most = separator, score
+    return best
+
+
+def _top(rows: Sequence[Sequence[str]], start: int) -> int:
+    """Where the header is: below titles and empty rows."""
+    widths = Counter(len(row) for row in rows[start:] if any(row))
+    width = max(widths, key=lambda width: widths[width], default=0)
+    for place, row in enumerate(rows[start:], start):
+        if len(row) >= max(2, width - 1) and sum(map(bool, row)) >= min(2, width) and not row[0].startswith("#"):
+            return place
+    return start
+
+
+def _stacked(rows: Sequence[Sequence[str]]) -> tuple[Form, list[str], int] | None:
+    """yfinance's header: a row of fields, a row of tickers (or the other way round), perhaps one that says `Date`.
+
+    The form, the columns' names and how many rows the header has.
+    """
+    if len(rows) < 3 or is_value(rows[1][0] if rows[1] else "0") or len(rows[0]) != len(rows[1]):
+        return None
+    first, second = rows[0][1:], rows[1][1:]
+    fields, tickers = (first, second) if "close" in map(plain_name, first) else (second, first)
+    plain = [plain_name(field) for field in fields]
+    wanted = "adj_close" if "adj_close" in plain else "close"
+    if wanted not in plain or not all(tickers) or any(is_value(cell) for cell in tickers):
+        return None
+    height = 3 if rows[2] and not is_value(rows[2][0]) and not any(rows[2][1:]) else 2
+    names = [ticker if field == wanted else f"{field} {ticker}" for field, ticker in zip(plain, tickers, strict=True)]
+    prices = tuple(place for place, field in enumerate(plain, 1) if field == wanted)
+    return Form(Kind.WIDE, 0, prices=prices), ["Date", *names], height

@@ -1,0 +1,57 @@
+"""What was understood of the user's own recording, in one short paragraph."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from core.market.events import MarketData, PanelEvents
+from core.market.files.calendars import named, splits
+from core.market.files.reader import Prices
+from core.market.files.recognise import Kind
+
+_SHARE_MOST: Final = 0.02
+"""Of the cash: positions are some hundredths of it, and they are built up and changed in parts."""
+_FIXED_POINT_LEAST: Final = 1e8
+"""Whole prices from here on are more likely units of a billionth."""
+
+
+def unaffordable(data: MarketData, cash: float) -> str:
+    """Names the instruments of which so much cash buys few orders or none; empty where there are none."""
+    spec = data.spec
+    least = spec.price(data.events.closes(data.layout.first_trading_row, data.layout.first_trading_row + 1))[0]
+    least *= spec.quantity(np.array(spec.order_lots))
+    dear = [f"{name} {cost:,.0f}" for name, cost in zip(spec.symbols, least, strict=True) if cost > _SHARE_MOST * cash]
+    if not dear:
+        return ""
+    return (
+        f"The smallest order costs so much that {cash:,.0f} of cash allow few or none: {named(dear)}; raise "
+        "starting_cash, or lower lot_sizes"
+    )
+
+
+def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> str:
+    """Form, instruments, span, step and price column; then what was left out, and what looks wrong."""
+    first, spec = files[0], data.spec
+    column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
+    count = f"{len(files)} files, " if len(files) > 1 else ""
+    span = " to ".join(str(np.datetime64(int(data.ts_ns[row]), "ns").astype("datetime64[s]")) for row in (0, -1))
+    step = spec.title.rsplit(", ", 1)[-1]
+    sentences = [
+        f"{count}{first.kind.value} of {named(spec.symbols)}{column}",
+        f"{spec.steps_total} steps, {step}, from {span.replace('T', ' ')} UTC",
+        *dict.fromkeys(text for prices in files for text in prices.said),
+        *said,
+    ]
+    if isinstance(data.events, PanelEvents):
+        jumps = splits(data.ts_ns, spec.symbols, data.events.close)
+        if jumps:
+            sentences.append(
+                f"these jumps look like splits: {named(jumps)}; name a column of adjusted prices by price="
+            )
+    closes = data.closes(0, min(spec.steps_total, 1000))
+    if min(spec.tick_sizes) >= 1.0 and closes.min() >= _FIXED_POINT_LEAST:
+        sentences.append("prices this large look like units of a billionth; unit=1e-9 reads them so")
+    return ". ".join(sentence[0].upper() + sentence[1:] for sentence in sentences) + "."

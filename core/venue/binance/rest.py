@@ -1,0 +1,355 @@
+"""Binance Spot's REST API over the same requests as the WebSocket API: `/api/v3/…`.
+
+Source: Binance Spot API documentation, "REST API", "Request security": the key travels in the header X-MBX-APIKEY, the
+signature is HMAC-SHA256 over the query string and, right behind it, the body, both as sent but without the signature.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, cast
+from urllib.parse import parse_qsl
+
+from core.protocols.credentials import PREFIX, is_signature
+from core.protocols.websocket import PATH
+from core.venue import rejects
+from core.venue.binance.api import ORDER_METHODS, SpotApi
+from core.venue.binance.responses import as_json
+from core.venue.faults import Fate, FaultSource
+from core.venue.rejects import VenueReject
+from net.transport.http import origin_form
+
+ROUTES: Final[Mapping[tuple[str, str], str]] = {
+    ("GET", "ping"): "ping",
+    ("GET", "time"): "time",
+    ("GET", "exchangeInfo"): "exchangeInfo",
+    ("GET", "depth"): "depth",
+    ("GET", "trades"): "trades.recent",
+    ("GET", "aggTrades"): "trades.aggregate",
+    ("GET", "ticker/bookTicker"): "ticker.book",
+    ("GET", "historicalTrades"): "trades.historical",
+    ("GET", "klines"): "klines",
+    ("GET", "uiKlines"): "uiKlines",
+    ("GET", "avgPrice"): "avgPrice",
+    ("GET", "ticker/24hr"): "ticker.24hr",
+    ("GET", "ticker/tradingDay"): "ticker.tradingDay",
+    ("GET", "ticker/price"): "ticker.price",
+    ("GET", "ticker"): "ticker",
+    ("POST", "order"): "order.place",
+    ("POST", "order/test"): "order.test",
+    ("DELETE", "order"): "order.cancel",
+    ("DELETE", "openOrders"): "openOrders.cancelAll",
+    ("GET", "order"): "order.status",
+    ("PUT", "order/amend/keepPriority"): "order.amend.keepPriority",
+    ("GET", "openOrders"): "openOrders.status",
+    ("GET", "allOrders"): "allOrders",
+    ("GET", "myTrades"): "myTrades",
+    ("GET", "account"): "account.status",
+    ("GET", "account/commission"): "account.commission",
+    ("GET", "rateLimit/order"): "account.rateLimits.orders",
+    ("POST", "replay/advance"): "replay.advance",
+    ("GET", "replay/times"): "replay.times",
+}
+"""Method and path to the name of the same request in the WebSocket API."""
+
+
+class RestServer:
+    """Serves one `SpotApi` over HTTP."""
+
+    def __init__(
+        self,
+        api: SpotApi,
+        publish: Callable[[], None],
+        faults: FaultSource,
+        clock_ms: Callable[[], int],
+    ) -> None:
+        """`publish` journals and tells what happened before an answer leaves."""
+        self._api = api
+        self._publish = publish
+        self._faults = faults
+        self._clock_ms = clock_ms
+        self._server: asyncio.Server | None = None
+        self._connections: set[HttpConnection] = set()
+
+    async def start(self, host: str, port: int) -> int:
+        """Listen. Returns the port taken. Raises OSError where it is in use."""
+        self._server = await asyncio.get_running_loop().create_server(self.accept, host, port)
+        bound: int = self._server.sockets[0].getsockname()[1]
+        return bound
+
+    async def stop(self) -> None:
+        """Close every connection and the port."""
+        if self._server is not None:
+            self._server.close()
+        for connection in list(self._connections):
+            connection.close()
+        if self._server is not None:
+            await self._server.wait_closed()
+
+    def accept(self, websocket: Callable[[], asyncio.Protocol] | None = None) -> HttpConnection:
+        """The protocol of a new connection; `websocket` makes the one that it goes on with where a client asks so."""
+        upgrade = None if websocket is None else lambda path: self._refusal(path) or websocket()
+        connection = HttpConnection(self._answer_or_not, self._faults, self._connections.discard, upgrade)
+        self._connections.add(connection)
+        return connection
+
+    def _refusal(self, path: str) -> HttpAnswer | None:
+        """The answer to a client that may open no WebSocket now."""
+        if self._api.limits is None:
+            return None
+        now_ms = self._clock_ms()
+        try:
+            self._api.limits.connection(now_ms)
+            if path == PATH:
+                self._api.charge("connect", {}, now_ms)
+        except VenueReject as reject:
+            return _refused(reject, now_ms)
+        return None
+
+    def _answer_or_not(self, request: RestRequest) -> HttpAnswer | Fate:
+        """The answer, or the fate of a request that is harmed on purpose and gets none."""
+        fate = self._faults.fate()
+        if not fate.acts:
+            return fate
+        answer = self._answer(request)
+        return answer if fate.answers else fate
+
+    def answer(self, request: RestRequest) -> tuple[int, bytes]:
+        """Status and JSON. Never raises for anything that a client can send."""
+        return self._answer(request)[:2]
+
+    def _answer(self, request: RestRequest) -> HttpAnswer:
+        self._api.times.request()
+        now_ms, method = self._clock_ms(), _method(request)
+        answer: HttpAnswer
+        try:
+            result = self._dispatch(request, method, now_ms)
+            answer = 200, as_json(result), {}
+        except VenueReject as reject:
+            answer = _refused(reject, now_ms)
+        self._publish()
+        if self._api.limits is None:
+            return answer
+        status, body, headers = answer
+        return status, body, {**headers, **self._api.limits.headers(method in ORDER_METHODS and status == 200, now_ms)}
+
+    def _dispatch(self, request: RestRequest, method: str | None, now_ms: int) -> Any:
+        sent = request.query, request.body.decode("latin-1")
+        params = _parameters(sent[1]) | _parameters(sent[0])
+        self._api.charge(method or "", params, now_ms)
+        if method is None:
+            raise VenueReject(
+                rejects.UNSUPPORTED, f"This operation is not supported: {request.method} {request.path[:100]}", 404
+            )
+        if self._api.is_public(method):
+            return self._api.public(method, params, now_ms)
+        key = request.headers.get("x-mbx-apikey", "")
+        owner = self._api.owner(key, params, now_ms, lambda secret: _is_signed(secret, sent, params))
+        return self._api.signed(method, params, owner, now_ms)
+
+
+def _refused(reject: VenueReject, now_ms: int) -> HttpAnswer:
+    headers = {}
+    if reject.retry_at_ms is not None:
+        headers["Retry-After"] = str(max(1, -((now_ms - reject.retry_at_ms) // 1_000)))
+    return reject.status, as_json({"code": reject.code, "msg": reject.message}), headers
+
+
+def _method(request: RestRequest) -> str | None:
+    """What is asked for, by its name in the WebSocket API; None for something that there is not."""
+    if not request.path.startswith(PREFIX):
+        return None
+    return ROUTES.get((request.method, request.path.removeprefix(PREFIX)))
+
+
+def _parameters(sent: str) -> dict[str, str]:
+    try:
+        pairs = parse_qsl(sent, keep_blank_values=True, strict_parsing=bool(sent), max_num_fields=64)
+    except ValueError:
+        raise VenueReject(rejects.UNKNOWN_ERROR, "Parameters are no name=value pairs.") from None
+    return dict(pairs)
+
+
+def _is_signed(secret: str, sent: tuple[str, str], params: Mapping[str, str]) -> bool:
+    """Whether query string and body are signed."""
+    payload = "".join("&".join(pair for pair in part.split("&") if not pair.startswith("signature=")) for part in sent)
+    return is_signature(secret, payload.encode("latin-1"), params.get("signature", ""))
+
+
+# A small HTTP/1.1 server for REST: requests of known length, answers in order, connections kept alive.
+#
+# Source: RFC 9112. It refuses what clients of an exchange do not use: chunked bodies, upgrades, and pipelining of more
+# than `PIPELINED_MAX` requests.
+
+HEAD_BYTES_MAX: Final = 16_384
+
+BODY_BYTES_MAX: Final = 65_536
+
+PIPELINED_MAX: Final = 64
+
+_REASONS: Final = {
+    200: "OK",
+    400: "Bad Request",
+    401: "Unauthorized",
+    403: "Forbidden",
+    404: "Not Found",
+    418: "I'm a teapot",
+    429: "Too Many Requests",
+}
+
+HttpAnswer = tuple[int, bytes, Mapping[str, str]]
+"""Status, JSON and further headers."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestRequest:
+    """One request. Header names in lower case."""
+
+    method: str
+    path: str
+    query: str
+    headers: Mapping[str, str]
+    body: bytes
+
+
+class HttpError(ValueError):
+    """Bytes that are no request which we serve; the connection is closed after saying so."""
+
+
+class HttpParser:
+    """Bytes in, requests out."""
+
+    def __init__(self, *, upgrades: bool = False) -> None:
+        """With `upgrades`, a request for a WebSocket is none of ours: it and all behind it go to `upgrade`."""
+        self._buffer = bytearray()
+        self._upgrades = upgrades
+        self.upgrade = b""
+
+    def feed(self, data: bytes) -> list[RestRequest]:
+        """Every request that is whole by now. Raises HttpError."""
+        self._buffer += data
+        found = []
+        while (request := self._next()) is not None:
+            found.append(request)
+            if len(found) > PIPELINED_MAX:
+                raise HttpError("too many requests at once")
+        return found
+
+    def _next(self) -> RestRequest | None:
+        end = self._buffer.find(b"\r\n\r\n")
+        if end < 0:
+            if len(self._buffer) > HEAD_BYTES_MAX:
+                raise HttpError("the head of the request is too large")
+            return None
+        line, *rest = self._buffer[:end].decode("latin-1").split("\r\n")
+        parts = line.split(" ")
+        if len(parts) != 3 or not parts[2].startswith("HTTP/1."):
+            raise HttpError("no HTTP/1.1 request")
+        headers = {}
+        for header in rest:
+            name, colon, value = header.partition(":")
+            if not colon:
+                raise HttpError(f"no header: {header[:60]!r}")
+            headers[name.strip().lower()] = value.strip()
+        if self._upgrades and headers.get("upgrade", "").lower() == "websocket":
+            self.upgrade = bytes(self._buffer)
+            return None
+        length = headers.get("content-length", "0")
+        if "transfer-encoding" in headers or not length.isdecimal() or int(length) > BODY_BYTES_MAX:
+            raise HttpError("the body must have a Content-Length, of 64 kB at most")
+        whole = end + 4 + int(length)
+        if len(self._buffer) < whole:
+            return None
+        body = bytes(self._buffer[end + 4 : whole])
+        del self._buffer[:whole]
+        path, _, query = origin_form(parts[1]).partition("?")
+        return RestRequest(parts[0], path, query, headers, body)
+
+
+def response(status: int, body: bytes, headers: Mapping[str, str] | None = None, *, close: bool = False) -> bytes:
+    """A JSON answer."""
+    reason = _REASONS.get(status, "Error")
+    end = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
+    end += "Connection: close\r\n" if close else ""
+    head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n{end}\r\n"
+    return head.encode() + body
+
+
+class HttpConnection(asyncio.Protocol):
+    """One client's connection."""
+
+    def __init__(
+        self,
+        answer: Callable[[RestRequest], HttpAnswer | Fate],
+        faults: FaultSource,
+        closed: Callable[[HttpConnection], None],
+        upgrade: Callable[[str], asyncio.Protocol | HttpAnswer] | None = None,
+    ) -> None:
+        """`answer` gives the answer to a request, or the fate of one that gets no answer: the link is cut, or
+        silent from then on (a later answer would be taken for the lost one's)."""
+        self._answer = answer
+        self._closed = closed
+        self._upgrade = upgrade
+        self._parser = HttpParser(upgrades=upgrade is not None)
+        self._transport: asyncio.Transport | None = None
+        self._send = faults.delayed(self._write).send
+        self._is_silent = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for request in self._parser.feed(data):
+                if self._is_silent:
+                    return
+                self._take(request)
+        except HttpError as error:
+            self._write(response(400, b'{"code":-1000,"msg":"%b"}' % str(error).encode(), close=True))
+            if self._transport is not None:
+                self._transport.close()
+        if self._parser.upgrade and self._upgrade is not None and self._transport is not None:
+            self._go_on(self._transport, self._upgrade, self._parser.upgrade)
+
+    def _go_on(
+        self, transport: asyncio.Transport, upgrade: Callable[[str], asyncio.Protocol | HttpAnswer], data: bytes
+    ) -> None:
+        """As a WebSocket, which is another protocol on the same connection."""
+        path = data.split(b" ", 2)[1].decode("latin-1").partition("?")[0]
+        protocol = upgrade(path)
+        if isinstance(protocol, tuple):
+            self._write(response(*protocol, close=True))
+            transport.close()
+            return
+        self.connection_lost(None)
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+        protocol.data_received(data)
+
+    def _take(self, request: RestRequest) -> None:
+        if "origin" in request.headers:  # no page in a browser may talk to a venue on loopback
+            self._send(response(403, b'{"code":0,"msg":"no browsers"}'))
+            return
+        answer = self._answer(request)
+        if not isinstance(answer, Fate):
+            self._send(response(*answer))
+            return
+        self._is_silent = True
+        if answer.cuts and self._transport is not None:
+            self._transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._transport = None
+        self._closed(self)
+
+    def close(self) -> None:
+        if self._transport is not None:
+            self._transport.close()
+
+    def _write(self, data: bytes) -> None:
+        if self._transport is not None and not self._transport.is_closing():
+            self._transport.write(data)

@@ -1,0 +1,285 @@
+"""The venue's WebSocket server: connections, the journal before each answer, pushed events."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+from websockets.server import ServerProtocol
+
+from core.protocols.websocket import PATH, REQUEST_BYTES_MAX, WebSocketConnection
+from core.venue.binance.api import ApiSession, SpotApi, is_new_order, timed_out
+from core.venue.binance.public_market import PublicMarket
+from core.venue.binance.streams import MarketStreams
+from core.venue.exchange import Happened
+from core.venue.faults import CUT_REASON, FaultSource
+from core.venue.journal import JournalError, VenueJournal
+from core.venue.settings import ConnectionRules
+
+STREAMS_PATH: Final = "/ws"
+"""Market streams; the name of one may follow, as in `/ws/btcusdt@trade`."""
+COMBINED_PATH: Final = "/stream"
+"""The same, each event with the name of its stream."""
+CONNECTIONS_MAX: Final = ConnectionRules().connections_max
+ENGINE_TIMEOUT_S: Final = 10.0
+"""How long the exchange waits for its matching engine."""
+
+
+def unix_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class _Client:
+    """One WebSocket connection and its session."""
+
+    def __init__(self, faults: FaultSource, connection: WebSocketConnection) -> None:
+        self.session = ApiSession(
+            shows_limits="returnRateLimits=false" not in connection.requested_query, opened_ms=unix_ms()
+        )
+        writer = faults.delayed(connection.send, connection.abort)
+        self.send, self._stop = writer.send, writer.stop
+        self.timers: list[asyncio.TimerHandle] = []
+        self.pinging: asyncio.TimerHandle | None = None
+        self.second, self.messages = 0, 0
+        """Messages of the running second."""
+
+    def stop(self) -> None:
+        self._stop()
+        for timer in (*self.timers, self.pinging):
+            if timer is not None:
+                timer.cancel()
+
+
+class VenueServer:
+    """Serves one `SpotApi` on a TCP port."""
+
+    def __init__(
+        self,
+        api: SpotApi,
+        journal: VenueJournal,
+        faults: FaultSource,
+        clock_ms: Callable[[], int] = unix_ms,
+        rules: ConnectionRules | None = None,
+        market: PublicMarket | None = None,
+    ) -> None:
+        self._api = api
+        self._journal = journal
+        self._faults = faults
+        self._clock_ms = clock_ms
+        self._rules = rules or ConnectionRules()
+        self.streams = MarketStreams(api.exchange, api.answers, clock_ms, market)
+        self._clients: dict[WebSocketConnection, _Client] = {}
+        self._connections: set[WebSocketConnection] = set()
+        self._server: asyncio.Server | None = None
+        self.on_unlinked: Callable[[int], None] = lambda owner: None
+        """Told which account lost a link that it subscribed on."""
+        self.on_failed: Callable[[JournalError], None] = lambda failure: None
+        """Told once, when something happened that the journal does not hold: the venue must end."""
+        self._failure: JournalError | None = None
+        self._listeners: list[Callable[[list[Happened]], None]] = []
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    async def start(self, host: str, port: int, accept: Callable[[], asyncio.Protocol] | None = None) -> int:
+        """Listen; `accept` makes the protocol of a new connection, by default `self.accept`. Returns the port taken.
+
+        Raises OSError where it is in use.
+        """
+        loop = self._loop = asyncio.get_running_loop()
+        self._server = await loop.create_server(accept or self.accept, host, port)
+        bound: int = self._server.sockets[0].getsockname()[1]
+        return bound
+
+    async def stop(self) -> None:
+        """Close every connection and the port; no checkpoint is begun from now on."""
+        self._loop = None
+        if self._server is not None:
+            self._server.close()
+        for connection in list(self._connections):
+            connection.close("the venue stops")
+        if self._server is not None:
+            await self._server.wait_closed()
+
+    async def shut_down(self) -> None:
+        """Announce it, and cut every connection after the notice; new ones are taken all the while."""
+        before = list(self._clients)
+        self.announce_shutdown()
+        await asyncio.sleep(self._rules.shutdown_notice_s)
+        for connection in before:
+            connection.close("the server was shut down")
+
+    def announce_shutdown(self) -> None:
+        """Tell every connection that it will be cut."""
+        now_ms = self._clock_ms()
+        self.streams.announce_shutdown(now_ms)
+        told = msgspec.json.encode({"event": {"e": "serverShutdown", "E": now_ms}})
+        for connection, client in self._clients.items():
+            if connection.requested_path == PATH:
+                client.send(told)
+
+    def accept(self) -> WebSocketConnection:
+        """The protocol of a new connection."""
+        # origins=[None]: no page in a browser may talk to a venue on loopback.
+        protocol = ServerProtocol(origins=[None], max_size=REQUEST_BYTES_MAX)
+        connection = WebSocketConnection(protocol, self, PATH, STREAMS_PATH, COMBINED_PATH)
+        self._connections.add(connection)
+        return connection
+
+    def owners(self) -> set[int]:
+        """Accounts with a link that they subscribed on."""
+        found = (client.session.subscribed for client in self._clients.values())
+        return {owner for owner in found if owner is not None}
+
+    def add_listener(self, listener: Callable[[list[Happened]], None]) -> None:
+        """Another front end: it hears what happened once that is in the journal."""
+        self._listeners.append(listener)
+
+    def publish(self) -> None:
+        """Journal what happened, then tell the subscribers. Called before any answer that depends on it leaves.
+
+        Raises JournalError where the journal does not take it, and from then on always: what the exchange then holds in
+        memory never was, so nobody may be told of it, not even in answer to a question.
+        """
+        if self._failure is not None:
+            raise self._failure
+        # Telling may quote a book anew, and so fill an order that rests there.
+        while happened := self._api.exchange.take_happened():
+            self._write(happened)
+            self._api.times.journalled()
+            self.streams.published(happened)
+            for listener in self._listeners:
+                listener(happened)
+            subscribers = [client for client in self._clients.values() if client.session.subscribed is not None]
+            for item in happened if subscribers else ():
+                self._push(item, subscribers)
+        self._api.times.journalled()  # of a request that changed nothing, such as an order that was refused
+        if self._loop is not None and self._api.exchange.is_checkpoint_due:
+            self._loop.call_soon(self._checkpoint)  # behind the answer, which need not wait for it
+
+    def _write(self, happened: list[Happened]) -> None:
+        try:
+            self._journal.append([item.event for item in happened])
+        except JournalError as failure:
+            self.fail(failure)
+            raise
+
+    def _checkpoint(self) -> None:
+        if self._loop is None or self._failure is not None or not self._api.exchange.is_checkpoint_due:
+            return
+        try:
+            self._api.exchange.checkpoint(self._journal.position)
+        except JournalError as failure:
+            self.fail(failure)
+
+    def fail(self, failure: JournalError) -> None:
+        """The journal or the archive cannot be used any more: nothing is answered from here on."""
+        self._failure = failure
+        self.on_failed(failure)
+
+    def abort_links(self, reason: str) -> None:
+        """Cut every connection now."""
+        for connection in list(self._connections):
+            connection.abort(reason)
+
+    def _push(self, item: Happened, subscribers: list[_Client]) -> None:
+        report = self._api.answers.execution_report(item)
+        if report is None or item.order is None:
+            return
+        data = msgspec.json.encode({"subscriptionId": 0, "event": report})
+        exchange, more = self._api.exchange, b""
+        if exchange.settings.as_documented:
+            account = exchange.accounts[item.order.owner]
+            position = self._api.answers.account_position(account, item.order.instrument, item.event.time_ms)
+            more = msgspec.json.encode({"subscriptionId": 0, "event": position})
+        for client in subscribers:
+            if client.session.subscribed == item.order.owner:
+                client.send(data)
+                if more:
+                    client.send(more)
+
+    # ConnectionHandler
+
+    def opened(self, connection: WebSocketConnection) -> None:
+        if len(self._clients) >= self._rules.connections_max:
+            connection.close("too many connections")
+            return
+        client = self._clients[connection] = _Client(self._faults, connection)
+        if connection.requested_path != PATH:
+            self.streams.opened(client, connection.requested_path, connection.requested_query)
+        loop = asyncio.get_running_loop()
+        if self._rules.life_s:
+            client.timers.append(loop.call_later(self._rules.life_s, connection.close, "the connection is too old"))
+        if self._rules.ping_s:
+            client.pinging = loop.call_later(self._rules.ping_s, self._ping, connection, client)
+
+    def _ping(self, connection: WebSocketConnection, client: _Client) -> None:
+        if time.monotonic() - connection.last_heard_s > 3 * self._rules.ping_s:
+            connection.abort("no pong came back")
+            return
+        connection.ping()
+        loop = asyncio.get_running_loop()
+        client.pinging = loop.call_later(self._rules.ping_s, self._ping, connection, client)
+
+    def _is_too_talkative(self, client: _Client) -> bool:
+        second = self._clock_ms() // 1_000
+        client.messages = client.messages + 1 if second == client.second else 1
+        client.second = second
+        return 0 < self._rules.stream_messages_max < client.messages
+
+    def message(self, connection: WebSocketConnection, data: bytes) -> None:
+        client = self._clients.get(connection)
+        if client is None:
+            return
+        if connection.requested_path != PATH:
+            if self._is_too_talkative(client):
+                connection.close("too many messages in one second")
+            else:
+                client.send(self.streams.message(client, data))
+            return
+        fate = self._faults.fate()
+        if fate.acts and self._faults.is_late() and is_new_order(data):
+            self._take_late(client, data)
+        elif fate.acts:
+            answer = self._take(client, data, None)
+            if fate.answers:
+                client.send(answer)
+            if self._api.limits is not None and self._clock_ms() < self._api.limits.banned_until_ms:
+                connection.close("banned")
+        if fate.cuts:
+            connection.abort(CUT_REASON)
+
+    def _take(self, client: _Client, data: bytes, arrived_ms: int | None) -> bytes:
+        self._api.times.request()
+        answer = self._api.handle(data, client.session, self._clock_ms(), arrived_ms)
+        self.publish()
+        return answer
+
+    def _take_late(self, client: _Client, data: bytes) -> None:
+        """Have the matching engine take an order long after it came; its client may have given up, or be gone."""
+        arrived_ms, late_s = self._clock_ms(), self._faults.injection.late_ms / 1e3
+        loop = asyncio.get_running_loop()
+        if late_s > ENGINE_TIMEOUT_S:
+            client.timers.append(loop.call_later(ENGINE_TIMEOUT_S, client.send, timed_out(data)))
+
+        def take() -> None:
+            with contextlib.suppress(JournalError):  # the venue ends, and has been told why
+                answer = self._take(client, data, arrived_ms)
+                if late_s <= ENGINE_TIMEOUT_S:
+                    client.send(answer)
+
+        loop.call_later(late_s, take)
+
+    def drained(self, connection: WebSocketConnection) -> None:
+        """Nothing waits for the end of a read: each answer is sent by its own request."""
+
+    def closed(self, connection: WebSocketConnection, reason: str) -> None:
+        self._connections.discard(connection)
+        client = self._clients.pop(connection, None)
+        if client is not None:
+            client.stop()
+            self.streams.forget(client)
+            if client.session.subscribed is not None:
+                self.on_unlinked(client.session.subscribed)

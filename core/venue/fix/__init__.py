@@ -1,0 +1,1 @@
+"""The embedded exchange's FIX 4.4 interface."""

@@ -1,0 +1,1 @@
+"""What the monitor's keys do, in one mixin of `MonitorApp` per subject."""

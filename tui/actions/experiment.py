@@ -1,0 +1,158 @@
+"""`a`: an interleaved experiment from its dialog to its end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from textual import work
+from textual.worker import Worker, WorkerError
+
+from core.analysis.before_after import Change
+from core.analysis.experiment_log import to_dict
+from core.analysis.experiment_run import run_experiment
+from core.analysis.interleaved import ContrastResult
+from core.model.records import own_switches
+from core.model.toggles import Toggles, in_words
+from core.report.experiment_words import ratio_words
+from tui.dialogs.experiment import ExperimentDialog
+from tui.experiments import Started, project
+from tui.messages import (
+    ExperimentEnded,
+)
+from tui.monitor_base import MonitorBase, said_of
+from tui.widgets.toggles import preset_of
+
+SETTLE_S = 30.0
+"""Whoever leaves waits no longer: a swarm without a quorum never goes back."""
+
+
+class ExperimentActions(MonitorBase):
+    """At most one experiment at a time; what it found is kept with the session."""
+
+    def action_experiment(self, key: str = "") -> None:
+        """`key`: the toggle that the dialog begins with, in place of the last one changed."""
+        if self._experiments.running is not None:
+            self._end_experiment()
+        elif self._client.read_only:
+            self._say("nothing can be compared here: this monitor changes nothing")
+        elif self._profiling:
+            self._say("nothing is compared while a profile is taken: it slows the leader")
+        elif not self._live.started:
+            self._say("nothing to compare: no cycle has run yet")
+        elif self._live.is_experiment_elsewhere:
+            self._say("somebody else's experiment runs: nothing else is compared meanwhile")
+        elif unknown := self._toggles_unknown():
+            self._say(f"nothing is compared yet: {unknown}; a again")
+        elif not isinstance(self.screen, ExperimentDialog):
+            live = self._live
+            chosen = (key,) if key else _suggested(live.change)
+            own = own_switches(live.snapshot.nodes)
+            dialog = ExperimentDialog(live.snapshot.toggles, chosen, lambda keys: project(live, keys), own)
+            self.push_screen(dialog, self._start_experiment)
+
+    def _start_experiment(self, keys: tuple[str, ...] | None) -> None:
+        if not keys:
+            return
+        if unknown := self._toggles_unknown():  # the palette lies over the dialog, and presses keys too
+            self._say(f"nothing is compared yet: {unknown}; a again")
+            return
+        started = self._experiments.start(self._live, keys, self._clock_ns())
+        self._experiment_work = self._experiment(started)
+        self.action_show("compare")
+
+    @work(group="experiment", exclusive=True, exit_on_error=False)
+    async def _experiment(self, started: Started) -> None:
+        reason = ""
+        try:
+            await run_experiment(self._client, started.experiment, self._not_back)
+        except Exception as error:  # as with a key: told, and the monitor goes on
+            reason = said_of(error)
+            started.experiment.give_up(reason)
+        finally:
+            try:
+                self._client.keep_experiment(to_dict(self._experiments.end(self._clock_ns())))
+            except OSError as error:
+                reason = f"the result is not kept with the session: {error}"
+            self.post_message(ExperimentEnded(reason or started.experiment.failure))
+
+    def action_accept_experiment(self) -> None:
+        """End the running experiment with what is certain already, or go on with what the last one found faster."""
+        running, last = self._experiments.running, self._live.experiment
+        if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
+            self._keep(faster)
+        elif running is None:
+            self._say("no experiment runs: a starts one")
+        elif running.experiment.finished:
+            self._say("the experiment is over: the toggles are being set")
+        elif len(running.experiment.design.cells) != 2:
+            self._say("several toggles are compared: let it end, or a stops it")
+        elif running.experiment.accept():
+            kept = in_words(running.experiment.toggles_after, running.switches)
+            self._say(f"the experiment ends: the swarm goes on with {kept}")
+        else:
+            self._say("nothing is certain yet")
+
+    @work(group="keys", exit_on_error=False)
+    async def _keep(self, toggles: Toggles) -> None:
+        async with self._press_order:
+            try:
+                self._say(await self._client.set_toggles(toggles))
+            except Exception as error:  # as with a key: told, and the monitor goes on
+                self._say(said_of(error))
+
+    def _end_experiment(self) -> None:
+        if self._experiment_work is not None:
+            self._experiment_work.cancel()
+        self._say("the experiment ends: the toggles go back to what they were")
+
+    def on_experiment_ended(self, message: ExperimentEnded) -> None:
+        state = self._experiments.states()[-1]
+        if message.reason:
+            self.notify(message.reason, title="experiment ended early", severity="warning", timeout=15, markup=False)
+        elif state.result is not None:
+            text = "\n".join(map(_sentence, state.result.main_effects))
+            if state.accepted is not None:
+                kept = in_words(state.accepted, own_switches(self._live.snapshot.nodes))
+                text += f"\nended early, as that was certain; the swarm goes on with {kept}"
+            self.notify(text, title=state.label, timeout=15, markup=False)
+        self.tick()
+
+    @property
+    def unsettled(self) -> list[Worker[None]]:
+        """What still works on the swarm, or puts its toggles back."""
+        return [each for each in (self._experiment_work, self._export_work) if each and not each.is_finished]
+
+    async def settle(self) -> list[str]:
+        """After the screen is gone: end what still works on the swarm, and wait until the toggles are put back.
+
+        At most `SETTLE_S`. Returns what a person has to be told where they are not.
+        """
+        works = self.unsettled
+        for each in works:
+            if not each.is_cancelled:  # Textual cancels them with the screen
+                each.cancel()
+        ends = [asyncio.ensure_future(_end(each)) for each in works]
+        # `asyncio.wait` cancels nothing when time is up: a worker would wait for its end all the same.
+        _, pending = await asyncio.wait(ends, timeout=SETTLE_S) if ends else ((), ())
+        untold, self._untold = self._untold, []
+        if pending:
+            untold.append(f"the swarm has not gone back to the toggles that it had in {SETTLE_S:g} s: look at them")
+        return untold
+
+
+def _suggested(change: Change | None) -> tuple[str, ...]:
+    """What measures the last change of the toggles; after a preset that is the way back to the other one."""
+    if change is None or len(change.keys) < 2:
+        return () if change is None else change.keys
+    preset = preset_of(change.after)
+    return () if preset is None else ("0",) if preset == "optimised" else ("9",)
+
+
+async def _end(worker: Worker[None]) -> None:
+    with contextlib.suppress(WorkerError):
+        await worker.wait()
+
+
+def _sentence(each: ContrastResult) -> str:
+    return " ".join((f"{each.contrast.name}:", *ratio_words(each)))

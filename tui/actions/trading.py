@@ -1,0 +1,56 @@
+"""`K` and `R`: the kill switch, and its end. Each acts when it is pressed twice."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from textual import work
+
+from core.state.signed_changes import TradingState
+from tui.dialogs.confirm import YES, AgainScreen
+from tui.monitor_base import MonitorBase, said_of
+
+_SAID: Final = {
+    "halted": ("HALT?", "K", "no further order leaves, and open ones are cancelled"),
+    "reducing": ("REDUCE?", YES, "only orders that reduce a position leave"),
+    "active": ("RESUME?", "R", "the swarm sends orders again"),
+}
+"""By trading state: in large letters, the key, and what the second press does."""
+
+
+class TradingActions(MonitorBase):
+    """Each change is sent, answered, and told."""
+
+    def action_twice(self, state: str, by_key: bool = True) -> None:
+        """The first step, a key or a command of the palette, says what the second one does."""
+        asking = self.screen
+        if isinstance(asking, AgainScreen):
+            asking.dismiss()
+            if asking.state == state:
+                self.action_trading(state)
+        elif self._client.read_only:
+            self._say("this monitor only looks on: it neither halts nor resumes trading")
+        else:
+            word, key, does = _SAID[state]
+            key = self.own_keys.get(f"app.twice('{state}')", key)
+            self.push_screen(AgainScreen(state, word, f"{key} again" if by_key else key, does))
+
+    def action_trading(self, state: str) -> None:
+        """At once."""
+        self._send_trading(TradingState(state))
+
+    @work(group="trading", exit_on_error=False)
+    async def _send_trading(self, state: TradingState) -> None:
+        self.clear_notifications()  # those of the change before would contradict this one
+        # The gateway resumes only once the swarm has: until then it would answer that it is halted.
+        on_gateway = None if state is TradingState.ACTIVE else self._tell_trading
+        try:
+            answer = await self._client.change_trading(state, "from the monitor", on_gateway)
+        except Exception as error:  # as with a key: told, and the monitor goes on
+            self.notify(said_of(error), title=f"{state}: not sent", severity="error", timeout=15, markup=False)
+        else:
+            self._tell_trading(answer.swarm)
+        self.tick()
+
+    def _tell_trading(self, said: str) -> None:
+        self.notify(said, title="trading state", timeout=10, markup=False)

@@ -1,0 +1,75 @@
+"""Generate the reference of the `tradetui` package from its source: `python -m tui.cli.api_reference docs/api.md`."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import sys
+from collections.abc import Iterator
+from itertools import pairwise
+from pathlib import Path
+
+from core.strategy import tradetui
+
+INTRODUCTION = """# The `tradetui` package
+
+Everything that a strategy can import from `tradetui`. [Your own strategy](strategy.md) shows how to use it. In array
+shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
+
+`make docs` generates this page from `core/strategy/tradetui.py`."""
+
+
+def api_page() -> str:
+    """Return the page as Markdown."""
+    module = ast.parse(inspect.getsource(tradetui))
+    defined = {node.name: node for node in module.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
+    blocks = [INTRODUCTION, " · ".join(f"`{name}`" for name in tradetui.__all__)]
+    for name in tradetui.__all__:
+        node = defined[name]
+        blocks += [f"## `{name}`", *(_function(node, name) if isinstance(node, ast.FunctionDef) else _class(node))]
+    return "\n\n".join(block for block in blocks if block) + "\n"
+
+
+def _class(node: ast.ClassDef) -> Iterator[str]:
+    yield ast.get_docstring(node) or ""
+    methods = [each for each in node.body if isinstance(each, ast.FunctionDef)]
+    properties = [each for each in methods if "property" in map(ast.unparse, each.decorator_list)]
+    constructors = [each for each in methods if each.name == "__init__"]
+    attributes = [row for body in (node.body, *(each.body for each in constructors)) for row in _attributes(body)]
+    attributes += [_row(each.name, each.returns, None, ast.get_docstring(each)) for each in properties]
+    for constructor in constructors:
+        yield from _function(constructor, node.name)
+    if attributes:
+        yield "\n".join(["| attribute | type | description |", "|---|---|---|", *attributes])
+    for method in methods:
+        if method not in properties and not method.name.startswith("_"):
+            yield f"### `{node.name}.{method.name}`"
+            yield from _function(method, method.name)
+
+
+def _attributes(body: list[ast.stmt]) -> Iterator[str]:
+    """Yield a table row for each public annotated attribute, described by the string that follows it."""
+    for statement, following in pairwise([*body, None]):
+        if isinstance(statement, ast.AnnAssign):
+            name = ast.unparse(statement.target).removeprefix("self.")
+            default = statement.value if isinstance(statement.target, ast.Name) else None
+            text = following.value if isinstance(following, ast.Expr) else None
+            if not name.startswith("_"):
+                yield _row(name, statement.annotation, default, text.value if isinstance(text, ast.Constant) else None)
+
+
+def _row(name: str, annotation: ast.expr | None, default: ast.expr | None, text: object) -> str:
+    words = str(text or "").split() + ([] if default is None else [f"Default: `{ast.unparse(default)}`."])
+    cells = f"`{name}`", "" if annotation is None else f"`{ast.unparse(annotation)}`", " ".join(words)
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+
+
+def _function(node: ast.FunctionDef, name: str) -> Iterator[str]:
+    parameters = ast.unparse(node.args).removeprefix("self").removeprefix(", ")
+    result = "" if node.returns is None or node.name == "__init__" else f" -> {ast.unparse(node.returns)}"
+    yield f"`{name}({parameters}){result}`"
+    yield ast.get_docstring(node) or ""
+
+
+if __name__ == "__main__":
+    Path(sys.argv[1]).write_text(api_page(), encoding="utf-8")

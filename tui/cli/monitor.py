@@ -1,0 +1,291 @@
+"""`tradetui` and `tradetui attach`: whose swarm the monitor shows, and what becomes of it when the monitor is left."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import os
+import shlex
+import signal
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from core.commands.session_argument import running_session
+from core.runtime.consoles import PlainConsole, print_error, remarks
+from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_source import strategy_sources
+from tui.cli.settings_flags import SETTINGS_FLAGS, settings_of
+
+if TYPE_CHECKING:
+    from core.client.place import RemotePlace
+    from core.model.records import SwarmSnapshot
+    from core.runtime.session import Session
+
+
+WATCH_INTERVAL_S = 0.5
+
+
+def must_have_terminal() -> None:
+    """Raises ConfigError where the monitor could neither be seen nor hear keys, as under cron."""
+    # A page of `tradetui serve` has no terminal and a driver of its own.
+    if "TEXTUAL_DRIVER" not in os.environ and not (os.isatty(0) and os.isatty(2)):
+        raise ConfigError("the monitor needs a terminal; `tradetui run --cycles N` trades without one")
+
+
+def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> int:
+    """The monitor on a swarm whose session directory is on another machine, or another user's."""
+    import uvloop
+
+    from tui.keys import own_keys
+
+    keymap = own_keys()
+    remarks(console).print(f"attaching to {place.name}", style="dim")
+    seen: list[SwarmSnapshot] = []
+    uvloop.run(_show(place, owns_swarm=False, read_only=read_only, keymap=keymap, leaving=seen.append))
+    remarks(console).print(*(left_elsewhere(place.name, last) for last in seen), highlight=False)
+    return 0
+
+
+def left_elsewhere(name: str, last: SwarmSnapshot) -> str:
+    """What to say to whoever leaves the monitor of a swarm of which nothing is known but what it said `last`."""
+    if not any(node.reachable for node in last.nodes):
+        return f"no node of the swarm at {name} answered any more: see there whether it runs"
+    return f"trading continues at {name}" if last.trading == "active" else f"trading is {last.trading} at {name}"
+
+
+def open_monitor(arguments: argparse.Namespace, console: Console) -> int:
+    """The monitor of the swarm that runs, or of one that is started for it; returns the exit code."""
+    watched = _watched(arguments)
+    code = _open_monitor(arguments, console, watched)
+    while watched is not None and watched.has_changed:
+        arguments.session = None  # a named session is the first one's
+        code = _open_monitor(arguments, console, watched)
+    return code
+
+
+class WatchedStrategy:
+    """The files of `--watch`: a change that can be loaded ends the session, and the next one begins."""
+
+    def __init__(self, settings: Settings) -> None:
+        """Raises ConfigError where there is no file to watch."""
+        self._settings = settings
+        self._files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
+        if not self._files:
+            raise ConfigError("--watch: needs --strategy FILE, whose changes it waits for")
+        self._code = self._read()
+        self.has_changed = False
+
+    def _read(self) -> list[bytes]:
+        from core.strategy.load import FILE_BYTES_MAX
+
+        # A file beyond the limit need not be read whole: the check refuses it.
+        with contextlib.ExitStack() as stack:
+            return [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
+
+    async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
+        """Call `end` once the file has changed; `refuse` with a sentence while it cannot be loaded."""
+        from core.strategy.load import check_strategies_async
+
+        self.has_changed = False
+        while not self.has_changed:
+            await asyncio.sleep(WATCH_INTERVAL_S)
+            with contextlib.suppress(OSError):  # an editor may write a new file in place of the old one
+                code = self._read()
+                if code == self._code:
+                    continue
+                self._code = code
+                try:
+                    await check_strategies_async(self._settings)
+                except ConfigError as error:
+                    refuse(str(error))
+                else:
+                    self.has_changed = True
+        end()
+
+
+def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
+    """Raises ConfigError for `--watch` without a file to watch."""
+    if not getattr(arguments, "watch", False):
+        return None
+    if arguments.command == "attach":
+        raise ConfigError("--watch: a running session keeps the code that it began with")
+    return WatchedStrategy(settings_of(arguments))
+
+
+def _open_monitor(arguments: argparse.Namespace, console: Console, watched: WatchedStrategy | None) -> int:
+    remarks(console).print("opening the monitor", style="dim")  # its libraries take seconds on a busy machine
+    import uvloop
+
+    from core.commands.trust import confirm_trust
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
+    from core.runtime.session import running_sessions, sessions_root, stop_session
+    from core.strategy.load import check_strategies
+    from tui.dialogs.tour import is_first_start
+    from tui.keys import own_keys, parse_keys
+
+    console = remarks(console)  # the result is what the monitor shows
+    attaching = arguments.command == "attach" or (
+        arguments.session is not None and (arguments.session / "session.toml").exists()
+    )
+    read_only = getattr(arguments, "read_only", False)
+    notice = ""
+    running = None if arguments.session or watched is not None else next(filter(_goes_on, running_sessions()), None)
+    if attaching or running is not None:
+        session = running or running_session(arguments.session)
+        if read_only:  # whoever only looks on, from a served page too, does not start trading
+            session.must_run()
+        keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
+        started = session.running() is None
+        if started:
+            confirm_trust(session, getattr(arguments, "trust", False), console)
+            check_data(session.settings(to_run=True), session.instruments())
+            confirm_live(session.settings(to_run=True), arguments.live)
+            start_swarm(session.settings(to_run=True), owned=False, session=session, live=arguments.live)
+        console.print(f"attaching to {session.directory.name}", style="dim")
+        notice = _unused_settings(arguments, session)
+    else:
+        settings = settings_of(arguments)
+        keymap = parse_keys(settings.keys) or own_keys()
+        check_strategies(settings)
+
+        def say(text: str) -> None:
+            console.print(text, style="dim", highlight=False, markup=False)
+
+        traded = check_data(settings, say=say)
+        confirm_live(settings, arguments.live)
+        settings, traded = take_from_exchange(settings, traded, say)
+        session = new_session(settings, arguments.session, traded, console)
+        start_swarm(settings, owned=False, session=session, live=arguments.live)
+        started = True
+    if notice:
+        console.print(notice, style="yellow", highlight=False)
+    first = not attaching and is_first_start(sessions_root().parent / "tour-seen")
+    config = arguments.config if not attaching else None
+    shown = _show(
+        session,
+        owns_swarm=started,
+        read_only=read_only,
+        config=config,
+        keymap=keymap,
+        tour=first,
+        notice=notice,
+        watched=watched,
+    )
+    try:
+        stop = uvloop.run(shown)
+    except KeyboardInterrupt:  # before there is a screen, which takes the key for itself
+        stop = started
+    if stop and not read_only:
+        console.print("stopping the swarm", style="dim")
+        asyncio.run(stop_session(session))
+        return 0
+    console.print(way_back(session), highlight=False)
+    return 0
+
+
+def way_back(session: Session) -> str:
+    """What to say to whoever leaves the monitor. Unnamed, commands find only the newest swarm of the usual place."""
+    from core.runtime.session import running_sessions
+
+    name, place = session.directory.name, shlex.quote(str(session.directory))
+    if session.running() is None:
+        return f"{name} does not run any more; `tradetui attach {place}` starts it again"
+    newest = next(iter(running_sessions()), None)
+    if newest is not None and newest.directory == session.directory:
+        return f"trading continues in {name}; `tradetui` shows it again, `tradetui stop` ends it"
+    return f"trading continues in {name}; `tradetui attach {place}` shows it again, `tradetui stop {place}` ends it"
+
+
+def _goes_on(session: Session) -> bool:
+    """Whether a swarm that runs is there to stay: one that is being stopped has nothing to show."""
+    state = session.read_swarm()
+    return state is not None and not state.phase.startswith("stopping")
+
+
+def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
+    """What to say of settings that were given for a swarm that has its own; empty where none were."""
+    given = [name for name in ("config", *SETTINGS_FLAGS) if getattr(arguments, name, None) is not None]
+    if not given:
+        return ""
+    flags = ", ".join(f"--{name.replace('_', '-')}" for name in given)
+    return (
+        f"not applied: {flags}; {session.directory.name} has its own settings. `tradetui --session DIR` with a new DIR "
+        "starts another swarm"
+    )
+
+
+async def _show(
+    session: Session | RemotePlace,
+    *,
+    owns_swarm: bool,
+    read_only: bool,
+    config: Path | None = None,
+    keymap: Mapping[str, str],
+    tour: bool = False,
+    notice: str = "",
+    leaving: Callable[[SwarmSnapshot], None] = lambda last: None,
+    watched: WatchedStrategy | None = None,
+) -> bool:
+    """Run the monitor; True when the swarm is to be stopped, as it is when `watched` has changed. `notice` stands in
+    its event log; `leaving` is told how the swarm stands once the screen is closed."""
+    from core.client.client import SwarmClient
+    from core.model.records import Severity, strategy_faults
+    from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
+    from core.runtime.session import Session, sessions_root
+    from tui.app import MonitorApp
+    from tui.keys import keys_file
+    from tui.textual_mends import leave_terminal
+
+    give_way()
+    client = SwarmClient(session, owns_swarm=owns_swarm, read_only=read_only)
+    await client.connect()
+    if notice:
+        client.add_event(Severity.WARNING, notice)
+    try:
+        kept = client.kept_experiments()
+    except OSError as error:
+        kept = []
+        client.add_event(Severity.WARNING, f"earlier experiments cannot be read: {error}")
+    app = MonitorApp(
+        client,
+        config_file=config or Path("tradetui.toml"),
+        keymap=keymap,
+        keys_file=keys_file(),
+        tour=tour,
+        experiments=kept,
+        session_file=session.settings_file if isinstance(session, Session) else None,
+        read_experiments=client.kept_experiments,
+        theme_file=sessions_root().parent / "theme",
+        table_directory=session.directory / "tables" if isinstance(session, Session) else None,
+    )
+    tune_garbage_collection(SCREENS)
+    loop = asyncio.get_running_loop()
+
+    def refuse(sentence: str) -> None:
+        client.add_event(Severity.ERROR, f"{sentence}; the swarm goes on with the code that it has")
+        app.notify(sentence, title="the file was not taken", severity="error", timeout=15, markup=False)
+
+    watching = None if watched is None else asyncio.create_task(watched.follow(lambda: app.exit(True), refuse))
+    claiming = None if client.read_only else asyncio.create_task(client.take_control_if_free())
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        # The terminal is gone, or we are asked to go: leave, trading goes on.
+        loop.add_signal_handler(number, app.exit, False)
+    try:
+        return bool(await app.run_async())
+    finally:
+        leave_terminal()
+        for task in (claiming, watching):
+            if task is not None:
+                task.cancel()
+        console = PlainConsole(stderr=True)
+        if app.unsettled:
+            console.print("waiting until the toggles are back", style="dim")
+        for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
+            print_error(sentence, console)
+        leaving(client.snapshot())
+        await client.close()

@@ -1,0 +1,150 @@
+"""The pages that are generated from the code.
+
+`python -m tui.cli.reference docs/commands.md docs/monitor.md` writes commands and settings to the first file, and
+the monitor's keys, screens, spans and words to the second, which may be left out.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from core.model.spans import DEPTH, MEANING, NAMES
+from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
+from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
+from tui.cli.commands import GROUPS, build_parser
+from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
+from tui.widgets.toggles import value_word
+
+
+def reference() -> str:
+    """Markdown: every command with its arguments, as the parsers have them."""
+    parsers = list(_parsers(build_parser()))
+    lines = ["# Commands and settings", "", GENERATED]
+    for heading, names in GROUPS.items():
+        lines += ["", f"| {heading} | |", "|---|---|"]
+        lines += [
+            f"| [`tradetui {name}`](#tradetui-{name}) | {_sentence(_HELP[f'tradetui {name}'])} |" for name in names
+        ]
+    for parser in parsers:
+        lines += ["", f"## {parser.prog}", ""]
+        description = parser.description or _help_of(parser)
+        if description:
+            lines += [f"{_sentence(description)}", ""]
+        lines += _arguments(parser)
+    lines += ["", "## Settings", "", _SETTINGS, "", "| setting | default | |", "|---|---|---|"]
+    for name, field in Settings.model_fields.items():
+        text = " ".join((field.description or "").split()).replace("|", "\\|")
+        default = "empty" if field.default == "" else f"`{field.default!s}`"
+        lines.append(f"| `{name}` | {default} | {text} |")
+    return "\n".join(lines).rstrip() + "\n"
+
+
+def monitor_page() -> str:
+    """Markdown: the monitor's keys, toggles, screens, spans and words, as its help screen explains them."""
+    lines = ["# The monitor", "", GENERATED]
+    lines += ["", "## Toggles", "", "| key | | baseline (`0`) | optimised (`9`) |", "|---|---|---|---|"]
+    for each in KEY_GROUPS["Toggles"]:
+        if each.key in FIELD_OF_KEY:
+            values = f"{value_word(BASELINE, each.key)} | {value_word(OPTIMISED, each.key)}"
+            lines.append(f"| `{each.key}` | {_sentence(each.text)} | {values} |")
+    for title, keys in (("Presets", KEY_GROUPS["Toggles"]), *list(KEY_GROUPS.items())[1:]):
+        lines += ["", f"## Keys: {title.lower()}", "", "| key | |", "|---|---|"]
+        lines += [f"| `{each.key}` | {_sentence(each.text)} |" for each in keys if each.key not in FIELD_OF_KEY]
+    lines += ["", "## Keys of your own", "", _OWN_KEYS, "", "| usual key | names |", "|---|---|"]
+    for each in (each for keys in KEY_GROUPS.values() for each in keys if each.names):
+        lines.append(f"| `{each.key}` | {' '.join(f'`{name}`' for name in each.names.split())} |")
+    for number, (mode, panels) in enumerate(SCREENS.items(), 1):
+        lines += ["", f"## Screen {number}: {mode}", "", f"![{mode}](../screenshots/{mode}-120x40.png)"]
+        for name, text in panels:
+            lines += ["", f"**{name}**: {text}"]
+    lines += ["", "## On every screen", *(f"\n**{_sentence(name)[:-1]}**: {text}" for name, text in EVERYWHERE)]
+    lines += ["", "## What Enter opens on a row", "", "![a span](../screenshots/span-120x40.png)"]
+    lines += [f"\n**{_sentence(name)[:-1]}**: {text}" for name, text in DETAILS]
+    lines += ["", "## Spans", "", "| span | |", "|---|---|"]
+    for name, depth in zip(NAMES, DEPTH, strict=True):
+        lines.append(f"| {'&emsp;' * depth}`{name}` | {_sentence(MEANING[name])} |")
+    lines += ["", "## Why decisions are denied", "", "| reason | |", "|---|---|"]
+    lines += [f"| {reason} | {_sentence(text)} |" for reason, text in REFUSALS.items()]
+    lines += ["", "## Glossary", "", "| word | |", "|---|---|"]
+    lines += [f"| {word} | {_sentence(text)} |" for word, text in GLOSSARY]
+    return "\n".join(lines) + "\n"
+
+
+GENERATED = (
+    "Generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test holds them"
+    " together."
+)
+_SETTINGS = (
+    f"Each can stand in a TOML file (`--config`) or in the environment, such as `{ENVIRONMENT_PREFIX}NODES`; flags come"
+    " first, then the environment, then the file."
+)
+_OWN_KEYS = (
+    "The setting `keys` gives an action other keys than usual: `inject_fault=F,next_row=down n`. Written with `S`,"
+    " they hold at once and in the monitors that you open later. Screens and help show them."
+    f" `{ENVIRONMENT_PREFIX}KEYS` and the file of `--config` come first."
+)
+_HELP: dict[str, str] = {}
+
+
+def _parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """This parser and all below it, in the order in which they were added."""
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for choice in action._choices_actions:
+                child = action.choices[choice.dest]
+                _HELP[child.prog] = choice.help or ""
+                yield from _parsers(child)
+
+
+def _help_of(parser: argparse.ArgumentParser) -> str:
+    return _HELP.get(parser.prog, "")
+
+
+def _sentence(text: str) -> str:
+    text = text.replace("%%", "%").strip()
+    return text[:1].upper() + text[1:] + ("" if text.endswith((".", "?")) else ".")
+
+
+def _arguments(parser: argparse.ArgumentParser) -> list[str]:
+    rows = []
+    for action in parser._actions:
+        if isinstance(action, argparse._HelpAction):
+            continue
+        if isinstance(action, argparse._SubParsersAction):
+            for heading, names in (getattr(parser, "groups", None) or {"one of": tuple(action.choices)}).items():
+                rows.append(f"| {action.metavar} | {heading}: {', '.join(f'`{name}`' for name in names)} |")
+            continue
+        help_text = (action.help or "").replace("%%", "%").replace("|", "\\|")
+        usage = _usage(action).replace("|", "\\|")
+        rows.append(f"| `{usage}` | {help_text}{_default(action)} |")
+    return ["| argument | |", "|---|---|", *rows] if rows else []
+
+
+def _usage(action: argparse.Action) -> str:
+    value = action.metavar or (f"{{{','.join(map(str, action.choices))}}}" if action.choices else "")
+    if not action.option_strings:
+        name = str(value or action.dest)
+        return f"{name}..." if action.nargs == "+" else f"[{name}]" if action.nargs == "?" else name
+    flag = action.option_strings[-1]
+    if action.nargs == 0:
+        return flag
+    return f"{flag} {value or action.dest.upper()}{'...' if action.nargs == '+' else ''}"
+
+
+def _default(action: argparse.Action) -> str:
+    if action.default in (None, "", argparse.SUPPRESS) or action.nargs == 0 or "default" in (action.help or ""):
+        return ""
+    # The number of processors is that of the machine which writes the page.
+    if action.dest in ("jobs", "processes"):
+        return " (default: the processors of the machine)"
+    value = " ".join(map(str, action.default)) if isinstance(action.default, list) else str(action.default)
+    return f" (default: `{value}`)"
+
+
+if __name__ == "__main__":
+    for _page, _file in zip((reference, monitor_page), sys.argv[1:], strict=False):
+        Path(_file).write_text(_page(), encoding="utf-8")

@@ -1,0 +1,1 @@
+"""The detail pages that Enter opens on a row."""

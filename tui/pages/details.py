@@ -1,0 +1,160 @@
+"""Enter on a row: all that is known of it, on a page over the screen."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from typing import ClassVar, Final
+
+from textual import work
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.containers import Vertical, VerticalScroll
+from textual.content import Content
+from textual.geometry import Size
+from textual.screen import ModalScreen
+
+from core.model.records import OrderRow
+from tui.figures import clock, plain
+from tui.keys import BINDINGS as KEYS
+from tui.monitor_base import MonitorBase
+from tui.pages.node import NodePage
+from tui.pages.order import OrderPage
+from tui.pages.span import span_rows, toggle_to_measure
+from tui.view import View
+from tui.widgets.panel import Panel, Part, Row, fold
+from tui.widgets.trading import told_once
+
+Page = Callable[[View, int], list[Row]]
+"""The rows for a view, in so many cells."""
+Follow = Callable[[], Awaitable[bool]]
+"""Asks the swarm for what a page shows beside the view; whether to ask again."""
+
+KEYS_HERE: Final = "↑ ↓ scroll · escape closes"
+REDRAW_S: Final = 0.5
+FOLLOW_S: Final = 1.0
+
+
+class DetailsPanel(Panel):
+    """As high as its page is long: what lies around it scrolls."""
+
+    def __init__(self, page: Page, view: View) -> None:
+        super().__init__()
+        self._page = page
+        self._view = view
+        self._height = 0
+        self._made: tuple[View, int, list[Row]] | None = None
+
+    def _rows_of(self, view: View, width: int) -> list[Row]:
+        """Worked out once for a view: some pages take milliseconds."""
+        if self._made is None or self._made[0] is not view or self._made[1] != width:
+            self._made = view, width, self._page(view, width)
+        return self._made[2]
+
+    def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
+        assert self._view is not None
+        self._height = len(self._rows_of(self._view, width))
+        return self._height
+
+    def draw(self, view: View) -> None:
+        """Also what the page has learned since, of the same view."""
+        self._made = None
+        super().draw(view)
+        if len(self._rows_of(view, self.content_size.width)) != self._height:
+            self.refresh(layout=True)
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        return self._rows_of(view, width)
+
+
+class DetailsScreen(ModalScreen[None]):
+    """Drawn only while it is open."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("escape,enter,q", "dismiss", "close"),
+        Binding("a", "experiment", "interleaved experiment", id="experiment"),
+        Binding("j", "scroll(1)", "down"),
+        Binding("k", "scroll(-1)", "up"),
+        *(replace(each, action=f"app.{each.action}") for each in KEYS if each.action.startswith("press")),
+    ]
+
+    def __init__(
+        self, monitor: MonitorBase, title: str, page: Page, follow: Follow | None = None, toggle: str = ""
+    ) -> None:
+        """`toggle`: the key of the one that an experiment from here begins with."""
+        super().__init__()
+        self._toggle = toggle
+        self._monitor = monitor
+        self._title = title
+        self._page = page
+        self._follow = follow
+
+    def compose(self) -> ComposeResult:
+        with Vertical() as box:
+            box.border_title = Content(self._title)
+            box.border_subtitle = KEYS_HERE
+            with VerticalScroll():
+                panel = DetailsPanel(self._page, self._monitor.shown())
+                panel.own_keys = self._monitor.own_keys
+                yield panel
+
+    def on_mount(self) -> None:
+        self.query_one(VerticalScroll).focus()
+        self.set_interval(REDRAW_S, self.redraw)
+        if self._follow is not None:
+            self._ask(self._follow)
+
+    @work(exit_on_error=False)
+    async def _ask(self, follow: Follow) -> None:
+        while await follow():
+            self.redraw()
+            await asyncio.sleep(FOLLOW_S)
+        self.redraw()
+
+    def redraw(self) -> None:
+        """With the answer to a toggle's key, which the page hides on the screen below."""
+        self.query_one(Vertical).border_subtitle = Content(self._monitor.note or KEYS_HERE)
+        self.query_one(DetailsPanel).draw(self._monitor.shown())
+
+    def action_experiment(self) -> None:
+        """Its dialog comes in place of the page."""
+        self.dismiss()
+        self.app.call_later(self.app.run_action, f"app.experiment('{self._toggle}')")
+
+    def action_scroll(self, lines: int) -> None:
+        self.query_one(VerticalScroll).scroll_relative(y=lines, animate=False)
+
+
+def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object = None) -> bool:
+    """Show all that is known of a row of a table, over the screen; False where there is nothing to show.
+
+    `kind` is `span` (`key`: its name), `order` (its client order id), `node` (its number), `event` (its time, source
+    and text). `item` is what the row showed. Escape or Enter closes it.
+    """
+    order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), item)
+    if kind == "span":
+        toggle = toggle_to_measure(monitor.shown(), str(key))
+        screen = DetailsScreen(monitor, str(key), partial(span_rows, name=str(key)), toggle=toggle)
+    elif kind == "event":
+        screen = DetailsScreen(monitor, "Event", partial(_event, key=str(key)))
+    elif kind == "node":
+        node = NodePage(int(key), monitor.swarm.process_use)
+        screen = DetailsScreen(monitor, f"Node {key}", node, node.follow)
+    elif kind == "order" and isinstance(order, OrderRow):
+        way = OrderPage(order, monitor.swarm.order_history)
+        screen = DetailsScreen(monitor, "Order", way, way.follow)
+    else:
+        return False
+    monitor.push_screen(screen)
+    return True
+
+
+def _event(view: View, width: int, key: str) -> list[Row]:
+    """The whole text, of which a table has the beginning."""
+    for event in told_once(view.snapshot.events):
+        if f"{event.time_ns} {event.source} {event.text}" == key:
+            head = f"{clock(event.time_ns)}  {plain(event.source)}, {event.severity}"
+            return [(Part(head, "muted"),), *fold((Part(plain(event.text)),), width, 0)]
+    return [(Part("It is too long ago.", "muted"),)]
