@@ -65,7 +65,7 @@ docs: $(READY)
 	$(BIN)/python -m tui.cli.api_reference docs/api.md
 
 screenshots: $(TESTS_READY)
-	$(BIN)/python -m tests.tui.screenshots
+	$(BIN)/python -m tests.support.tui.screenshots
 
 # The long checks that CI leaves out.
 prove: $(TESTS_READY)

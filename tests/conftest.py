@@ -6,7 +6,10 @@ import asyncio
 
 import pytest
 
-from tests.event_loop import SteadyPolicy
+# Before the first import from it, so that assertions in shared helpers show their values too.
+pytest.register_assert_rewrite("tests.support")
+
+from tests.support.event_loop import SteadyPolicy  # noqa: E402
 
 asyncio.set_event_loop_policy(SteadyPolicy())
 

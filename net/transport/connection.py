@@ -29,7 +29,7 @@ from net.transport.settings import TransportSettings
 from net.transport.udp import Address, is_loopback
 
 SUPPORTED_AIOQUIC: Final = ("1.7.2", "1.8.0", "1.9.1", "1.9.2", "1.9.3")
-"""Whose private fields are known: `tests/integration/test_aioquic_versions.py` runs the transport on each."""
+"""Whose private fields are known: `tests/integration/net/test_aioquic_versions.py` runs the transport on each."""
 
 INITIAL_DATAGRAM_BYTES_MIN: Final = 1_200
 """RFC 9000 §14.1: a shorter first datagram is dropped."""

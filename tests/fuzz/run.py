@@ -19,6 +19,7 @@ from pathlib import Path
 from random import Random
 
 from tests.fuzz import targets
+from tests.support.paths import REPOSITORY
 
 INPUT_BYTES_MAX = 8_192
 INPUT_CPU_S_MAX = 2.0
@@ -59,7 +60,7 @@ class Campaign:
             (self._folder / name).write_bytes(data)
 
 
-_ROOT = str(Path(__file__).parents[2])
+_ROOT = str(REPOSITORY)
 
 
 def _peak_bytes() -> int:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration import endpoints
+from tests.support.net import endpoints
 
 LIBRARIES = (("aioquic", "aioquic"), ("qh3", "qh3"), ("aioquic", "qh3"), ("qh3", "aioquic"))
 
 
 @pytest.fixture(params=LIBRARIES, ids="-".join)
 def quic_libraries(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """See `tests.integration.endpoints.LIBRARIES`."""
+    """See `tests.support.net.endpoints.LIBRARIES`."""
     monkeypatch.setattr(endpoints, "LIBRARIES", request.param)

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-PAGES = sorted((ROOT / "docs").glob("add-*.md"))
+from tests.support.paths import REPOSITORY
+
+PAGES = sorted((REPOSITORY / "docs").glob("add-*.md"))
 LINES_MAX, CHARACTERS_MAX = 75, 3_500
 """One page of paper."""
 
@@ -33,8 +34,8 @@ def test_a_page_is_a_page(page: Path) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_what_the_page_says_can_be_done(page: Path, tmp_path: Path) -> None:
     for name in ("core", "docs", "kernels", "net", "tests", "tui"):
-        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+        shutil.copytree(REPOSITORY / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(REPOSITORY / "pyproject.toml", tmp_path)
     environment = os.environ | {"PYTHONPATH": str(tmp_path)}
     (check,) = blocks(page, "python")
     command = [sys.executable, "-c", check]

@@ -11,7 +11,7 @@ import pytest
 
 from core.model.spans import NAMES
 from core.model.toggles import OPTIMISED
-from tests.tutorial import BLOCK, PAGE, commands, run_all
+from tests.support.tutorial import BLOCK, PAGE, commands, run_all
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 SHOWN = {

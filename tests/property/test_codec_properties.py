@@ -15,7 +15,7 @@ from net.wire.capnp_columns import AppendEntriesColumns, decode_any_layout, to_c
 from net.wire.codec import HEADER_BYTES, KIND_OF, CodecKind, WireError, decode, encode
 from net.wire.fields import message_fields
 from net.wire.layouts import decode_records, encode_records
-from tests.property.messages import TICK_LAYOUT, any_message, message_of, rows
+from tests.support.net.messages import TICK_LAYOUT, any_message, message_of, rows
 
 CODECS = list(CodecKind)
 KINDS = list(KIND_OF)

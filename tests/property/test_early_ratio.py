@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from core.analysis.before_after import CYCLES_NEEDED, LOOKS, Change, early_ratio, effect, wander
 from core.analysis.confidence_sequence import standard_errors
 from core.model.toggles import BASELINE, OPTIMISED
-from tests.recorded_noise import recorded_ms
+from tests.support.recorded.noise import recorded_ms
 
 TIMES = st.lists(st.floats(0.01, 10_000.0), min_size=1, max_size=40)
 

@@ -13,7 +13,7 @@ from core.market.events import MarketData
 from core.market.feed import Feed
 from core.strategy.patterns import build_library
 from kernels.dtw import z_normalise
-from tests.market_observation import differences, observe, random_panel, random_ticks, spoilt_after
+from tests.support.market.observation import differences, observe, random_panel, random_ticks, spoilt_after
 
 
 @st.composite

@@ -17,8 +17,8 @@ from core.market.events import MarketData
 from core.market.feed import Feed
 from core.market.load import load_market
 from core.market.spec import decimal_places, tick_size_for
-from tests.market_recordings import capture, panel, ticks, write_capture
-from tests.unit.test_market_feed import differences, look_ahead
+from tests.support.market.look_ahead import differences, look_ahead
+from tests.support.market.recordings import capture, panel, ticks, write_capture
 
 KINDS = ("panel", "ticks", "capture")
 

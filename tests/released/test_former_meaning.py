@@ -11,8 +11,8 @@ from unittest.mock import Mock, patch
 
 from core.report.evidence import Evidence
 from net.consensus.raft.progress import Progress, ProgressState
-from tests.tui.fixtures import FakeSession
-from tests.unit.scripted_exchange import ScriptedExchange
+from tests.support.gateway.scripted_exchange import ScriptedExchange
+from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 
 

@@ -13,7 +13,7 @@ from net.consensus.settings import ConsensusSettings
 from net.messages import Mode
 from net.simulation.cluster import AUTHORITIES, Cluster
 from net.simulation.keys import roster_of, signer
-from tests.unit.test_swarm_state import make_state
+from tests.support.state.machine import make_state
 
 
 def rules_of(cluster: Cluster) -> list[tuple[int, int, int]]:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from net.consensus.simplex.deciding import SafetyViolation
-from tests.simulation import bft_script, raft_script
-from tests.simulation.mutations import (
+from tests.support.simulation import bft_script, raft_script
+from tests.support.simulation.mutations import (
     commit_old_terms_by_counting,
     extend_anything,
     fast_count_the_equivocator,

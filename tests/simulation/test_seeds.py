@@ -11,7 +11,7 @@ from net.messages import Mode
 from net.simulation.cluster import Cluster
 from net.simulation.invariants import InvariantBroken
 from net.simulation.scenario import Kind, run_scenario
-from tests.simulation.mutations import PLANTED
+from tests.support.simulation.mutations import PLANTED
 
 KINDS: dict[str, tuple[Kind, int, int]] = {
     # kind, seeds in CI, seeds in `make prove`

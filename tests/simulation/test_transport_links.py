@@ -14,7 +14,7 @@ from net.transport.endpoint import Endpoint
 from net.transport.settings import TransportSettings
 from net.transport.udp import parse_links
 from net.wire.kinds import CodecKind
-from tests.simulation.virtual_network import VirtualNetwork, run_virtually
+from tests.support.simulation.virtual_network import VirtualNetwork, run_virtually
 
 NODES = 4
 PATIENT = TransportSettings(codec=CodecKind.MSGPACK_COLUMNS, dead_after_s=30.0, unanswered_dial_s=5.0)

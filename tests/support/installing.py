@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import REPOSITORY
 
 
 def run(command: list[str | Path], timeout_s: float = 280, **options: Any) -> str:
@@ -32,7 +32,7 @@ def uv(*arguments: str | Path) -> str:
 
 def build_wheel(folder: Path) -> Path:
     """Build the checkout's wheel into `folder`."""
-    run([sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder], cwd=ROOT)
+    run([sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder], cwd=REPOSITORY)
     (wheel,) = folder.glob("*.whl")
     return wheel
 

@@ -7,7 +7,7 @@ import asyncio
 import textual.app
 import textual.pilot
 
-from tests.event_loop import SteadyLoop
+from tests.support.event_loop import SteadyLoop
 
 IDLE_S = 0.02
 """What Textual sleeps again and again, until the process used little time in it."""

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from core.runtime.settings import ConfigError
-from tests.tui.fixtures import FakeClient, FakeSession
-from tests.tui.test_monitor import SIZES, drive, screen_text, settle
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
 from tui.dialogs.fault import FaultDialog
 from tui.keys import own_keys, parse_keys

@@ -15,8 +15,9 @@ from textual.widget import Widget
 from core.model.records import Accusation, EventRow, Severity, StrategyStatus, VenueState
 from core.model.spans import NAMES
 from core.model.toggles import FIELD_OF_KEY, OPTIMISED, SWITCH_OF_KEY, TOGGLE_KEYS, OwnSwitch, pressed
-from tests.tui import fixtures
-from tests.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui import fixtures
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, monitor, screen_text, settle
 from tui.app import MonitorApp
 from tui.dialogs.help import HelpScreen
 from tui.dialogs.quit import QuitDialog
@@ -27,48 +28,7 @@ from tui.widgets.panel import STYLES, Panel
 from tui.widgets.spans import SpansPanel
 from tui.widgets.trading import PanePanel
 
-SIZES = ((80, 24), (120, 40), (200, 50))
-EACH_SIZE = [size if size == SIZES[1] else pytest.param(size, marks=pytest.mark.slow) for size in SIZES]
-"""make test draws the middle one, make check all."""
-
 KEYS = tuple(key for key in TOGGLE_KEYS if key not in SWITCH_OF_KEY)
-
-
-def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:
-    session = FakeSession(seed=11, cycles=cycles)
-    client = FakeClient(session, owns_swarm)
-    return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
-
-
-def screen_text(app: MonitorApp) -> str:
-    """The characters on the screen, line by line."""
-    width, height = app.size
-    lines = app.screen._compositor.render_strips()
-    text = "\n".join("".join(segment.text for segment in line) for line in lines[:height])
-    assert all(len(line) == width for line in text.split("\n")), "a line is not as wide as the screen"
-    return text
-
-
-async def settle(app: MonitorApp, pilot) -> str:
-    """Let workers and layout finish, draw once more, and read the screen."""
-    for _ in range(2):
-        await pilot.pause()
-        app.tick()
-    await pilot.pause()
-    return screen_text(app)
-
-
-def drive(size, body, **options):
-    """Run `body(app, client, pilot)` in a monitor of `size`; returns the app after it ended."""
-
-    async def session():
-        app, client = monitor(**options)
-        async with app.run_test(size=size, notifications=True) as pilot:
-            await settle(app, pilot)
-            await body(app, client, pilot)
-        return app
-
-    return asyncio.run(session())
 
 
 @pytest.mark.parametrize("size", EACH_SIZE)

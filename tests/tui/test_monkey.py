@@ -12,8 +12,8 @@ from textual.keys import _character_to_key
 from textual.widgets import OptionList
 
 import tui.app
-from tests.tui.fixtures import FakeClient, FakeSession
-from tests.tui.test_monitor import screen_text
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import screen_text
 from tui.app import MonitorApp
 
 KEYS = [

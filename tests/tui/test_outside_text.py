@@ -8,7 +8,7 @@ import pytest
 
 from core.model.records import StrategyStatus
 from core.model.toggles import OwnSwitch
-from tests.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp
 
 

@@ -6,7 +6,7 @@ import pyte
 import pytest
 from textual._compositor import ChopsUpdate, CompositorUpdate
 
-from tests.tui.test_monitor import SIZES, drive
+from tests.support.tui.pilot import SIZES, drive
 from tui.app import MonitorApp
 from tui.panel_compositor import RowsUpdate
 

@@ -22,8 +22,8 @@ from core.analysis.interleaved import InterleavedExperiment
 from core.analysis.what_if import Projection
 from core.model.records import InControl
 from core.model.toggles import BASELINE, Consensus, Toggles, pressed
-from tests.tui.fixtures import FakeClient, FakeSession
-from tests.tui.test_monitor import EACH_SIZE, SIZES, screen_text, settle
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import EACH_SIZE, SIZES, play, screen_text, settle
 from tui.app import MonitorApp
 from tui.dialogs.experiment import ExperimentDialog
 from tui.dialogs.fault import FaultDialog
@@ -47,19 +47,6 @@ def monitor(cycles: int = 120) -> tuple[MonitorApp, FakeClient]:
     session = FakeSession(seed=11, cycles=cycles)
     client = FakeClient(session)
     return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
-
-
-def play(app: MonitorApp, client: FakeClient, keys: tuple[str, ...]) -> InterleavedExperiment:
-    """Run an experiment on the invented session, to its end, without waiting for a clock."""
-    session = client.session
-    experiment = app._experiments.start(app._live, keys, session.now_ns).experiment
-    while not experiment.finished:
-        session.toggles = experiment.wanted
-        session.advance(1)
-        experiment.observe(session.cycles[-1])
-    session.toggles = experiment.design.cells[0]
-    app._experiments.end(session.now_ns)
-    return experiment
 
 
 @pytest.mark.parametrize("size", EACH_SIZE)

@@ -10,9 +10,9 @@ import pytest
 from rich.console import Console
 
 from core.model.records import SwarmSnapshot
-from tests.recorded_session import recorded_session
-from tests.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
-from tests.tui.test_monitor import SIZES, drive, settle
+from tests.support.sessions.recorded import recorded_session
+from tests.support.tui.fixtures import START_NS, FakeClient, FakeSession, empty_snapshot
+from tests.support.tui.pilot import SIZES, drive, settle
 from tui.app import SEEK_NS, MonitorApp
 from tui.cli.commands import build_parser
 from tui.history import ViewHistory

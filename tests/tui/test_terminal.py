@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 from textual.drivers import linux_driver
 
-from tests.tui.terminal import Terminal
+from tests.support.paths import REPOSITORY
+from tests.support.tui.terminal import Terminal
 from tui.textual_mends import mend_textual
 
-DEMO = [sys.executable, "-m", "tests.tui.demo", "20"]
-HERE = {"PYTHONPATH": str(Path(__file__).parents[2])}
+DEMO = [sys.executable, "-m", "tests.support.tui.demo", "20"]
+HERE = {"PYTHONPATH": str(REPOSITORY)}
 
 
 def showing(word: str):

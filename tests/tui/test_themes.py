@@ -9,9 +9,9 @@ import pytest
 from textual.color import Color
 from textual.theme import Theme
 
-from tests.tui.fixtures import FakeClient, FakeSession
-from tests.tui.test_monitor import settle
-from tests.unit.test_recording import record
+from tests.support.sessions.recording import record
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import settle
 from tui.app import MonitorApp
 from tui.cli.commands import main
 from tui.themes import CALM, LIGHT, SIXTEEN, THEMES, own_themes, remember, remembered

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 
+from tests.support.paths import REPOSITORY
 from tui.cli.reference import reference
 
-ROOT = Path(__file__).parents[2]
-PAGES = sorted((ROOT / "docs").glob("*.md"))
+PAGES = sorted((REPOSITORY / "docs").glob("*.md"))
 NAMED = re.compile(r"`((?:core|net|kernels|tui|tests|docs|screenshots)/[\w./-]+\.\w+)`")
 COMMAND = re.compile(r"`tradetui ([a-z]+)")
 
@@ -18,7 +17,7 @@ COMMAND = re.compile(r"`tradetui ([a-z]+)")
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_every_file_and_command_that_a_page_names_exists(page):
     text = page.read_text(encoding="utf-8")
-    missing = [name for name in NAMED.findall(text) if not (ROOT / name).exists()]
+    missing = [name for name in NAMED.findall(text) if not (REPOSITORY / name).exists()]
     assert not missing
     known = set(re.findall(r"^## tradetui ([a-z]+)$", reference(), re.MULTILINE))
     assert {name for name in COMMAND.findall(text) if name not in known} == set()
@@ -26,5 +25,5 @@ def test_every_file_and_command_that_a_page_names_exists(page):
 
 def test_there_are_pages_and_the_readme_names_them():
     assert len(PAGES) >= 4
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    readme = (REPOSITORY / "README.md").read_text(encoding="utf-8")
     assert all(f"docs/{page.name}" in readme for page in PAGES)

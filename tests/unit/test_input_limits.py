@@ -25,10 +25,10 @@ from core.runtime.session import OPERATOR_ID, SessionError, create_session
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy.patterns import mined_library
 from net.identity import Identity, IdentityError, Roster
+from tests.support.paths import REPOSITORY
 from tui.keys import keys_file, own_keys
 from tui.themes import own_themes
 
-ROOT = Path(__file__).parents[2]
 DEEP = "[" * 5_000 + "]" * 5_000
 
 
@@ -80,7 +80,7 @@ def test_a_malformed_file_gets_a_short_sentence(
 
 
 def test_a_kept_profile_cannot_expand_into_a_huge_table(tmp_path: Path) -> None:
-    profile = json.loads((ROOT / "tests" / "baseline.json").read_text(encoding="utf-8"))
+    profile = json.loads((REPOSITORY / "tests" / "baseline.json").read_text(encoding="utf-8"))
     profile["strategy_spans"] = [str(number) for number in range(10_000)]
     (file := tmp_path / "profile.json").write_text(json.dumps(profile), encoding="utf-8")
     with pytest.raises(SessionError, match="256 strategy spans"):

@@ -9,7 +9,7 @@ window (§10.2.1), leadership transfer (§3.10), ReadIndex and the leader's leas
 message and is sent alone when none comes; such a push gets no reply. Membership changes by epoch
 (`net.consensus.membership`).
 
-Invariants, and the test that checks each (`tests/unit`; the simulation checks 1 to 5 after every event):
+Invariants, and their tests (`tests/unit/net/consensus/raft`; the simulation checks 1 to 5 after every event):
 
 1. Election safety (§5.2): one leader a term. A vote is on disk before it leaves and is given once a term:
    `test_a_vote_is_on_disk_before_it_leaves_and_is_given_once_a_term`.

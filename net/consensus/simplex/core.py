@@ -41,7 +41,7 @@ The parts: `BftState` is what a replica knows and is bound to, and all others wo
 and leaves its view, `BftVoting` proposes, votes and makes certificates, `BftDeciding` gives out what these decide, and
 `Proofs` keeps what shows who lies. Here is the interface.
 
-The tests: `test_r1_...` to `test_r7_...` of `tests/unit/test_bft.py` and, for R8,
+The tests: `test_r1_...` to `test_r7_...` of `tests/unit/net/consensus/simplex/test_core.py` and, for R8,
 `test_a_leader_that_restarts_gives_up_the_view_that_it_proposed_in`; the simulation checks I4 and the certificates after
 every event, and I5 once the faults stop; `tests/simulation/scripts/bft_*.txt` play the attacks on a view change.
 

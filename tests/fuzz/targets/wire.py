@@ -12,7 +12,7 @@ from net.wire.codec import HEADER_BYTES, KIND_OF, VERSION, CodecKind, WireError,
 from net.wire.fields import FieldType, message_fields
 from net.wire.layouts import decode_records, encode_records
 from tests.fuzz.mutations import mutate_msgpack
-from tests.property.messages import TICK_DTYPE, TICK_LAYOUT
+from tests.support.net.messages import TICK_DTYPE, TICK_LAYOUT
 
 _ROWS = np.array([(1, 2.5, -3, 0.5, True, b"KO", 7)] * 2, TICK_DTYPE)
 

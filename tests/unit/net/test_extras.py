@@ -9,11 +9,13 @@ import tomllib
 import pytest
 
 from net.extras import REQUIREMENTS, install_command
-from tests.support.installing import ROOT
+from tests.support.paths import REPOSITORY
 
 
 def test_the_requirements_are_those_of_pyproject() -> None:
-    extras = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["optional-dependencies"]
+    extras = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))["project"][
+        "optional-dependencies"
+    ]
     del extras["peers"]  # only for benchmarks, which run without it
     assert {extra: [requirement] for extra, requirement in REQUIREMENTS.items()} == extras
 

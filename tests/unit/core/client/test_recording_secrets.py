@@ -15,7 +15,7 @@ from core.report.evidence import read_evidence
 from core.report.report import make_report, to_dict, under_what
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
-from tests.tui.recorded import load
+from tests.support.recorded.sitting import load
 
 FEED = "http://me:letmein@127.0.0.1/feed?key=letmein"
 MASKED = "http://***@127.0.0.1/feed?***"

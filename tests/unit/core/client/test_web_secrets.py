@@ -18,7 +18,7 @@ from core.model.records import OrderState
 from core.runtime.consoles import PlainConsole, print_error
 from core.runtime.plain_text import write_plain_errors
 from core.strategy.news import RssHeadlines
-from tests.tui.recorded import load
+from tests.support.recorded.sitting import load
 
 BASIC = "Basic bWU6bGV0bWVpbg=="
 FEED = b"<rss version='2.0'><channel><item><title>KO rises</title></item></channel></rss>"

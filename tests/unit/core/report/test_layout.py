@@ -10,7 +10,7 @@ from core.report.evidence import read_evidence
 from core.report.layout import Document, Headline, Items, Paragraph, ReportTable, Section, to_html, to_markdown
 from core.report.plots import draw
 from core.report.report import make_report
-from tests.recorded_session import recorded_session
+from tests.support.sessions.recorded import recorded_session
 
 
 def document_with(text: str) -> Document:

@@ -1,0 +1,242 @@
+"""Live markets by ccxt, which here knows no address but one on loopback: `tradetui exchange`, as binanceus speaks, and
+one that speaks as Kraken does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from core.market.live.bar_feed import BarFeed
+from core.market.live.books import LiveBooks
+from core.market.live.ccxt_market import PAUSE_S, CcxtMarket
+from core.market.live.live_bars import LiveBars
+from core.market.live.live_market import HISTORY_ROWS, LiveMarket
+from core.market.live.opening import source_for
+from core.market.live.pause import Pause
+from core.market.live.source import Listing, OpenedBar, SourceError
+from core.market.spec import Instruments
+from core.runtime.settings import load_settings
+from tests.support.market.kraken_stand_in import MINUTE_MS, Kraken, Row, running_kraken, set_kraken_addresses
+from tests.support.venue.exchange_session import running_exchange, set_binance_addresses
+
+ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
+
+TRADED = Instruments(("BTC/USD", "ETH/USD"), 0.0, 0.0, (0.1, 0.01), (1e-8, 1e-6), (1, 1))
+
+
+@pytest.fixture(autouse=True)
+def _home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+def keep_here(patch: pytest.MonkeyPatch, name: str, address: str, set_addresses: Callable[[Any, str], None]) -> None:
+    """From now on one of ccxt's exchanges is at `address`."""
+
+    class Here(getattr(ccxt, name)):  # type: ignore[misc]
+        def __init__(self, config: dict[str, Any]) -> None:
+            super().__init__(config | {"rateLimit": 1})
+            set_addresses(self, address)
+
+    patch.setattr(ccxt, name, Here)
+
+
+def test_a_session_has_the_bars_and_books_that_the_exchange_has(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def sitting() -> None:
+        async with running_exchange(tmp_path, "--bar", "1s") as (_, address):
+            keep_here(monkeypatch, "binanceus", address, set_binance_addresses)
+            settings = load_settings(market="binanceus:AAPL/USD,KO/USD", step="1s")
+            opened = await asyncio.to_thread(settings.open_market)
+            market = opened.market
+            assert (market.traded.symbols, market.quote) == (("AAPL/USD", "KO/USD"), "USD")
+            assert (market.traded.tick_sizes, market.notional_min) == ((0.0001, 0.0001), 5.0)
+            assert (market.maker_ppm, market.taker_ppm) == (1_000, 1_000)
+            assert opened.history.shape == (HISTORY_ROWS, 2, 5)
+            market.save(tmp_path / "market", opened.history)
+            market = LiveMarket.load(tmp_path / "market", market.traded)
+            bars, books = LiveBars(opened.history), LiveBooks(source_for(market), 2, 5, 1_000, lambda text: None)
+            feed = BarFeed(market, source_for(market), bars, lambda text: None)
+            running = [asyncio.create_task(work) for work in (feed.run(), books.follow())]
+            last = feed.newest_closed() + 3
+            assert await feed.until(last, market.closing_ms(last + 5))
+            began_ms, now_ms = time.time_ns() // 1_000_000, feed.now_ms()
+            assert began_ms - 500 < now_ms < time.time_ns() // 1_000_000 + 500
+            while not all(len(books.book(at)[0]) == 5 for at in (0, 1)):
+                await asyncio.sleep(0.01)
+            for task in running:
+                task.cancel()
+            await asyncio.gather(*running, return_exceptions=True)
+            page = await source_for(market).bars(1, market.opening_ms(-5), last + 6)
+            table = bars.table(bars.first - 5, bars.first + last + 1)[:, 1].tolist()
+            assert [bar.bar for bar in page.bars] == [tuple(row) for row in table]
+
+    asyncio.run(sitting())
+
+
+class Teller:
+    def __init__(self) -> None:
+        self.bars: list[tuple[int, OpenedBar]] = []
+        self.changed = asyncio.Event()
+
+    def heard(self) -> None:
+        self.changed.set()
+
+    def closed(self, instrument: int, opened: OpenedBar) -> None:
+        self.bars.append((instrument, opened))
+
+
+def with_kraken(patch: pytest.MonkeyPatch, sitting: Callable[[Kraken, Callable[..., CcxtMarket]], Any]) -> None:
+    """Run `sitting` with an exchange and what makes sources that follow it."""
+
+    async def work() -> None:
+        sources: list[CcxtMarket] = []
+        async with asyncio.timeout(30), running_kraken() as (kraken, address):
+            keep_here(patch, "kraken", address, set_kraken_addresses)
+            first = CcxtMarket("kraken", step="1m")
+            await first.listings(TRADED.symbols)
+
+            def source(pause: Pause | None = None) -> CcxtMarket:
+                sources.append(CcxtMarket("kraken", TRADED, "1m", pause, first.facts))
+                return sources[-1]
+
+            try:
+                kraken.asked.clear()
+                await sitting(kraken, source)
+            finally:
+                for each in (first, *sources):
+                    await each.close()
+
+    asyncio.run(work())
+
+
+def minutes(first_ms: int, *closes: float | None) -> list[Row]:
+    """A bar for each close; None: nothing was traded."""
+    return [
+        (first_ms + at * MINUTE_MS, close, close + 1, close - 1, close, 0.5)
+        for at, close in enumerate(closes)
+        if close is not None
+    ]
+
+
+def test_ticks_lots_fees_and_names_are_the_exchanges_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
+        market = CcxtMarket("kraken", step="1m")
+        found = await market.listings(["BTC/USD", "XXBTZUSD", "BTCUSD", "ETH/USD", "DOGE/USD"])
+        bitcoin = Listing("BTC/USD", "USD", "", 0.1, 1e-8, 0.5, 2_500, 4_000)
+        assert found[0] == bitcoin
+        assert [each.tick_size for each in found] == [0.1, 0.1, 0.1, 0.01, 1e-7]
+        assert (found[3].maker_ppm, found[3].taker_ppm) == (0, 0), "no fee is a fee of 0"
+        assert found[4].obstacle == "inactive"
+        with pytest.raises(SourceError, match="kraken does not trade NOPE"):
+            await market.listings(["NOPE"])
+        await market.close()
+
+    with_kraken(monkeypatch, sitting)
+
+
+@pytest.mark.parametrize(
+    ("exchange", "step", "reason"),
+    [
+        ("kraken", "1s", "no steps of 1s; choose one by --step: 1m, 5m"),
+        ("bitfinex", "1m", "no fixed ticks"),
+        ("bitflyer", "1m", "no streams"),
+        ("nowhere", "1m", "no streams"),
+    ],
+)
+def test_what_cannot_be_followed_is_refused_with_its_reason(exchange: str, step: str, reason: str) -> None:
+    with pytest.raises(SourceError, match=reason):
+        CcxtMarket(exchange, step=step)
+
+
+def test_a_bar_closes_with_its_last_values_and_a_cut_link_is_followed_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
+        market, teller = source(), Teller()
+        first_ms = 1_700_000_040_000
+        for cut in (0, 1):
+            kraken.subscribed.clear()
+            following = asyncio.create_task(market.follow_bars(teller))
+            await kraken.subscribed.wait()
+            early, running, last, following_bar = minutes(first_ms + 10 * cut * MINUTE_MS, 99.0, 100.0, 101.0, 102.0)
+            # ccxt turns the rows of a message round: the running bar is not the last that it tells.
+            for told in (
+                (early, running),
+                ((*running[:4], 100.5, 0.75),),
+                (last,),
+                ((*last[:4], 101.5, 0.875), following_bar),
+            ):
+                teller.changed.clear()
+                await kraken.tell("XXBTZUSD", *told)
+                await teller.changed.wait()
+            await kraken.streams[-1].close()
+            with pytest.raises(SourceError, match="kraken"):
+                await following
+            closed = [(instrument, bar.opening_ms, bar.bar[3], bar.bar[4]) for instrument, bar in teller.bars]
+            teller.bars.clear()
+            # Later versions of ccxt keep the order of the rows, and then the early bar closes too.
+            if closed[0] == (0, early[0], 990, 50_000_000):
+                del closed[0]
+            assert closed == [
+                (0, running[0], 1_005, 75_000_000),
+                (0, last[0], 1_015, 87_500_000),
+            ]
+
+    with_kraken(monkeypatch, sitting)
+
+
+def test_answers_fill_gaps_and_an_interval_without_a_trade_has_no_bar(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
+        running_ms = time.time_ns() // 1_000_000 // MINUTE_MS * MINUTE_MS
+        first_ms = running_ms - 6 * MINUTE_MS
+        kraken.rows["XXBTZUSD"] = minutes(first_ms, 100.0, 101.0, None, 103.0, None, None, 106.0)
+        kraken.rows["XETHZUSD"] = minutes(first_ms, 10.0, None, 12.0)
+        market = source()
+        page = await market.bars(0, first_ms, 6)
+        assert [(bar.opening_ms, bar.bar[3]) for bar in page.bars] == [
+            (first_ms, 1_000),
+            (first_ms + MINUTE_MS, 1_010),
+            (first_ms + 3 * MINUTE_MS, 1_030),
+        ]
+        assert page.until_ms == running_ms, "the running bar shows that there is none before it"
+        page = await market.bars(1, first_ms, 6)
+        assert (len(page.bars), page.until_ms) == (2, first_ms + 3 * MINUTE_MS), "there may be more behind them"
+        page = await market.bars(1, page.until_ms, 3)
+        assert page.bars == []
+        assert running_ms - MINUTE_MS < page.until_ms <= time.time_ns() // 1_000_000
+        assert {path for path, _ in kraken.asked} == {"/0/public/OHLC"}, "no node reads the list of markets again"
+
+    with_kraken(monkeypatch, sitting)
+
+
+@pytest.mark.parametrize(
+    ("refusal", "wait_s"),
+    [
+        (web.Response(status=429, text="Too Many Requests", headers={"Retry-After": "7"}), 7.0),
+        (web.Response(text='{"error": ["EAPI:Rate limit exceeded"]}'), PAUSE_S),
+    ],
+)
+def test_after_a_refusal_no_process_asks_before_its_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, refusal: web.Response, wait_s: float
+) -> None:
+    async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
+        nodes = [source(Pause(tmp_path / "pause")) for _ in range(2)]
+        kraken.refusal = refusal
+        with pytest.raises(SourceError, match="refuses requests") as refused:
+            await nodes[0].bars(0, 0, 1)
+        assert refused.value.wait_s == wait_s
+        kraken.asked.clear()
+        for node in nodes:
+            for work in (node.bars(0, 0, 1), node.clock_ms(), node.follow_bars(Teller())):
+                with pytest.raises(SourceError, match="wants no request"):
+                    await work
+        assert kraken.asked == []
+        assert kraken.streams == []
+
+    with_kraken(monkeypatch, sitting)

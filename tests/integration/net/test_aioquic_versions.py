@@ -1,0 +1,58 @@
+"""Links touch private fields of aioquic: the transport's tests, on every version that it says it knows."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import aioquic
+import pytest
+
+from net.transport.connection import SUPPORTED_AIOQUIC
+from tests.support.installing import run, uv
+from tests.support.paths import REPOSITORY
+
+TESTS = (
+    "tests/unit/net/transport/test_one_rtt.py",
+    "tests/integration/net/test_quic_attacks.py::test_this_aioquic_is_known_and_has_the_private_fields_that_one_file_touches",
+    "tests/integration/net/test_quic.py::test_24_mebibytes_pass_over_one_link",
+    "tests/integration/net/test_quic_reconnect.py",
+    "tests/integration/net/test_http.py",
+)
+ALIKE = {"1.9.1"}
+"""Its code is that of 1.9.2."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", sorted(set(SUPPORTED_AIOQUIC) - {aioquic.__version__} - ALIKE))
+def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Path) -> None:
+    install = (sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", str(tmp_path))
+    packages = (f"aioquic=={version}", "pylsqpack>=1.1.1,<2")
+    installed = subprocess.run((*install, *packages), capture_output=True, text=True)
+    if installed.returncode:
+        pytest.skip(f"pip has no aioquic {version} for this machine: {installed.stderr.strip().splitlines()[-1]}")
+    path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH"))))
+    tests = subprocess.run(
+        (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-k", "not qh3", *TESTS),
+        cwd=REPOSITORY,
+        env=os.environ | {"PYTHONPATH": path},
+        capture_output=True,
+        text=True,
+    )
+    assert tests.returncode == 0, tests.stdout
+
+
+@pytest.mark.slow
+def test_qh3_completes_a_handshake_beside_the_newest_aioquic(tmp_path: Path) -> None:
+    uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, "aioquic>=1.8,<1.10")
+    pytest_command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "no:cacheprovider",
+        "tests/unit/net/transport/test_qh3_connection.py",
+    ]
+    assert "1 passed" in run(pytest_command, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": str(tmp_path)})

@@ -1,0 +1,150 @@
+"""A real swarm of processes on loopback: toggles, killed leaders, a killed venue, and nothing left behind."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.model.records import OrderState, VenueState
+from core.model.toggles import FIELD_OF_KEY, Consensus, in_words, pressed
+from core.runtime.session import Session, running_sessions
+from tests.support.market.recordings import closes
+from tests.support.processes.books import check_books
+from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm, until
+
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
+
+
+def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
+    """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
+
+    async def press_all() -> Session:
+        # Few patterns: some cycles match them in plain Python.
+        async with running_swarm(tmp_path, toggles="optimised", pattern_count=50) as swarm:
+            await hears_of_an_order_and_of_each_process(swarm)
+            toggles = swarm.snapshot().toggles
+            for key in [*FIELD_OF_KEY, "0", "9", *BACK, "9"]:
+                answer = await swarm.client.press(key)
+                toggles = pressed(toggles, key)
+                assert answer.startswith(f"{key}: ")
+                assert answer.endswith(f"now {in_words(toggles)}")
+                await until(lambda want=toggles: swarm.client.cycles[-1].toggles == want, 60, f"a cycle after {key}")
+                record = swarm.client.cycles[-1]
+                assert record.decisions_committed == 20
+            return swarm.session
+
+    session = asyncio.run(press_all())
+    book = check_books(session, settled=False)
+    assert book.state.cycles_done >= 22
+
+
+async def hears_of_an_order_and_of_each_process(swarm: RunningSwarm) -> None:
+    filled = lambda: [each for each in swarm.snapshot().orders if each.state is OrderState.FILLED]  # noqa: E731
+    await until(filled, 60, "an order is filled")
+    ended = filled()[0]
+    found = await swarm.client.order_history(ended.client_order_id)
+    assert found.decision is not None, found.decision_note
+    assert {found.decision.proposer, *(each.node for each in found.decision.opinions)} <= {0, 1, 2, 3}
+    assert len(found.decision.opinions) >= 2
+    assert sum(each.quantity for each in found.changes) == pytest.approx(ended.quantity)
+    assert 0 < found.received_ns <= found.sent_ns < found.answered_ns
+    for node in range(4):
+        use = await swarm.client.process_use(node)
+        assert min(use.memory_mb, use.processor_s) > 0.0
+    denied = await swarm.client.denied_decisions()
+    assert all(each.veto for each in denied)
+
+
+async def kill_leader(swarm: RunningSwarm) -> None:
+    """Wait until another node leads and trades, and the killed one follows."""
+    leader = swarm.snapshot().leader
+    killed = swarm.kill(f"node-{leader}")
+    await until(lambda: swarm.snapshot().leader not in (None, leader), 30, "another node leads")
+    await swarm.cycles(2)  # beyond what the killed one had said and nobody had read yet
+
+    def is_back() -> bool:
+        status = next(each for each in swarm.snapshot().nodes if each.node == leader)
+        best = max(each.replica.commit_index for each in swarm.snapshot().nodes if each.replica)
+        is_new = status.reachable and status.pid != killed
+        return is_new and status.replica is not None and status.replica.commit_index >= best - 5
+
+    await until(is_back, 60, "it rejoins")
+
+
+def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_doubled(tmp_path: Path) -> None:
+    """Leaders, the venue, the gateway, on a market whose instruments have ticks and lots of their own.
+
+    How soon another node leads, `tests/simulation/test_switching.py` holds in virtual time.
+    """
+    coins = closes(700, BTC=(60_416.14, 2), PEPE=(1.21e-5, 8)).write(tmp_path / "coins.csv")
+
+    async def kill_each() -> Session:
+        async with running_swarm(tmp_path, toggles="b,s,m=raft,p", pace="10/s", data=str(coins)) as swarm:
+            await swarm.cycles(5)
+            await kill_leader(swarm)
+            byzantine = replace(swarm.snapshot().toggles, consensus=Consensus.BFT)
+            await swarm.client.set_toggles(byzantine)
+            await until(lambda: swarm.client.cycles[-1].toggles == byzantine, 60, "a cycle in the other mode")
+            await kill_leader(swarm)
+            swarm.kill("venue")
+            await until(lambda: swarm.snapshot().venue is not VenueState.CONNECTED, 60, "the monitor shows it")
+            await until(lambda: any("paused" in s.activity for s in swarm.snapshot().nodes), 60, "trading pauses")
+            await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, 60, "the venue is back")
+            await swarm.cycles(5)
+            swarm.kill("gateway")
+            await until(lambda: not swarm.snapshot().gateway_connected, 60, "the monitor shows it")
+            await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, 60, "gateway and venue are back")
+            await swarm.cycles(5)
+            await until(lambda: sum(row.realised != 0 for row in swarm.snapshot().positions) == 2, 120, "both trade")
+            await swarm.rest()
+            return swarm.session
+
+    book = check_books(asyncio.run(kill_each()))
+    assert not book.state.open_decisions
+    assert book.state.spec.tick_sizes == (0.01, 1e-8)
+    assert all(book.state.portfolio.realised), "both were traded"
+
+
+def test_ctrl_c_of_run_leaves_no_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    command = [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"]
+    process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+    try:
+        deadline = time.monotonic() + 120
+        pids: list[int] = []
+        while len(pids) < 7 and time.monotonic() < deadline:
+            time.sleep(0.2)
+            states = [session.read_swarm() for session in running_sessions()]
+            pids = [p.pid for state in states if state for p in state.processes if p.pid]
+            pids += [state.supervisor_pid for state in states if state]
+        assert len(pids) == 7
+        process.send_signal(signal.SIGINT)
+        assert process.wait(60) == 130
+        assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
+    finally:
+        process.kill()
+
+
+def test_killed_owner_takes_its_swarm_along(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """SIGKILL of `tradetui run` reaches nobody, yet no process outlives it."""
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    process = subprocess.Popen(
+        [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"], stderr=subprocess.DEVNULL
+    )
+    deadline = time.monotonic() + 60
+    pids: list[int] = []
+    while not pids and time.monotonic() < deadline:
+        time.sleep(0.2)
+        pids = [s.supervisor_pid for session in running_sessions() if (s := session.read_swarm())]
+    process.kill()
+    process.wait()
+    while running_sessions() and time.monotonic() < deadline + 60:
+        time.sleep(0.2)
+    assert running_sessions() == []

@@ -1,0 +1,1 @@
+"""Fake connectors, scripted exchanges and builders for tests of the gateway."""

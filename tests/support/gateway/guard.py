@@ -1,0 +1,62 @@
+"""Builds the gateway's guard and the certified decisions that it checks."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from nacl.signing import SigningKey
+
+from core.gateway.guard import OrderGuard
+from core.model.proposals import Side, Veto
+from core.model.toggles import Serialization
+from core.state.entries import encode_decisions
+from net.consensus.certificate import entry_digest, epoch_context, leader_word_bytes, signed_bytes
+from net.consensus.membership import all_voters
+from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
+from tests.support.state.machine import KEYS, batch, make_state, proposals
+
+PARENT = b"p" * 32
+NODES = (0, 1, 2, 3)
+
+
+def make_guard(mode: Mode = Mode.BFT) -> OrderGuard:
+    state = make_state()
+    members = all_voters({n: KEYS[n].verify_key.encode() for n in NODES})
+    return OrderGuard(members, {1: mode}, state.limits, state.portfolio)
+
+
+def payload_of(*rows: tuple[int, Side, int, int], vetoes: dict[int, Veto] | None = None) -> bytes:
+    return encode_decisions(batch(proposals(0, *rows), vetoes), Serialization.CAPNP)
+
+
+def byzantine(
+    payload: bytes,
+    signers: tuple[int, ...] = (0, 1, 2),
+    keys: dict[int, SigningKey] | None = None,
+    kind: EntryKind = EntryKind.DATA,
+    index: int = 1,
+) -> Committed:
+    """An entry with a quorum of FINALIZE signatures."""
+    entry = Entry(index, 4, kind, payload)
+    context = epoch_context(1, Mode.BFT, 0, PARENT)
+    digest = entry_digest(PARENT, entry)
+    message = signed_bytes(context, Phase.FINALIZE, 4, index, digest)
+    signatures = tuple((keys or KEYS)[n].sign(message).signature for n in signers)
+    proof = Certificate(Mode.BFT, 1, context, Phase.FINALIZE, 4, index, PARENT, digest, signers, signatures)
+    return Committed(1, entry, proof)
+
+
+def led(payload: bytes, mode: Mode = Mode.RAFT, kind: EntryKind = EntryKind.DATA, index: int = 1) -> Committed:
+    """An entry with the Raft leader's word."""
+    entry = Entry(index, 2, kind, payload)
+    context = epoch_context(1, mode, 0, PARENT)
+    digest = entry_digest(PARENT, entry)
+    word = KEYS[0].sign(leader_word_bytes(context, 2, index, PARENT, digest)).signature
+    return Committed(1, entry, Certificate(mode, 1, context, Phase.FINALIZE, 2, index, PARENT, digest, (0,), (word,)))
+
+
+def at_step(step: int, index: int, quantity: int = 10, judged: int | None = None, vetoes: bytes = b"") -> Committed:
+    """A quorum's decision to buy instrument 0."""
+    rows = proposals(step, (0, Side.BUY, quantity, 5000))
+    decided = replace(batch(rows), judged_index=index - 1 if judged is None else judged, limit_vetoes=vetoes)
+    return byzantine(encode_decisions(decided, Serialization.CAPNP), index=index)

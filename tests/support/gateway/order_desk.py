@@ -1,0 +1,77 @@
+"""The gateway's order desk, without processes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+from core.gateway.gateway import Gateway
+from core.gateway.order_desk import OrderDesk
+from core.gateway.order_trace import OrderTrace
+from core.gateway.settings import GatewaySettings
+from core.model.messages import unpack
+from core.model.proposals import Side
+from net.messages import Committed, CommittedEntries
+from net.wire.codec import encode
+from net.wire.kinds import CodecKind
+from tests.support.gateway.fake_connector import SCALE, FakeConnector, run_gateway
+from tests.support.gateway.guard import byzantine, make_guard, payload_of
+from tests.support.gateway.kill_switch import FakeFeed, FakeWire
+
+LEADER, OTHER, STEP = 0, 2, 0
+
+
+class DeskFeed(FakeFeed):
+    def sent(self, request: object) -> None:
+        pass
+
+    def reported(self, order: object) -> None:
+        pass
+
+
+class Desk:
+    """A desk at a real gateway over a fake venue."""
+
+    def __init__(self, directory: Path) -> None:
+        self.trace = OrderTrace()
+        self.connector, self.feed, self.wire, self.guard = FakeConnector(), DeskFeed(), FakeWire(), make_guard()
+        self.gateway: Gateway[Committed] = Gateway(
+            GatewaySettings(directory, synchronous="NORMAL"),
+            SCALE,
+            self.connector,
+            verify=lambda committed, payload: self.guard.verify(committed),
+            on_report=lambda report: self.desk.reported(report),
+            on_venue_state=lambda state, reason: None,
+            on_difference=lambda difference: None,
+            on_answer=self.trace.answered,
+        )
+        parts: tuple[Any, ...] = (self.gateway, self.guard, self.feed, self.wire)
+        self.desk = OrderDesk(*parts, replays=False, trace=self.trace)
+
+    def message(self, payload: bytes | Committed, **changes: Any) -> dict[str, Any]:
+        """EXECUTE of the first order of `payload`."""
+        committed = byzantine(payload) if isinstance(payload, bytes) else payload
+        (order,) = self.guard.requests_at(committed, [0])
+        values: dict[str, Any] = {
+            "epoch": 1,
+            "term": 4,
+            "in_flight": 1,
+            "part": 0,
+            "positions": [0],
+            "ids": [order.client_order_id],
+            "proof": encode(CommittedEntries(1, 1, (committed,)), CodecKind.CAPNP),
+        }
+        return values | changes
+
+    def answer(self) -> tuple[int, Any]:
+        node, message = self.wire.sent[-1]
+        assert node == LEADER
+        return message.kind, unpack(message.body)
+
+
+PAYLOAD = payload_of((0, Side.BUY, 10, 5_000))
+
+
+def run(directory: Path, work: Callable[[Desk], Awaitable[None]]) -> None:
+    run_gateway(lambda: Desk(directory), work)

@@ -1,0 +1,1 @@
+"""Generated market data and stand-ins for live markets."""

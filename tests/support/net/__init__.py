@@ -1,0 +1,1 @@
+"""Endpoints, consensus cores and messages for tests of `net`."""

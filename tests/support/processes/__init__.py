@@ -1,0 +1,1 @@
+"""Real processes for tests: swarms, a browser, a Dask cluster and local servers."""

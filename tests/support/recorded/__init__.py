@@ -1,0 +1,1 @@
+"""Data recorded from real swarms, and the scripts that record it again."""

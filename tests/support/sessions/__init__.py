@@ -1,0 +1,1 @@
+"""Session directories, recordings and experiments for tests that need no swarm."""

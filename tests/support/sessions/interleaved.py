@@ -1,0 +1,45 @@
+"""Invented cycle records for interleaved experiments."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+
+from core.analysis.designs import pair_design
+from core.analysis.interleaved import (
+    InterleavedExperiment,
+)
+from core.model.records import CycleRecord
+from core.model.spans import INDEX, NAMES
+from core.model.toggles import BASELINE, Toggles
+
+BATCHED = replace(BASELINE, batching=True)
+DESIGN = pair_design(BASELINE, BATCHED)
+
+
+def record(cycle: int, wall_ms: float, toggles: Toggles, leader: int = 0) -> CycleRecord:
+    """A cycle whose time is all consensus, but for a tenth that nothing covers."""
+    spans = np.zeros(len(NAMES))
+    spans[0] = wall_ms
+    spans[INDEX["quic_consensus"]] = 0.9 * wall_ms
+    own = np.zeros(len(NAMES))
+    own[INDEX["quic_consensus"]] = 0.9 * wall_ms
+    return CycleRecord(
+        cycle, cycle, 1, leader, 1, 1, 0, wall_ms, 0.1 * wall_ms, toggles, np.ones(len(NAMES), np.int64), spans, own,
+        np.zeros(len(NAMES)), 1, 1, 1, 1, 20, 0, 0, 0, 0,
+    )  # fmt: skip
+
+
+def noise(seed: int, spread: float = 0.1) -> np.ndarray:
+    return 10.0 * np.exp(spread * np.random.default_rng(seed).normal(size=5_000))
+
+
+def watch(experiment: InterleavedExperiment, cost_b: float, replicates: int, seed: int = 5) -> None:
+    """Play until so many replicates are there, or the end."""
+    times, cycle = noise(seed), experiment._last_cycle + 1
+    while experiment.replicates < replicates and not experiment.finished:
+        toggles = experiment.wanted
+        wall_ms = float(times[cycle % len(times)]) * (cost_b if toggles.batching else 1.0)
+        experiment.observe(record(cycle, wall_ms, toggles))
+        cycle += 1

@@ -1,0 +1,57 @@
+"""A session directory for tests, made of the recorded sitting of a real swarm: its cycles, and experiments if given."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from core.client.recorder import recording_file
+from core.client.recording import Moment, SessionRecording
+from core.model.records import CycleRecord
+from core.model.spans import NAMES
+from core.model.toggles import Toggles
+from core.runtime.session import Session, create_session
+from core.runtime.settings import Settings
+from tests.support.recorded.sitting import load
+
+
+def recorded_session(
+    directory: Path,
+    cycles: Sequence[CycleRecord] | None = None,
+    experiments: Sequence[dict[str, Any]] = (),
+) -> Session:
+    """The sitting (60 cycles under the baseline, 240 optimised), or other `cycles` in its place."""
+    sitting, _, _ = load()
+    taken = tuple(sitting.cycles if cycles is None else cycles)
+    session = create_session(Settings.model_construct(**Settings().model_dump()), directory)
+    recording = SessionRecording(recording_file(session))
+    end_ns = taken[-1].started_ns + round(taken[-1].wall_ms * 1e6) + 1
+    recording.append([Moment(replace(sitting, taken_ns=end_ns), taken, sitting.events, sitting.orders)])
+    recording.close()
+    if experiments:
+        session.experiments_file.write_text("".join(json.dumps(each) + "\n" for each in experiments), encoding="utf-8")
+    return session
+
+
+def experiment(first: Toggles, second: Toggles, ratio: float, own: dict[str, tuple[float, float]]) -> dict:
+    """A line of `experiments.jsonl` in which one toggle gave `ratio`, with own times by span."""
+    before = sum(each[0] for each in own.values())
+    cells = [(first, before), (second, before / ratio)]
+    spans = [
+        {
+            "name": name, "first_ms_p50": 1.0, "second_ms_p50": 1.0, "ratio": None, "ratio_lo": None, "ratio_hi": None,
+            "first_own_ms_p50": own.get(name, (0.0, 0.0))[0], "second_own_ms_p50": own.get(name, (0.0, 0.0))[1],
+        }
+        for name in (*NAMES, "untimed")
+    ]  # fmt: skip
+    return {
+        "label": "x", "keys": ["b"], "captions": ["venue latency 3 ms (injected)"], "failure": "", "replicates": 12,
+        "cycles": 384, "spans": spans,
+        "contrasts": [
+            {"name": "b", "ratio": ratio, "ratio_lo": ratio * 0.9, "ratio_hi": ratio * 1.1, "verdict": "faster"}
+        ],
+        "cells": [{"toggles": toggles.as_dict(), "cycle_ms_p50": ms} for toggles, ms in cells],
+    }  # fmt: skip

@@ -1,0 +1,1 @@
+"""Script interpreters, planted bugs and a virtual network for the simulation tests."""

@@ -1,0 +1,1 @@
+"""Builders of the replicated state and its log entries."""

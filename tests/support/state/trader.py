@@ -1,0 +1,27 @@
+"""The state and tracer that a node's trader needs for one cycle."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from core.market.load import load_market
+from core.model.toggles import BASELINE
+from core.state.limits import limits_for_equity
+from core.state.portfolio import Portfolio
+from core.tracing.tracer import CycleTracer
+
+DATA = load_market("us-stocks")
+CASH = 10**12
+
+
+def state_of(instruments: int) -> Any:
+    """As much of a flat account as a trader looks at."""
+    portfolio, limits = Portfolio(instruments, CASH), limits_for_equity(CASH)
+    return SimpleNamespace(portfolio=portfolio, limits=limits, toggles=BASELINE, parameters={})
+
+
+def tracer_of_a_cycle() -> CycleTracer:
+    tracer = CycleTracer()
+    tracer.begin()
+    return tracer

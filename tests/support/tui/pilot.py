@@ -1,0 +1,66 @@
+"""Drives the monitor with Textual's pilot and reads its screen."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from core.analysis.interleaved import InterleavedExperiment
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tui.app import MonitorApp
+
+SIZES = ((80, 24), (120, 40), (200, 50))
+EACH_SIZE = [size if size == SIZES[1] else pytest.param(size, marks=pytest.mark.slow) for size in SIZES]
+"""make test draws the middle one, make check all."""
+
+
+def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:
+    session = FakeSession(seed=11, cycles=cycles)
+    client = FakeClient(session, owns_swarm)
+    return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
+
+
+def screen_text(app: MonitorApp) -> str:
+    """The characters on the screen, line by line."""
+    width, height = app.size
+    lines = app.screen._compositor.render_strips()
+    text = "\n".join("".join(segment.text for segment in line) for line in lines[:height])
+    assert all(len(line) == width for line in text.split("\n")), "a line is not as wide as the screen"
+    return text
+
+
+async def settle(app: MonitorApp, pilot) -> str:
+    """Let workers and layout finish, draw once more, and read the screen."""
+    for _ in range(2):
+        await pilot.pause()
+        app.tick()
+    await pilot.pause()
+    return screen_text(app)
+
+
+def drive(size, body, **options):
+    """Run `body(app, client, pilot)` in a monitor of `size`; returns the app after it ended."""
+
+    async def session():
+        app, client = monitor(**options)
+        async with app.run_test(size=size, notifications=True) as pilot:
+            await settle(app, pilot)
+            await body(app, client, pilot)
+        return app
+
+    return asyncio.run(session())
+
+
+def play(app: MonitorApp, client: FakeClient, keys: tuple[str, ...]) -> InterleavedExperiment:
+    """Run an experiment on the invented session, to its end, without waiting for a clock."""
+    session = client.session
+    experiment = app._experiments.start(app._live, keys, session.now_ns).experiment
+    while not experiment.finished:
+        session.toggles = experiment.wanted
+        session.advance(1)
+        experiment.observe(session.cycles[-1])
+    session.toggles = experiment.design.cells[0]
+    app._experiments.end(session.now_ns)
+    return experiment

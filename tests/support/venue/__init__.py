@@ -1,0 +1,1 @@
+"""The embedded exchange, set up for tests with and without sockets."""

@@ -1,0 +1,279 @@
+"""The command line as people expect it: results apart from remarks, typos named, help for everything."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+import tui.cli.commands
+from core.commands import keys
+from core.commands.kernel_commands import market_of
+from core.commands.session_argument import named_session, newest_session, running_session, session_directory
+from core.runtime.consoles import ResultsConsole, print_error, remarks
+from core.runtime.session import Session, SessionError, create_session
+from core.runtime.settings import load_settings
+from net.identity import ROLES
+from tests.support.command_line import said
+from tests.support.sessions.running import session_that_runs
+from tui.cli.commands import GROUPS, build_parser
+from tui.cli.completion import SHELLS, script
+
+COMMAND = [sys.executable, "-m", "tui.cli.commands"]
+
+
+def parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for child in action.choices.values():
+                yield from parsers(child)
+
+
+def test_every_argument_and_command_has_its_help() -> None:
+    every = list(parsers(build_parser()))
+    assert len(every) > 30
+    assert [(p.prog, action.dest) for p in every for action in p._actions if not action.help] == [
+        (p.prog, action.dest) for p in every for action in p._actions if isinstance(action, argparse._SubParsersAction)
+    ][1:]
+    listed = [name for names in GROUPS.values() for name in names]
+    known = next(action.choices for action in build_parser()._actions if action.dest == "command")
+    assert sorted(listed) == sorted(known or ())
+
+
+def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
+    heavy = ("numba", "duckdb", "textual", "numpy", "aioquic", "cryptography")
+    program = (
+        "import sys, atexit\n"
+        f"atexit.register(lambda: print([name for name in {heavy} if name in sys.modules], file=sys.stderr))\n"
+        "sys.argv = ['tradetui', '--help']\n"
+        "from tui.cli.commands import main\n"
+        "main()\n"
+    )
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8")
+    assert (ran.returncode, ran.stderr) == (0, "[]\n")
+    places = [ran.stdout.index(f"{heading}:\n") for heading in GROUPS]
+    assert places == sorted(places)
+    assert places[1] < ran.stdout.index("  verify ") < places[2]
+
+
+@pytest.mark.parametrize(
+    ("words", "answer"),
+    [
+        (("verfy",), "tradetui: there is no command 'verfy'; did you mean verify?"),
+        (("run", "--cycels", "3"), "tradetui run: there is no --cycels; did you mean --cycles?"),
+        (("bench", "qick"), "tradetui bench: there is no subject 'qick'; did you mean quic?"),
+        (("keys", "roster", "f", "--role=nod"), "argument --role: there is no 'nod'; did you mean node?"),
+        (
+            ("members", "xyz"),
+            "there is no action 'xyz'; there are show, add, remove, rules; see `tradetui members --help`",
+        ),
+        (("run",), "the following arguments are required: --cycles; see `tradetui run --help`"),
+    ],
+)
+def test_a_typo_is_answered_in_a_line(
+    words: tuple[str, ...], answer: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code, out, err = said(capsys, monkeypatch, *words)
+    assert (code, out, err.count("\n")) == (2, "", 1)
+    assert answer in err
+
+
+@pytest.mark.parametrize(("flag", "value"), [("--nodes", "3"), ("--data", "nowhere"), ("--pace", "x")])
+def test_bad_settings_are_refused_before_anything_starts(
+    flag: str, value: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    code, _, err = said(capsys, monkeypatch, "run", "--cycles", "5", flag, value)
+    assert code == 2
+    assert flag.strip("-") in err
+    assert not (tmp_path / "sessions").exists()
+
+
+def test_what_is_piped_is_plain_text_with_a_line_for_each_row(capsys: pytest.CaptureFixture[str]) -> None:
+    table = Table("name", "value", title="both", caption="a note")
+    table.add_row(Text("first", "bold red"), "12,345.5")
+    table.add_row("of two\nlines " + "x" * 200, "1, 2")
+    console = ResultsConsole()
+    console.print(table)
+    console.print("a sentence " * 20, style="bold")
+    remarks(console).print("a remark " * 20)
+    captured = capsys.readouterr()
+    rows = ["both", "name\tvalue", "first\t12345.5", f"of two lines {'x' * 200}\t1, 2", "a note"]
+    assert captured.out.splitlines() == [*rows, "a sentence " * 20]
+    assert captured.err == "a remark " * 20 + "\n"
+    other = Console(quiet=True)
+    assert remarks(other) is other, "whoever gives one console gets everything there"
+
+
+@pytest.mark.parametrize("on_terminal", [False, True])
+def test_text_from_outside_is_shown_as_it_is(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], on_terminal: bool
+) -> None:
+    """Symbols, titles and messages of others: neither markup nor emoji, and nothing that a terminal obeys."""
+    monkeypatch.setenv("COLUMNS", "200")
+    console = ResultsConsole()
+    foreign = "ES[/b] [red] :bug: \x1b]0;title\x07\x9b2J\rends"
+    shown = "ES[/b] [red] :bug: ]0;title2Jends"
+    table = Table(foreign, title=foreign, caption=foreign)
+    table.add_row(foreign)
+    with monkeypatch.context() as patched:
+        patched.setattr(ResultsConsole, "is_terminal", on_terminal)
+        with console.capture() as captured:
+            console.print(table)
+            console.print(f"{foreign}\nnext line", style="bold")
+            print_error(foreign, console)
+    text = captured.get()
+    assert text.count(shown) == 5, "title, heading, cell, caption and sentence"
+    assert capsys.readouterr().err == f"tradetui: {shown}\n"
+    assert not set(text) & {chr(code) for code in (*range(9), *range(11, 27), *range(28, 32), *range(127, 160))}
+    assert "\x1b]" not in text
+    assert "next line" in text
+    plain = Console(width=200)
+    with plain.capture() as captured:
+        print_error("ES[/b] [red]", plain)
+    assert captured.get() == "tradetui: ES[/b] [red]\n", "on the console of whoever calls it, too"
+
+
+def test_what_a_process_writes_to_its_log_is_plain() -> None:
+    program = (
+        "import sys; from core.runtime.plain_text import write_plain_errors as plain; plain(); plain();"
+        "print('a\\x1b[2Jb', file=sys.stderr); raise ValueError('c\\x1b]0;d\\x07')"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert done.stderr.startswith("a[2Jb\n")
+    assert done.stderr.endswith("ValueError: c]0;d\n")
+
+
+def test_a_reader_that_leaves_ends_the_command_quietly() -> None:
+    program = "from tui.cli.commands import ResultsConsole\nc = ResultsConsole()\nwhile True: c.print('x' * 1000)"
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as writer:
+        assert writer.stdout is not None
+        assert writer.stderr is not None
+        writer.stdout.readline()
+        writer.stdout.close()
+        assert (writer.wait(60), writer.stderr.read()) == (141, b"")
+
+
+@pytest.mark.slow
+def test_the_monitor_wants_a_terminal_before_it_starts_a_swarm(tmp_path: Path) -> None:
+    environment = os.environ | {"TRADETUI_HOME": str(tmp_path)}
+    for words in ((), ("attach",), ("replay",)):
+        ran = subprocess.run(
+            [*COMMAND, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment
+        )
+        assert (ran.returncode, ran.stdout) == (2, "")
+        assert ran.stderr == ("tradetui: the monitor needs a terminal; `tradetui run --cycles N` trades without one\n")
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.fixture
+def sessions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[Session]:
+    """Two that have ended, the older one first."""
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    root = tmp_path / "sessions"
+    return [create_session(load_settings(), root / name) for name in ("20261218-231801-123", "20261219-080000-9")]
+
+
+def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
+    sessions: list[Session], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    older, newer = sessions
+    name, parser = older.directory.name, build_parser()
+    for text in (name, str(older.directory)):
+        assert session_directory(text) == older.directory
+        for command in ("stop", "verify", "pnl", "report", "watch", "kill", "serve", "replay", "otlp"):
+            for words in ([command, text], [command, "--session", text]):
+                assert parser.parse_args(words).session == older.directory, words
+    assert parser.parse_args(["export", "out"]).session is None
+    assert parser.parse_args(["risk", name]).session == older.directory
+    assert market_of(older) == ("us-stocks", older.settings().data_reading)
+    assert (parser.parse_args(["members"]).action, parser.parse_args(["members"]).session) == (None, None)
+    assert parser.parse_args(["export", name, "out"]).session == older.directory
+    assert said(capsys, monkeypatch, "stop", name) == (0, f"{name}: was not running\n", "")
+    for words in (("limits", name), ("members", "show", name), ("attach", "--read-only", name)):
+        monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
+        code, out, err = said(capsys, monkeypatch, *words)
+        assert (code, out) == (2, "")
+        assert f"{name} does not run" in err
+    with pytest.raises(SessionError, match=f"there is no session 20261218-231801-12; did you mean {name}"):
+        named_session(Path("20261218-231801-12"))
+    assert newest_session(None, ResultsConsole()) == newer
+    assert capsys.readouterr().err == f"session {newer.directory.name}\n"
+
+
+def test_without_a_name_it_is_the_session_that_runs(sessions: list[Session], monkeypatch: pytest.MonkeyPatch) -> None:
+    older, newer = sessions
+    session_that_runs(older.directory, monkeypatch)
+    assert newest_session(None, Console(quiet=True)) == older
+    assert newest_session(None, Console(quiet=True), ended=True) == newer
+    shutil.rmtree(newer.directory)
+    with pytest.raises(SessionError, match=f"{older.directory.name} still runs, and there is no finished session"):
+        newest_session(None, Console(quiet=True), ended=True)
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_completion_knows_commands_flags_and_sessions(shell: str) -> None:
+    text = script(build_parser(), shell)
+    assert all(word in text for word in ("verify", "replicates", "_tradetui_sessions" if shell != "bash" else "ls "))
+
+
+def test_bash_completes_what_the_script_says(sessions: list[Session], tmp_path: Path) -> None:
+    file = tmp_path / "completion"
+    file.write_text(script(build_parser(), "bash"), encoding="utf-8")
+    ask = 'source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _shtab_tradetui; echo "${COMPREPLY[*]}"'
+    for words, found in (
+        (("ve",), "venue verify"),
+        (("verify", "--j"), "--json"),
+        (("verify", "20261219"), sessions[1].directory.name),
+        (("members", "a"), "add"),
+    ):
+        ran = subprocess.run(
+            ["bash", "-c", ask, "bash", str(file), "tradetui", *words], capture_output=True, text=True, cwd=tmp_path
+        )
+        assert ran.stdout.strip() == found, ran.stderr
+
+
+def test_roles_are_those_of_a_roster() -> None:
+    assert keys.ROLES == ROLES
+
+
+def test_an_experiment_takes_its_session_as_a_word_too(
+    sessions: list[Session], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[tuple[Path | None, list[str]]] = []
+
+    async def note(settings: object, session: Session | None, keys: list[str], *_: object) -> bool:
+        asked.append((session and session.directory, keys))
+        return keys == ["s"]
+
+    monkeypatch.setattr("core.commands.experiment.run_experiments", note)
+    older = sessions[0].directory
+    for words in (("b", "aa"), (older.name, "b", "bp"), ("b", "--session", older.name)):
+        assert said(capsys, monkeypatch, "experiment", *words) == (0, "", "")
+    assert asked == [(None, ["b", "aa"]), (older, ["b", "bp"]), (older, ["b"])]
+    assert said(capsys, monkeypatch, "experiment", "s") == (1, "", ""), "it broke off"
+
+
+def test_the_version_is_that_of_the_installed_package(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("importlib.metadata.version", {"tradetui": "1.2.3"}.__getitem__)
+    assert said(capsys, monkeypatch, "--version") == (0, "tradetui 1.2.3\n", "")
+
+
+def test_of_several_swarms_the_one_that_is_taken_is_named(
+    sessions: list[Session], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("core.runtime.session.running_sessions", lambda: sessions[::-1])
+    assert running_session(None) == sessions[1]
+    assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err

@@ -1,0 +1,177 @@
+"""`tradetui` and `tradetui attach`: whose swarm the monitor shows, who started it, and with which settings."""
+
+from __future__ import annotations
+
+import io
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from rich.console import Console
+
+import core.launch.start
+import tui.cli.commands
+import tui.cli.monitor
+import tui.cli.serve
+from core.client.place import RemotePlace
+from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
+from core.runtime.settings import ConfigError, load_settings
+from net.identity import Identity, Roster, RosterEntry
+from tests.support.sessions.running import session_that_runs
+from tests.support.tui.fixtures import FakeSession
+from tui.cli.commands import build_parser
+from tui.cli.monitor import left_elsewhere
+
+
+class Shown:
+    """What was started and shown in place of a swarm and a monitor."""
+
+    def __init__(self) -> None:
+        self.started: list[Path] = []
+        self.monitor: dict[str, Any] = {}
+        self.said = io.StringIO()
+
+    def command(self, *words: object) -> int:
+        arguments = build_parser().parse_args([str(word) for word in words])
+        return arguments.run(arguments, Console(file=self.said, width=300))
+
+
+@pytest.fixture
+def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
+    shown = Shown()
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+    def start(settings: object, *, session: Session, **_: object) -> None:
+        shown.started.append(session.directory)
+
+    async def show(session: Session, **how: Any) -> bool:
+        shown.monitor = how | {"directory": session.directory}
+        return False
+
+    monkeypatch.setattr(core.launch.start, "start_swarm", start)
+    monkeypatch.setattr(tui.cli.monitor, "_show", show)
+    return shown
+
+
+def test_too_few_rounds_for_an_interval_are_refused_before_the_measurement(shown: Shown) -> None:
+    with pytest.raises(ConfigError, match="--replicates 5: must be 6 or more"):
+        shown.command("bench", "monitor", "--replicates", 5)
+
+
+@pytest.fixture
+def session(shown: Shown, tmp_path: Path) -> Session:
+    """Stopped."""
+    return create_session(load_settings(), tmp_path / "home" / "sessions" / "one")
+
+
+def test_whoever_only_looks_on_does_not_start_a_stopped_swarm(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served: list[Session] = []
+    monkeypatch.setattr(tui.cli.serve, "serve", lambda session, *_, **__: served.append(session))
+    for words in (("attach", "--read-only"), ("serve",)):
+        with pytest.raises(SessionError, match=r"^one does not run; `tradetui attach --session"):
+            shown.command(*words, "--session", session.directory)
+    assert (shown.started, shown.monitor, served) == ([], {}, [])
+    shown.command("attach", "--session", session.directory)
+    assert shown.started == [session.directory]
+    assert shown.monitor["owns_swarm"], "this command started it"
+
+
+def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_not_applied(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session_that_runs(session.directory, monkeypatch)
+    config = session.directory / "my.toml"
+    config.write_text("nodes = 5\n", encoding="utf-8")
+    shown.command("--nodes", 7, "--fast-path", "--config", config)
+    assert shown.started == []
+    assert shown.monitor["directory"] == session.directory
+    assert not shown.monitor["owns_swarm"]
+    notice = shown.monitor["notice"]
+    assert notice.startswith("not applied: --config, --fast-path, --nodes; one has its own settings")
+    assert notice in shown.said.getvalue()
+    shown.command()
+    assert shown.monitor["notice"] == ""
+    shown.command("attach", "--read-only")
+    assert (shown.monitor["read_only"], shown.monitor["owns_swarm"]) == (True, False)
+
+
+def test_who_leaves_is_told_how_to_come_back(
+    shown: Shown, session: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session_that_runs(session.directory, monkeypatch)
+    shown.command()
+    assert "`tradetui` shows it again, `tradetui stop` ends it" in shown.said.getvalue()
+    elsewhere = create_session(load_settings(), tmp_path / "a place")
+    session_that_runs(elsewhere.directory, monkeypatch)
+    shown.command("--session", elsewhere.directory)
+    place = f"'{elsewhere.directory}'"
+    assert f"`tradetui attach {place}` shows it again, `tradetui stop {place}` ends it" in shown.said.getvalue()
+    monkeypatch.setattr("core.runtime.session.is_alive", lambda *_: False)
+    shown.command("attach", elsewhere.directory)
+    assert shown.said.getvalue().endswith(f"a place does not run any more; `tradetui attach {place}` starts it again\n")
+
+
+def test_who_leaves_a_swarm_elsewhere_is_told_how_it_was_last_seen() -> None:
+    last = FakeSession(seed=5, cycles=3).snapshot()
+    assert left_elsewhere("desk:7000", last) == "trading continues at desk:7000"
+    assert left_elsewhere("desk:7000", replace(last, trading="halted")) == "trading is halted at desk:7000"
+    gone = replace(last, nodes=tuple(replace(node, reachable=False) for node in last.nodes))
+    for silent in (gone, replace(last, nodes=())):
+        assert left_elsewhere("desk:7000", silent).startswith("no node of the swarm at desk:7000 answered")
+
+
+def test_two_swarms_at_one_address_share_no_experiments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    me = Identity.load_or_create(tmp_path / "me.key", 210)
+
+    def place(session: str, port: int = 7000) -> RemotePlace:
+        node, gateway = (Identity.load_or_create(tmp_path / f"{session}-{id}.key", id) for id in (0, GATEWAY_ID))
+        entries = [
+            RosterEntry(0, "node-0", "node", node.public_key, ("127.0.0.1", port)),
+            RosterEntry(GATEWAY_ID, "gateway", "gateway", gateway.public_key, ("127.0.0.1", 7100)),
+            RosterEntry(210, "me", "observer", me.public_key),
+        ]
+        Roster(entries).save(tmp_path / "roster.toml")
+        return RemotePlace(f"127.0.0.1:{port}", tmp_path / "roster.toml", tmp_path / "me.key")
+
+    place("one").keep_experiment({"key": "b"})
+    assert [each["key"] for each in place("one").kept_experiments()] == ["b"]
+    assert [each["key"] for each in place("one", 7001).kept_experiments()] == ["b"], "the same swarm elsewhere"
+    assert place("two").kept_experiments() == []
+
+
+def test_a_swarm_that_is_being_stopped_is_not_shown_but_another_started(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session_that_runs(session.directory, monkeypatch)
+    state = session.read_swarm()
+    assert state is not None
+    session.write_swarm(replace(state, phase="stopping"))
+    shown.command()
+    assert shown.started == [shown.monitor["directory"]] != [session.directory]
+
+
+def test_the_first_monitor_started_the_swarm_with_the_settings_that_were_given(shown: Shown) -> None:
+    shown.command("--nodes", 7)
+    (directory,) = shown.started
+    assert Session(directory).settings().nodes == 7
+    assert shown.monitor["directory"] == directory
+    assert (shown.monitor["owns_swarm"], shown.monitor["notice"]) == (True, "")
+
+
+def test_a_stopped_session_whose_recording_is_gone_is_not_started(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    session.settings_file.write_text('data = "/none/mine.csv"\n', encoding="utf-8")
+    for words in (("attach", "--session"), ("pnl",)):
+        monkeypatch.setattr(sys, "argv", ["tradetui", *words, str(session.directory)])
+        monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
+        with pytest.raises(SystemExit) as ended:
+            tui.cli.commands.main()
+        assert ended.value.code == 2
+        assert "/none/mine.csv: there is neither a file" in capsys.readouterr().err
+    assert shown.started == []

@@ -1,0 +1,85 @@
+"""`?` begins with the screen that is shown, has the keys in columns, and finds words."""
+
+from __future__ import annotations
+
+import pytest
+from textual import events
+from textual.widgets import Input
+
+from core.model.proposals import Veto
+from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text
+from tui.dialogs.help import HelpScreen
+from tui.help_texts import GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
+from tui.keys import bindings
+from tui.screens import KEY_OF_SCREEN
+
+
+def test_every_screen_has_its_help_and_every_short_text_fits() -> None:
+    assert list(SCREENS) == list(KEY_OF_SCREEN)
+    assert all(len(key.short) <= 20 for keys in KEY_GROUPS.values() for key in keys)
+    named = [name for keys in KEY_GROUPS.values() for key in keys for name in key.names.split()]
+    assert sorted(named) == sorted({each.id for each in bindings() if each.id}), "each key is explained once"
+    assert list(REFUSALS) == [veto.name.lower().replace("_", " ") for veto in Veto if veto]
+    words = [word.lower() for word, _ in GLOSSARY]
+    assert words == sorted(words)
+
+
+@pytest.mark.parametrize("size", EACH_SIZE)
+def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
+    async def body(app, client, pilot):
+        await pilot.press(KEY_OF_SCREEN["orders"], "question_mark")
+        await pilot.pause()
+        assert "This screen: orders" in screen_text(app)
+        assert "▲ bought" in screen_text(app)
+        await pilot.press("slash", *"amdahl")
+        await pilot.pause()
+        text = screen_text(app)
+        assert "Amdahl" in text
+        assert "This screen" not in text
+        await pilot.press(*"xyz")
+        await pilot.pause()
+        assert "Nothing here has “amdahlxyz” in it." in screen_text(app)
+        await pilot.press("escape")
+        await pilot.pause()
+        assert "This screen: orders" in screen_text(app)
+        assert isinstance(app.screen, HelpScreen)
+        await pilot.press("escape")
+        await pilot.pause()
+        assert not isinstance(app.screen, HelpScreen)
+
+    drive(size, body)
+
+
+def test_keys_stand_beside_one_another():
+    async def body(app, client, pilot):
+        await pilot.press(KEY_OF_SCREEN["cycle"], "question_mark")
+        await pilot.pause()
+        (line,) = [each for each in screen_text(app).split("\n") if " batching " in each]
+        assert "screens" in line
+        assert "kill switch" in line
+
+    drive(SIZES[0], body)
+
+
+def test_what_is_typed_right_behind_the_slash_is_searched_and_a_later_slash_too():
+    async def body(app, client, pilot):
+        await pilot.press("question_mark")
+        await pilot.pause()
+        for key in ("slash", *"zoom", "slash", "q"):  # as a terminal hands on what came at once
+            app.post_message(events.Key(key, "/" if key == "slash" else key))
+        await pilot.pause()
+        await pilot.pause()
+        assert app.screen.query_one(Input).value == "zoom/q"
+
+    drive(SIZES[0], body)
+
+
+def test_the_tour_opens_the_help_that_it_tells_of():
+    async def body(app, client, pilot):
+        app.action_tour()
+        await pilot.pause()
+        await pilot.press("question_mark")
+        await pilot.pause()
+        assert isinstance(app.screen, HelpScreen)
+
+    drive(SIZES[0], body)

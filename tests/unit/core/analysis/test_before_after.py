@@ -1,0 +1,219 @@
+"""The measured effect of a change of toggles."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from core.analysis.before_after import CYCLES_NEEDED, LOOKS, WARM_UP_CYCLES, EffectTracker, changed_keys, effect
+from core.model.toggles import BASELINE, OPTIMISED, pressed
+from tests.support.recorded.noise import recorded_ms
+from tests.support.tui.fixtures import FakeSession
+
+
+def cycle_times(random: np.random.Generator, n: int, median_ms: float) -> np.ndarray:
+    """Skewed and correlated in time, as cycle times are."""
+    noise = random.normal(size=n)
+    for i in range(1, n):
+        noise[i] = 0.4 * noise[i - 1] + 0.9 * noise[i]
+    return median_ms * np.exp(0.15 * noise)
+
+
+def test_a_real_effect_is_found_with_its_size():
+    random = np.random.default_rng(5)
+    found = effect(cycle_times(random, 200, 20.0), cycle_times(random, 200, 16.0), seed=1)
+    assert found.verdict == "faster"
+    assert found.low < 1.25 < found.high
+    assert found.low < found.ratio < found.high
+    assert effect(cycle_times(random, 200, 16.0), cycle_times(random, 200, 20.0), seed=1).verdict == "slower"
+
+
+def test_the_same_seed_gives_the_same_interval():
+    random = np.random.default_rng(6)
+    before, after = cycle_times(random, 60, 20.0), cycle_times(random, 45, 20.0)
+    assert effect(before, after, seed=9) == effect(before, after, seed=9)
+    assert effect(before, after, seed=9) != effect(before, after, seed=10)
+
+
+def test_no_effect_is_seldom_called_one():
+    random = np.random.default_rng(7)
+    wrong = sum(
+        effect(cycle_times(random, 120, 20.0), cycle_times(random, 120, 20.0), seed=s, resamples=400).verdict
+        != "no clear difference"
+        for s in range(100)
+    )
+    assert wrong <= 15  # nominally 5; time correlation widens what a bootstrap of this size can see
+
+
+def test_equal_constants_have_a_ratio_of_one():
+    found = effect([2.0] * 30, [2.0] * 30, seed=0)
+    assert (found.ratio, found.low, found.high, found.verdict) == (1.0, 1.0, 1.0, "no clear difference")
+
+
+@pytest.mark.parametrize("bad", [[1.0], [1.0, 0.0], [1.0, float("nan")], [[1.0, 2.0]], [1.0, -3.0]])
+def test_bad_times_are_refused(bad):
+    with pytest.raises(ValueError, match="effect: after"):
+        effect([1.0, 2.0], bad, seed=0)
+
+
+def records(toggles_runs):
+    """Cycle records with these (toggles, count, median) runs, numbered from 1."""
+    template = FakeSession(seed=1, cycles=1).snapshot().cycles[0]
+    random = np.random.default_rng(8)
+    out = []
+    for toggles, count, median_ms in toggles_runs:
+        for wall in cycle_times(random, count, median_ms):
+            out.append(replace(template, cycle=len(out) + 1, toggles=toggles, wall_ms=float(wall)))
+    return out
+
+
+BATCHED = pressed(BASELINE, "b")
+
+
+def test_tracker_counts_then_measures():
+    stream = records([(BASELINE, 100, 20.0), (BATCHED, 200, 10.0)])
+    tracker = EffectTracker()
+    assert tracker.update(stream[:100]) is None
+    change = tracker.update(stream[:112])
+    assert change is not None
+    assert change.effect is None
+    assert change.measured_cycles == 12 - WARM_UP_CYCLES
+    assert change.early.low < 2.0 < change.early.high
+    assert change.keys == ("b",)
+    assert "batching off→on" in change.label
+    change = tracker.update(stream)
+    assert change.effect.verdict == "faster"
+    assert change.effect.low < 2.0 < change.effect.high
+
+
+def test_tracker_gives_the_same_answer_however_the_stream_is_cut():
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, CYCLES_NEEDED + WARM_UP_CYCLES, 10.0)])
+    whole, pieces = EffectTracker(seed=4), EffectTracker(seed=4)
+    for end in range(1, len(stream) + 1):
+        last = pieces.update(stream[:end][-7:])
+    assert whole.update(stream) == last
+    assert last.effect is not None
+
+
+@pytest.mark.parametrize(
+    ("breaks", "ended"),
+    [
+        (lambda record: replace(record, leader=record.leader + 1), "the lead changed"),
+        (lambda record: replace(record, cycle=record.cycle + 40), "a gap in the cycles"),
+    ],
+)
+def test_an_interruption_ends_a_comparison_and_what_was_found_stays(breaks, ended):
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 40, 3.0), (pressed(BATCHED, "p"), 20, 3.0)])
+    stream = stream[:75] + [breaks(record) for record in stream[75:]]
+    tracker, whole = EffectTracker(), EffectTracker()
+    going = tracker.update(stream[:75])
+    change = tracker.update(stream[:90])
+    assert change == replace(going, ended=ended)
+    assert change.early.low > 1.0
+    assert change.measured_cycles == 15 - WARM_UP_CYCLES
+    assert whole.update(stream[:90]) == change
+    change = tracker.update(stream)
+    assert (change.keys, change.ended) == (("p",), "")
+    assert change.before_cycles == 25 - WARM_UP_CYCLES, "only cycles from after the interruption are compared"
+
+
+def test_a_fault_ends_a_comparison_and_so_does_its_end():
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 40, 10.0), (BASELINE, 20, 20.0), (BATCHED, 20, 10.0)])
+    tracker = EffectTracker()
+    tracker.update(stream[:70])
+    assert tracker.update(stream[:90], faults=("fault: node 2 is slow",)).ended == "the faults changed"
+    assert tracker.update(stream[:115], faults=("fault: node 2 is slow",)).ended == ""
+    assert tracker.update(stream[:118]).ended == "the faults changed"
+
+
+def test_a_change_that_comes_with_another_leader_is_named_and_not_judged():
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 40, 10.0)])
+    stream = stream[:60] + [replace(record, leader=record.leader + 1) for record in stream[60:]]
+    change = EffectTracker().update(stream)
+    assert (change.keys, change.ended, change.early, change.effect) == (("b",), "the lead changed", None, None)
+
+
+def test_what_an_experiment_switched_is_no_change():
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 40, 10.0), (BASELINE, 60, 20.0)])
+    tracker = EffectTracker()
+    tracker.update(stream[:62])
+    tracker.forget(stream[:110])
+    assert tracker.update(stream) is None
+
+
+def test_keys_pressed_in_quick_succession_are_reported_together():
+    both = pressed(BATCHED, "p")
+    tracker = EffectTracker()
+    change = tracker.update(records([(BASELINE, 60, 20.0), (BATCHED, 5, 15.0), (both, 60, 10.0)]))
+    assert change.keys == ("b", "p")
+    assert change.before == BASELINE
+
+
+def verdicts_over_all_looks(toggles: int, cost: float) -> tuple[float, float]:
+    """Of so many seeded toggles that make a cycle take `cost` times as long: the share that some look calls faster or
+    slower, and the share that the last one does. Noise: cycle times of a real swarm, drawn one by one.
+    """
+    recorded = recorded_ms()
+    template = FakeSession(seed=1, cycles=1).snapshot().cycles[0]
+    ever = last = 0
+    for seed in range(toggles):
+        wall = np.random.default_rng(seed).choice(recorded, 500 + max(LOOKS) + 2 * WARM_UP_CYCLES)
+        tracker, verdicts = EffectTracker(seed), []
+        for k, ms in enumerate(wall.tolist(), 1):
+            after = k > 500 + WARM_UP_CYCLES
+            record = replace(
+                template, cycle=k, toggles=BATCHED if after else BASELINE, wall_ms=ms * (cost if after else 1.0)
+            )
+            change = tracker.update([record])
+            if change is not None and change.effect is not None:
+                verdicts.append(change.effect.verdict)
+        assert len(verdicts) == max(LOOKS) - CYCLES_NEEDED + 1
+        ever += set(verdicts) != {"no clear difference"}
+        last += verdicts[-1] != "no clear difference"
+    return ever / toggles, last / toggles
+
+
+@pytest.mark.prove
+def test_of_a_thousand_toggles_without_effect_at_most_five_percent_are_called_one():
+    """4.7 %; with 95 % at each look and 240 cycles before the change it was 14.0 %."""
+    assert verdicts_over_all_looks(1_000, 1.0)[0] <= 0.05
+
+
+@pytest.mark.prove
+def test_ten_percent_are_found_as_often_as_by_an_interval_of_95_percent_at_each_look():
+    """95.7 % of the time by some look and 95.2 % by the last; it was 92.2 and 90.1 %."""
+    ever, last = verdicts_over_all_looks(1_000, 1 / 1.1)
+    assert ever >= 0.922
+    assert last >= 0.901
+
+
+@pytest.mark.slow
+def test_a_few_toggles_over_all_looks():
+    assert verdicts_over_all_looks(60, 1.0)[0] <= 0.1
+    assert verdicts_over_all_looks(20, 1 / 1.1)[0] >= 0.8
+
+
+def test_a_key_pressed_and_taken_back_at_once_is_no_change():
+    tracker = EffectTracker()
+    assert tracker.update(records([(BASELINE, 60, 20.0), (BATCHED, 5, 15.0), (BASELINE, 60, 20.0)])) is None
+
+
+def test_without_enough_cycles_before_nothing_is_claimed():
+    change = EffectTracker().update(records([(BASELINE, 10, 20.0), (OPTIMISED, 100, 10.0)]))
+    assert change.effect is None
+    assert change.before_cycles == 10 - WARM_UP_CYCLES
+    assert change.before_cycles < CYCLES_NEEDED
+
+
+def test_a_measured_effect_outlives_the_window_of_records():
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 300, 10.0)])
+    tracker = EffectTracker()
+    tracker.update(stream)
+    assert tracker.update(stream[-20:]).effect is not None
+
+
+def test_changed_keys():
+    assert changed_keys(BASELINE, BASELINE) == ()
+    assert changed_keys(BASELINE, OPTIMISED) == tuple("bsmoxzpc")

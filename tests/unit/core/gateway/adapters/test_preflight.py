@@ -1,0 +1,112 @@
+"""`tradetui doctor --venue`, and a session that starts with what an exchange says of the account."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from core.commands.doctor_venue import doctor_venue
+from core.launch.start import check_data, take_from_exchange
+from core.market.load import load_market
+from core.runtime.settings import ConfigError, load_settings
+from core.state.snapshot import starting_portfolio
+from tests.support.gateway.preflight import settings_at
+from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+
+
+@contextmanager
+def served(exchange: ScriptedExchange) -> Iterator[None]:
+    """The exchange on a thread of its own: the commands run an event loop themselves."""
+    ready, loop, done = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
+
+    async def serve() -> None:
+        async with exchange.running():
+            ready.set()
+            await done.wait()
+
+    thread = threading.Thread(target=lambda: loop.run_until_complete(serve()))
+    thread.start()
+    assert ready.wait(10)
+    try:
+        yield
+    finally:
+        loop.call_soon_threadsafe(done.set)
+        thread.join(10)
+        loop.close()
+
+
+def test_doctor_says_what_would_be_refused_and_trades_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+    exchange.balances |= {"USD": "1000.00", "S0": "12"}
+    exchange.statuses["S1"] = "BREAK"
+    console = Console(width=200, record=True)
+    with served(exchange):
+        assert not doctor_venue(settings_at(exchange, tmp_path, monkeypatch), console)
+    text = " ".join(console.export_text().split())
+    assert "it answers, and takes the key" in text
+    assert "6,000 request weight in a minute" in text
+    assert "1000 USD, 12 S0" in text
+    assert "an order to buy 50 at 1 would pass; 12 can be sold; commission 0.0600% as maker, 0.0750% as taker" in text
+    assert "S1 │ REFUSED │ not traded now (BREAK)" in text
+    assert exchange.count("order.test") == 1
+    assert exchange.count("order.place") == 0
+
+
+def test_doctor_tells_the_exchange_s_own_words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+
+    def refuse(params: object) -> object:
+        raise Refused(400, -2015, "Invalid API-key, IP, or permissions for action.")
+
+    exchange.methods["order.test"] = refuse
+    console = Console(width=200, record=True)
+    with served(exchange):
+        assert not doctor_venue(settings_at(exchange, tmp_path, monkeypatch, symbols=1), console)
+    assert "would be refused: -2015 Invalid API-key, IP, or permissions" in " ".join(console.export_text().split())
+
+
+def test_doctor_wants_an_address() -> None:
+    with pytest.raises(ConfigError, match="venue_address names no exchange"):
+        doctor_venue(load_settings(), Console())
+
+
+def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Cash and holdings, the exchange's lots, and nothing is sold that is not held."""
+    exchange = ScriptedExchange()
+    exchange.balances |= {"USD": "1000.00", "S0": "12.5"}
+    said: list[str] = []
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        settings, traded = take_from_exchange(given, check_data(given), said.append)
+    assert (settings.account, settings.starting_cash, settings.starting_holdings) == ("spot", 1_000.0, "S0=12.5@1")
+    assert [lots * size for lots, size in zip(traded.order_lots, traded.lot_sizes, strict=True)] == [1.0, 1.0]
+    assert said == ["the account has 1,000.00 USD S0=12.5@1"]
+    spec = load_market(settings.data, traded).spec
+    portfolio = starting_portfolio(settings, spec)
+    assert portfolio.positions.tolist() == [12, 0]
+    assert portfolio.cash * spec.quantum == pytest.approx(1_000.0)
+    assert portfolio.starting_cash * spec.quantum == pytest.approx(1_012.0), "half a lot cannot be sold"
+
+
+def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+    exchange.balances["USD"] = "0"
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        with pytest.raises(ConfigError, match="holds no USD, and nothing else"):
+            take_from_exchange(given, check_data(given), print)
+
+
+def test_a_missing_symbol_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+    del exchange.balances["S1"]
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        with pytest.raises(ConfigError, match="it does not trade S1"):
+            take_from_exchange(given, check_data(given), print)

@@ -1,0 +1,85 @@
+"""How a swarm comes up, or says why it does not; small shell scripts stand in for its processes."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from core.launch.start import why_it_stopped
+from core.launch.supervisor import StartError, Supervisor
+from core.runtime.module_command import module_command
+from core.runtime.session import Session
+from tests.support.processes.supervised import OBEYS, supervised, until
+
+
+def starting(folder: Path, monkeypatch: pytest.MonkeyPatch, node_1: str) -> tuple[Session, Supervisor]:
+    """A swarm that is not up yet. Node 1 runs the script `node_1`; the others are ready at once."""
+    session, supervisor = supervised(folder, monkeypatch, f'case "$*" in *node-1*) {node_1};; *) {OBEYS};; esac')
+    supervisor._ready = False
+    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 0.1)
+    monkeypatch.setattr("core.launch.supervisor.PROGRESS_INTERVAL_S", 0.01)
+    return session, supervisor
+
+
+def test_a_process_that_does_nothing_towards_its_start_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session, supervisor = starting(tmp_path, monkeypatch, "exec cat")
+    monkeypatch.setattr("core.launch.supervisor.processor_s", lambda pid: 1.0)
+    with pytest.raises(StartError, match="node-1 is stuck"):
+        asyncio.run(supervisor.run())
+    assert why_it_stopped(session).startswith("failed: node-1 is stuck: not ready, and idle for 0.1 s; see ")
+
+
+def test_a_slow_process_is_waited_for_as_long_as_it_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    go = tmp_path / "go"
+    session, supervisor = starting(tmp_path, monkeypatch, f"until [ -e {go} ]; do sleep 0.01; done; {OBEYS}")
+    ticks = itertools.count()
+
+    def works(pid: int) -> float:
+        if next(ticks) == 50:  # of 10 ms at least: five times as long as an idle one has
+            go.touch()
+        return float(next(ticks))
+
+    monkeypatch.setattr("core.launch.supervisor.processor_s", works)
+
+    async def work() -> None:
+        running = asyncio.create_task(supervisor.run())
+        await until(lambda: supervisor._ready or running.done())
+        supervisor.stop()
+        await running
+
+    asyncio.run(work())
+    assert why_it_stopped(session) == "stopped"
+    times = r"started: imports \d+\.\d\d s, venue \d+\.\d\d s, gateway \d+\.\d\d s, nodes \d+\.\d\d s"
+    assert any(re.fullmatch(times, event.text) for event in session.read_events()[0])
+
+
+def test_a_process_that_cannot_run_ends_the_start_with_its_cause(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dies = "echo 'ended by OSError: disk is full'; echo 'leaked 47 types' >&2; exit 1"
+    session, supervisor = starting(tmp_path, monkeypatch, dies)
+    with pytest.raises(StartError):
+        asyncio.run(supervisor.run())
+    cause = "ended with code 1: OSError: disk is full"
+    assert why_it_stopped(session).startswith(f"failed: node-1 keeps dying ({cause}); see ")
+    assert {event.text for event in session.read_events()[0] if event.source == "node-1"} == {cause}
+
+
+@pytest.mark.slow
+def test_processes_name_the_exception_that_ends_them(tmp_path: Path) -> None:
+    (tmp_path / "session.toml").write_text("no settings", encoding="utf-8")
+    command = module_command("core.launch.process", "venue", str(tmp_path))
+    ended = subprocess.run(command, stdin=subprocess.PIPE, capture_output=True, text=True, encoding="utf-8")
+    assert ended.returncode == 1
+    assert ended.stdout.startswith("ended by ConfigError: ")
+    assert "Traceback" in ended.stderr
+    ended = subprocess.run(module_command("core.launch.supervisor", str(tmp_path)), capture_output=True)
+    assert ended.returncode == 1
+    assert why_it_stopped(Session(tmp_path)).startswith("failed: ConfigError: ")

@@ -1,0 +1,32 @@
+"""A process of ours runs our code, whatever lies in the folder that it is started from."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from core.runtime.module_command import module_command
+from core.runtime.session import Session
+from core.runtime.settings import load_settings, write_settings
+from tests.support.paths import REPOSITORY
+
+
+def test_packages_of_the_current_folder_are_not_taken_for_ours(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for package in ("core", "kernels", "net", "tui"):
+        (tmp_path / package).mkdir()
+        (tmp_path / package / "__init__.py").write_text("raise SystemExit('a stranger')", encoding="utf-8")
+    monkeypatch.chdir(tmp_path)
+    session = Session(tmp_path.resolve() / "session")
+    session.directory.mkdir()
+    write_settings(load_settings(), session.settings_file)
+    with session.supervised():
+        command = module_command("core.launch.supervisor", str(session.directory))
+        ended = subprocess.run(command, capture_output=True, text=True, encoding="utf-8")
+    assert ended.stderr.startswith(f"supervisor: {session.directory} has a supervisor already")
+
+
+def test_a_checkout_that_is_not_installed_is_still_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(REPOSITORY)
+    assert "-P" not in module_command("core.launch.supervisor")
