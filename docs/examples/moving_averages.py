@@ -1,4 +1,4 @@
-"""Long while the mean price of 20 steps is above that of 60, short while it is below."""
+"""Go long while the 20-step moving average is above the 60-step average, and short otherwise."""
 
 import numpy as np
 from numpy.typing import NDArray

@@ -1,4 +1,4 @@
-"""Pairs that moved together before: sell the one that ran ahead, buy the one that fell behind."""
+"""Trade historically correlated pairs: sell the outperformer and buy the underperformer."""
 
 import numpy as np
 from numpy.typing import NDArray
@@ -7,7 +7,7 @@ from tradetui import Market, Strategy
 
 class Pairs(Strategy):
     def start(self, market: Market) -> None:
-        """Pair each instrument with the one whose returns were most like its own."""
+        """Pair each instrument with the one whose returns are most correlated with its own."""
         likeness = np.corrcoef(np.diff(np.log(market.closes), axis=1))
         np.fill_diagonal(likeness, -1.0)
         self.partner = likeness.argmax(axis=1)

@@ -1,4 +1,4 @@
-"""Relative strength in a slow and a fast form: `a`, or `tradetui experiment t`, measures what the second one gains."""
+"""Relative strength, implemented twice. `tradetui experiment t`, or `a` in the monitor, measures the speed-up."""
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,19 +11,19 @@ class RelativeStrength(Strategy):
     fast = switch("vectorised", off="loop", on="numpy")
 
     def signals(self, market: Market) -> NDArray[np.float64]:
-        """Long in what rose more than others more often than not, short in the rest."""
+        """Go long in instruments whose returns beat the others' more than half the time, and short in the rest."""
         returns = np.diff(market.closes[:, -STEPS - 1 :]) / market.closes[:, -STEPS - 1 : -1]
         wins = by_numpy(returns) if self.fast else by_loop(returns)
         return np.where(wins > 0.5, 1.0, -1.0)
 
 
 def by_numpy(returns: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Share of all comparisons that each row wins; a tie is half a win."""
+    """Return the share of comparisons that each row wins; a tie counts as half a win."""
     return np.asarray((1.0 + np.sign(returns[:, None] - returns).mean(axis=(1, 2))) / 2.0)
 
 
 def by_loop(returns: NDArray[np.float64]) -> NDArray[np.float64]:
-    """The same, one comparison after another."""
+    """Compute the same result as `by_numpy` with Python loops."""
     rows = returns.tolist()
     won = []
     for row in rows:

@@ -368,10 +368,10 @@ async def requests_of(name: str) -> dict[str, str]:
 
 async def table() -> str:
     """The table of `docs/ccxt.md`."""
-    rows = ["| exchange | our id in an order | in a question after it | in a cancel |", "|---|---|---|---|"]
+    rows = ["| exchange | client order id in an order | in a query | in a cancel |", "|---|---|---|---|"]
     for name in EXCHANGES:
         found = await requests_of(name)
-        cancel = found["cancel"] if WAYS[name].cancel else f"{found['cancel']}, its own id"
+        cancel = found["cancel"] if WAYS[name].cancel else f"{found['cancel']}, the exchange's id"
         rows.append(f"| `{name}` | {found['order']} | {found['query']} | {cancel} |")
     return "\n".join(rows)
 
