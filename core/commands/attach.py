@@ -1,11 +1,15 @@
-"""`tradetui attach`: which swarm, here or on another machine, and as whom."""
+"""`tradetui attach`: its arguments, and the choice between a local session and a swarm on another machine."""
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from rich.console import Console
+
+from core.commands.processes import add_live_flag
 from core.commands.session_argument import RUNNING, add_session_argument, session_directory
 from core.runtime.settings import ConfigError
 
@@ -13,8 +17,27 @@ if TYPE_CHECKING:
     from core.client.place import RemotePlace
 
 
+def add_attach_command(
+    commands: Any,
+    open_local: Callable[[argparse.Namespace, Console], int],
+    open_remote: Callable[[RemotePlace, bool, Console], int],
+) -> None:
+    """Add `tradetui attach`. The caller supplies the functions that open the monitor, as `core` cannot import `tui`."""
+
+    def run(arguments: argparse.Namespace, console: Console) -> int:
+        place = remote_place(arguments)
+        return open_local(arguments, console) if place is None else open_remote(place, arguments.read_only, console)
+
+    attach = commands.add_parser("attach", help="open the monitor on a running swarm, or restart a stopped one")
+    add_place_arguments(attach)
+    attach.add_argument("--read-only", action="store_true", help="only watch: change nothing")
+    add_live_flag(attach)
+    add_trust_flag(attach)
+    attach.set_defaults(run=run)
+
+
 def add_place_arguments(attach: argparse.ArgumentParser) -> None:
-    """A session of this machine, or what says where a swarm of another one is."""
+    """Add the arguments that select a local session or a remote swarm."""
     add_remote_flags(attach)
     add_session_argument(attach, RUNNING, word=False)
 
@@ -30,7 +53,7 @@ def add_trust_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def add_remote_flags(attach: argparse.ArgumentParser) -> None:
-    """What says where a swarm of another machine is, and who asks."""
+    """Add the address of a remote swarm and the credentials to connect with."""
     attach.add_argument(
         "address",
         nargs="?",
@@ -39,15 +62,18 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
     )
     attach.add_argument("--roster", type=Path, metavar="FILE", help="with HOST:PORT: the swarm's roster.toml")
     attach.add_argument(
-        "--key", type=Path, metavar="FILE", help="with HOST:PORT: this monitor's key; the roster says what it may do"
+        "--key", type=Path, metavar="FILE", help="with HOST:PORT: this monitor's private key; the roster gives its role"
     )
     attach.add_argument(
-        "--node", type=int, metavar="N", help="with HOST:PORT: which node that is, if the roster lists another address"
+        "--node",
+        type=int,
+        metavar="N",
+        help="with HOST:PORT: the node's number, if the roster lists it at another address",
     )
 
 
 def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
-    """None where the swarm is of this machine; `arguments.session` is its directory then, where one was named.
+    """Return the remote swarm, or None for a local one, whose directory (if given) is left in `arguments.session`.
 
     Raises ConfigError for flags that do not go together, SessionError.
     """
@@ -57,12 +83,12 @@ def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
     if arguments.address is None:
         for name in ("roster", "key", "node"):
             if getattr(arguments, name) is not None:
-                raise ConfigError(f"--{name} goes with HOST:PORT")
+                raise ConfigError(f"--{name} goes with HOST:PORT only")
         return None
     if arguments.session is not None:
-        raise ConfigError("--session is of this machine; give it or HOST:PORT")
+        raise ConfigError("--session names a local session; give either --session or HOST:PORT")
     if arguments.roster is None or arguments.key is None:
-        raise ConfigError("HOST:PORT needs --roster FILE and --key FILE: who the nodes are, and who asks")
+        raise ConfigError("HOST:PORT needs --roster FILE and --key FILE to authenticate the nodes and this monitor")
     from core.client.place import RemotePlace
 
     return RemotePlace(arguments.address, arguments.roster, arguments.key, arguments.node)

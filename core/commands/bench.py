@@ -1,4 +1,4 @@
-"""`tradetui bench consensus` and `tradetui bench log`: their flags, and what they run."""
+"""Arguments and handlers of the benchmarks under `tradetui bench`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from core.runtime.settings import ConfigError, load_settings
 
 def add_consensus_benches(subjects: Any) -> None:
     """Add both to the subjects of `tradetui bench`; each sets `run`."""
-    consensus = subjects.add_parser("consensus", help="decisions a second and latency, on real processes over QUIC")
+    consensus = subjects.add_parser("consensus", help="decisions per second and latency, on real processes over QUIC")
     consensus.add_argument(
         "--modes",
         nargs="+",
@@ -35,7 +35,11 @@ def add_consensus_benches(subjects: Any) -> None:
         "--batch", nargs="+", type=int, default=[1, 16], metavar="N", help="payloads in each proposal"
     )
     consensus.add_argument(
-        "--durability", nargs="+", choices=("strict", "none"), default=["strict", "none"], help="sync to disk, or not"
+        "--durability",
+        nargs="+",
+        choices=("strict", "none"),
+        default=["strict", "none"],
+        help="strict syncs the log to disk; none does not",
     )
     consensus.add_argument("--seconds", type=float, default=2.0, help="length of each case in each repetition")
     consensus.add_argument(
@@ -48,7 +52,8 @@ def add_consensus_benches(subjects: Any) -> None:
     consensus.set_defaults(run=_consensus)
     log = subjects.add_parser(
         "log",
-        help="time of a synced append: our log, SQLite and, where installed, LMDB; with one process and with four",
+        help="latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and four"
+        " processes",
     )
     log.add_argument("--rounds", type=int, default=15, help="interleaved rounds; medians are shown")
     add_json_flag(log)
@@ -176,15 +181,17 @@ def add_bench_all(subjects: Any) -> None:
         required=True,
         help="result file; name the same file again to resume",
     )
-    every.add_argument("--md", type=Path, metavar="FILE", help="write the rows there too, as Markdown")
+    every.add_argument("--md", type=Path, metavar="FILE", help="also write the rows to this file as Markdown")
     every.add_argument("--short", action="store_true", help="about 18 minutes on two quiet cores; wider intervals")
     every.add_argument("--only", metavar="TEXT", default="", help="run only tasks with this text in their name")
     every.set_defaults(run=_all)
     table = subjects.add_parser("table", help="print the result of bench all as Markdown")
     table.add_argument("json", type=Path, metavar="FILE", help="the JSON that bench all wrote")
-    table.add_argument("--md", type=Path, metavar="FILE", help="write the table there, not to standard output")
     table.add_argument(
-        "--readme", type=Path, metavar="FILE", help="also write the headlines between the marks of this file"
+        "--md", type=Path, metavar="FILE", help="write the table to this file instead of standard output"
+    )
+    table.add_argument(
+        "--readme", type=Path, metavar="FILE", help="also write the headline figures between the markers in this file"
     )
     table.set_defaults(run=_table)
 
@@ -199,7 +206,7 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
     for each in failed:
         print_error(each, console)
     if failed:
-        remarks(console).print("run the same command again to try these once more", style="dim")
+        remarks(console).print("run the same command again to retry the failed ones", style="dim")
     return 1 if failed else 0
 
 
@@ -271,12 +278,12 @@ def _check_rounds(rounds: int) -> None:
     from core.bench.rows import ROUNDS_MIN
 
     if rounds < ROUNDS_MIN:
-        raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN}, with fewer there is no 95 % interval")
+        raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN} to compute a 95 % interval")
 
 
 def add_bench_timers(subjects: Any) -> None:
     """Add it to the subjects of `tradetui bench`."""
-    said = "what timing spans and exporting them costs, and their shares beside samplers'"
+    said = "overhead of timing and exporting spans, and span shares compared with sampling profilers"
     timers = subjects.add_parser("timers", help=said)
     timers.add_argument(
         "--replicates", type=int, default=12, help="replicates of timers on, off, off, on; 6 or more give intervals"
@@ -305,7 +312,7 @@ def _timers(arguments: argparse.Namespace, console: Console) -> int:
 def add_bench_cycles(subjects: Any) -> None:
     """Add it to the subjects of `tradetui bench`."""
     cycles = subjects.add_parser(
-        "cycles", help="time and processor time of a cycle by size of market, swarm and library"
+        "cycles", help="wall time and CPU time per cycle, by size of market, swarm and pattern library"
     )
     cycles.add_argument(
         "--instruments", nargs="+", type=int, default=[20, 100], metavar="N", help="sizes of the market"
@@ -316,14 +323,18 @@ def add_bench_cycles(subjects: Any) -> None:
     )
     others = cycles.add_mutually_exclusive_group()
     others.add_argument(
-        "--against", metavar="PYTHON", help="interpreter of another installation, to be measured in turn with this one"
+        "--against",
+        metavar="PYTHON",
+        help="interpreter of another installation, to be measured alternately with this one",
     )
     others.add_argument(
-        "--qh3", action="store_true", help="links over qh3 (extra `fast`), in turn with links over aioquic"
+        "--qh3", action="store_true", help="measure links over qh3 (extra `fast`) alternately with links over aioquic"
     )
     cycles.add_argument("--rounds", type=int, default=6, help="rounds; medians are shown, 6 or more give intervals")
     cycles.add_argument("--seconds", type=float, default=3.0, help="length of each side in each round")
-    cycles.add_argument("--load", type=int, default=0, metavar="N", help="processes that compute beside the swarm")
+    cycles.add_argument(
+        "--load", type=int, default=0, metavar="N", help="CPU-bound processes to run as background load"
+    )
     cycles.add_argument("--toggles", default="optimised", help="toggles of the swarm")
     add_json_flag(cycles)
     cycles.set_defaults(run=_cycles)

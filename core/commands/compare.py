@@ -1,4 +1,4 @@
-"""`tradetui compare`: span by span, did the second session become slower than the first?"""
+"""`tradetui compare`: compares two sessions by the time of each span, or by profit."""
 
 from __future__ import annotations
 
@@ -29,32 +29,40 @@ NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
 def add_compare_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
     compare = commands.add_parser(
-        "compare", help="compare two sessions span by span, or by profit; exit code 1 if the second is surely worse"
+        "compare",
+        help="compare two sessions span by span, or by profit; exit code 1 if the second is significantly worse",
     )
-    compare.add_argument("before", type=session_directory, metavar="A", help="a session, or a profile kept by --keep")
+    compare.add_argument(
+        "before", type=session_directory, metavar="A", help="a session, or a profile saved with --keep"
+    )
     compare.add_argument(
         "after",
         type=session_directory,
         metavar="B",
         nargs="?",
-        help="the later one; leave it out only to keep the profile of A",
+        help="the later session or profile; omit it to only save the profile of A",
     )
     compare.add_argument(
         "--by",
         choices=("time", "profit"),
         default="time",
-        help="compare the time of each span, or what two sessions earned over the same market steps",
+        help="compare the time of each span, or the profit over the same market steps",
     )
     compare.add_argument(
         "--threshold", type=float, default=5.0, metavar="%", help="ignore slowdowns below this, in per cent"
     )
     compare.add_argument(
-        "--toggles", metavar="TOGGLES", help="compare the cycles that ran under these; default: the most common in both"
+        "--toggles",
+        metavar="TOGGLES",
+        help="compare the cycles that ran with these toggles; default: the most common in both",
     )
     compare.add_argument(
-        "--keep", type=Path, metavar="FILE", help="write the profile of B there, or of A without B, to compare later"
+        "--keep",
+        type=Path,
+        metavar="FILE",
+        help="save the profile of B (or of A, without B) to this file for later comparison",
     )
-    compare.add_argument("--print-only", action="store_true", help="exit code 0 whatever is found")
+    compare.add_argument("--print-only", action="store_true", help="exit with code 0 even if B is worse")
     add_json_flag(compare)
     compare.set_defaults(run=_compare)
 
@@ -110,7 +118,7 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.session import find_session
 
     if arguments.after is None or arguments.keep is not None:
-        raise ConfigError("--by profit needs two sessions, and keeps no profile")
+        raise ConfigError("--by profit needs two sessions, and cannot be used with --keep")
     first, second = (equity_curve(find_session(path)) for path in (arguments.before, arguments.after))
     found = profit_difference(first, second)
     common = np.intersect1d(first.steps, second.steps)
@@ -128,7 +136,8 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     interval = f"{found.difference:+,.2f} ({found.low:+,.2f} to {found.high:+,.2f})"
     console.print(f"second − first: {interval}: {found.verdict}", style="bold", highlight=False)
     remarks(console).print(
-        f"over the {found.steps:,} market steps that both traded, paired; 95 % by blocks of steps", style="dim"
+        f"over the {found.steps:,} market steps that both traded, paired; 95 % interval from blocks of steps",
+        style="dim",
     )
     if arguments.json is not None:
         difference = {"difference": found.difference, "verdict": str(found.verdict)}
@@ -145,9 +154,9 @@ def toggles_of(text: str | None) -> Toggles | None:
 
 
 def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) -> list[ProfileSeries]:
-    """Of each side the series under `wanted`, or under the setting that has the most cycles on all sides.
+    """Return each side's series for `wanted`, or for the toggles that have the most cycles on all sides.
 
-    Raises SessionError where no setting is on all of them.
+    Raises SessionError if the sides have no toggles in common.
     """
     common = [toggles for toggles in sides[0] if all(toggles in side for side in sides)]
     if wanted is not None:
@@ -156,7 +165,7 @@ def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) ->
         from core.runtime.session import SessionError
 
         ran = "; ".join(", ".join(toggles.label() for toggles in side) or "too few cycles" for side in sides)
-        raise SessionError(f"there is no setting with enough cycles to compare; these ran: {ran}")
+        raise SessionError(f"no toggle setting has enough cycles on both sides to compare; found: {ran}")
     best = max(common, key=lambda toggles: min(len(side[toggles].own_ms) for side in sides))
     return [side[best] for side in sides]
 
@@ -183,9 +192,9 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
     """Every span; slowdowns stand out."""
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
-        f"{in_words(before.toggles)}; medians of own time a cycle; ratio: before ÷ after, above 1 it became faster, as"
-        " in experiments; where a span did not run in most cycles: means, and their difference; intervals hold for all"
-        " at once"
+        f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
+        " faster, as in experiments; spans absent from most cycles show means and their difference; the"
+        " intervals are simultaneous"
     )
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("span", no_wrap=True)
@@ -217,7 +226,7 @@ def word(change: SpanChange) -> str:
     if not change.significant:
         return ""
     is_faster = change.ratio < 1.0 if change.ratio is not None else (change.difference_ms or 0.0) < 0.0
-    return "faster" if is_faster else "slower, not enough"
+    return "faster" if is_faster else "slower, below threshold"
 
 
 def where_it_went(found: Regression) -> str:
@@ -225,13 +234,13 @@ def where_it_went(found: Regression) -> str:
     cycle, *spans = found.changes
     moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
     said = [f"{change.name} {change.after_ms - change.before_ms:+.2f} ms" for change in moved]
-    return f"a cycle {cycle.after_ms - cycle.before_ms:+.2f} ms, most of it {listed(said)}"
+    return f"cycle time {cycle.after_ms - cycle.before_ms:+.2f} ms, mostly from {listed(said)}"
 
 
 def verdict(found: Regression) -> str:
     """One sentence."""
     if not found.slowdowns:
-        return f"no span is surely slower by {found.threshold:.0%} or more"
+        return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(
         f"{change.name} {1 / change.ratio:.2f}× as fast"
         if change.ratio is not None

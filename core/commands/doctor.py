@@ -1,4 +1,4 @@
-"""`tradetui doctor`: can this machine run a swarm, and if not, what to do."""
+"""`tradetui doctor`: checks that this machine can run a swarm, and reports how to fix what fails."""
 
 from __future__ import annotations
 
@@ -67,15 +67,15 @@ def _links(settings: Settings) -> str:
     trouble = qh3_trouble()
     if settings.quic == "qh3":
         if trouble:
-            raise DoctorError(f"quic is qh3, and {trouble}")
-        return f"run on qh3 {metadata.version('qh3')}, as quic says"
-    return f"run on {settings.quic}; qh3 would take less processor time: {trouble or 'set quic to qh3'}"
+            raise DoctorError(f"quic is set to qh3, but {trouble}")
+        return f"run on qh3 {metadata.version('qh3')}, selected by the setting quic"
+    return f"run on {settings.quic}; qh3 would take less CPU time: {trouble or 'set quic to qh3'}"
 
 
 def _cores(_: Settings) -> str:
     cores = os.cpu_count() or 1
     if cores < 2:
-        raise DoctorError("one core: node processes will starve each other; figures will mean little")
+        raise DoctorError("one core: node processes will compete for it, so timings will be unreliable")
     return f"{cores}"
 
 
@@ -90,18 +90,20 @@ def _ports(settings: Settings) -> str:
         sockets[0].settimeout(1)
         sockets[1].sendto(b"tradetui", sockets[0].getsockname())
         if sockets[0].recv(64) != b"tradetui":
-            raise DoctorError("UDP on loopback garbles datagrams")
+            raise DoctorError("UDP on loopback corrupts datagrams")
     except OSError as error:
-        raise DoctorError(f"UDP on {host} fails ({error}); is loopback up, is a firewall in the way?") from error
+        raise DoctorError(
+            f"UDP on {host} fails ({error}); check that loopback is up and that no firewall blocks it"
+        ) from error
     finally:
         for sock in sockets:
             sock.close()
-    return f"{settings.nodes + 2} UDP sockets on {host} bind and talk"
+    return f"{settings.nodes + 2} UDP sockets on {host} were bound, and a test datagram arrived"
 
 
 def _data(settings: Settings) -> str:
     if settings.market:
-        return f"{settings.market}, as the exchange tells it"
+        return f"{settings.market}, live from the exchange"
     try:
         market = load_market(settings.data, reading=settings.data_reading, wanted=settings.wanted_units)
     except (MarketDataError, OSError) as error:
@@ -128,7 +130,7 @@ def _clock(_: Settings) -> str:
         raise DoctorError(f"the wall clock jumped by {drift_ms:.0f} ms; wait until it is set")
     ordered = sorted(ticks)
     step = min(b - a for a, b in itertools.pairwise(ordered))
-    return f"performance counter steps {step} ns"
+    return f"performance counter resolution {step} ns"
 
 
 def _state_directory(_: Settings) -> str:
@@ -173,14 +175,14 @@ def _gpu(settings: Settings) -> str:
     from kernels.gpu import available, library_distances_gpu
 
     if not available():
-        asked = "gpu is set, and there is " if settings.gpu else ""
-        return f"{asked}no CUDA device: the processor does everything, and everything is there"
+        asked = "gpu is set, but there is " if settings.gpu else ""
+        return f"{asked}no CUDA device: all features run on the CPU"
     rows = np.random.default_rng(1).standard_normal((64, 32)).cumsum(axis=1).astype(np.float32)
     expected = library_distances_batch(rows[:4], pack_patterns(rows), len(rows), 3)
     if not np.allclose(library_distances_gpu(rows[:4], rows, 3), expected, rtol=1e-5):
         raise DoctorError("the CUDA device computes wrong distances; check its driver (nvidia-smi)")
-    use = "batch DTW runs on it" if settings.gpu else "unused, set gpu to have batch DTW run on it"
-    return f"a CUDA device computes the processor's distances; {use}"
+    use = "batch DTW runs on it" if settings.gpu else "unused; set gpu to run batch DTW on it"
+    return f"a CUDA device computes the same distances as the CPU; {use}"
 
 
 CHECKS: tuple[tuple[str, Check], ...] = (

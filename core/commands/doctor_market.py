@@ -1,4 +1,4 @@
-"""`tradetui doctor --market`: could a session follow this market? The exchange is asked; nothing is kept or traded."""
+"""`tradetui doctor --market`: checks a live market against its exchange, without storing or trading anything."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def _findings(settings: Settings) -> list[Finding]:
         opened = await asyncio.to_thread(settings.open_market)
     except MarketDataError as error:
         return [*found, ("session", False, str(error))]
-    text = f"{len(opened.history):,} bars of {settings.step} are there to begin with, in {opened.market.quote}"
+    text = f"{len(opened.history):,} bars of {settings.step} of history are available, quoted in {opened.market.quote}"
     return [*found, ("session", True, text), await _stream(opened.market, skew_ms)]
 
 
@@ -57,13 +57,15 @@ async def _connection(source: MarketSource) -> tuple[Finding, float]:
     before_ms = time.time_ns() / 1e6
     there_ms = await source.clock_ms()
     after_ms = time.time_ns() / 1e6
-    return ("connection", True, f"it answers in {after_ms - before_ms:.0f} ms"), there_ms - (before_ms + after_ms) / 2
+    return ("connection", True, f"the exchange responds in {after_ms - before_ms:.0f} ms"), there_ms - (
+        before_ms + after_ms
+    ) / 2
 
 
 def _clock(skew_ms: float) -> Finding:
     if abs(skew_ms) <= SKEW_MS_MAX:
-        return "clock", True, f"{skew_ms:+.0f} ms from ours"
-    return "clock", False, f"its clock is {skew_ms:.0f} ms from ours; set this machine's clock"
+        return "clock", True, f"{skew_ms:+.0f} ms from this machine's clock"
+    return "clock", False, f"the exchange's clock differs by {skew_ms:.0f} ms; set this machine's clock"
 
 
 async def _symbol(source: MarketSource, name: str) -> Finding:
@@ -115,8 +117,8 @@ async def _stream(market: LiveMarket, skew_ms: float) -> Finding:
     if following in done:
         return "stream", False, str(ended)
     if closing not in done:
-        text = f"it speaks; not every symbol had a bar of {step} that closed within {LISTEN_S:g} s"
-        return "stream", told.has_spoken, text if told.has_spoken else f"it says nothing within {LISTEN_S:g} s"
-    text = f"bars come {told.late_ms:.0f} ms after their end"
+        text = f"the stream sends data, but not every symbol had a bar of {step} that closed within {LISTEN_S:g} s"
+        return "stream", told.has_spoken, text if told.has_spoken else f"the stream sent nothing within {LISTEN_S:g} s"
+    text = f"bars arrive {told.late_ms:.0f} ms after they close"
     in_time = told.late_ms < market.step_ms
     return "stream", in_time, text if in_time else f"{text}: steps of {market.step} would be missed"

@@ -1,4 +1,4 @@
-"""`tradetui doctor --venue`: would the exchange take our orders? It is asked, and nothing is traded."""
+"""`tradetui doctor --venue`: checks that the exchange would accept the swarm's orders, without trading."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from core.runtime.settings import Settings
 Finding = tuple[str, bool, str]
 """Check, whether it passed, and what was found."""
 ORDER_FRACTION = Decimal("0.05")
-"""Of the account: about what the swarm orders at once."""
+"""Size of the test order as a fraction of the account's cash; about the size of one of the swarm's orders."""
 
 
 def doctor_venue(settings: Settings, console: Console) -> bool:
@@ -41,7 +41,7 @@ def doctor_venue(settings: Settings, console: Console) -> bool:
 
 
 def print_findings(title: str, findings: Sequence[Finding], console: Console) -> bool:
-    """As a table; True when all passed."""
+    """Print the findings as a table and return True if all checks passed."""
     table = Table(title=Text(title), show_edge=False)
     table.add_column("check")
     table.add_column("")
@@ -65,10 +65,10 @@ async def _findings(look: ExchangeLook | CcxtLook, settings: Settings) -> list[F
 
 
 def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
-    yield "connection", True, "it answers, and takes the key"
+    yield "connection", True, "the exchange responds and accepts the API key"
     trouble = clock_trouble(view)
-    yield "clock", not trouble, trouble or f"{view.clock_skew_ms:+.0f} ms from ours"
-    yield "limits", True, "; ".join(view.limits) or "it names none"
+    yield "clock", not trouble, trouble or f"{view.clock_skew_ms:+.0f} ms from this machine's clock"
+    yield "limits", True, "; ".join(view.limits) or "the exchange reports no rate limits"
     yield "account", view.can_trade, f"{view.kind}, {'may' if view.can_trade else 'may not'} trade"
     assets = dict.fromkeys([view.symbols[0].quote, *(rules.base for rules in view.symbols)])
     held = [f"{view.holding(asset).normalize():f} {asset}" for asset in assets if view.holding(asset)]
@@ -83,7 +83,7 @@ async def _symbol(look: ExchangeLook | CcxtLook, view: ExchangeView, rules: Symb
     if rules.status != TRADING:
         return name, False, f"not traded now ({rules.status})"
     if not price:
-        return name, False, "it tells no price, so no order can be tested"
+        return name, False, "the exchange reports no price, so no order can be tested"
     cash = view.holding(rules.quote)
     limit, step = rules.nearest_price(1, price), rules.quantity.step or Decimal(1)
     quantity = max(cash * ORDER_FRACTION / limit // step * step, rules.quantity.least)

@@ -1,4 +1,4 @@
-"""`tradetui exchange`: a recording as an exchange that speaks Binance Spot, on this machine alone."""
+"""`tradetui exchange`: serves recorded market data through the Binance Spot API, on loopback only."""
 
 from __future__ import annotations
 
@@ -34,24 +34,30 @@ OLDER_TRADES_MAX: Final = 1_000_000
 
 def add_exchange_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
-    exchange = commands.add_parser("exchange", help="serve a recording as an exchange that speaks Binance Spot")
+    exchange = commands.add_parser(
+        "exchange", help="serve recorded market data as a local exchange with the Binance Spot API"
+    )
     exchange.set_defaults(run=_exchange)
     exchange.add_argument("--data", default="us-stocks", metavar="DATA", help="a shipped market, or your own recording")
-    exchange.add_argument("--port", type=int, default=0, help="TCP port on the loopback; 0 takes a free one")
-    exchange.add_argument("--speed", type=float, default=1.0, metavar="X", help="prices move so many times as fast")
+    exchange.add_argument("--port", type=int, default=0, help="TCP port on loopback; 0 picks a free port")
     exchange.add_argument(
-        "--from", dest="row", type=int, metavar="ROW", help="row that begins now; default: the first traded"
+        "--speed", type=float, default=1.0, metavar="X", help="playback speed, as a multiple of real time"
     )
     exchange.add_argument(
-        "--bar", metavar="TIME", help="how long a row lasts, such as 1s; default: as long as recorded"
+        "--from",
+        dest="row",
+        type=int,
+        metavar="ROW",
+        help="row to start at; default: the first row that a swarm trades",
     )
-    exchange.add_argument("--copies", type=int, default=1, metavar="N", help="list every instrument so many times")
+    exchange.add_argument("--bar", metavar="TIME", help="duration of a row, such as 1s; default: as recorded")
+    exchange.add_argument("--copies", type=int, default=1, metavar="N", help="list N copies of every instrument")
     exchange.add_argument(
         "--balance",
         action="append",
         default=[],
         metavar="ASSET=AMOUNT",
-        help="what the account holds at the start; may be given again; default: a million of the quote currency",
+        help="initial balance of the account; may be repeated; default: a million of the quote currency",
     )
     exchange.add_argument(
         "--older-trades", type=int, default=0, metavar="N", help="trades that the account made before the start"
@@ -60,7 +66,10 @@ def add_exchange_command(commands: Any) -> None:
         "--account", choices=("spot", "margin"), default="spot", help="a margin account may sell short"
     )
     exchange.add_argument(
-        "--fees-in", choices=("received", "bnb", "quote"), default="received", help="asset that commissions come out of"
+        "--fees-in",
+        choices=("received", "bnb", "quote"),
+        default="received",
+        help="asset in which commissions are charged",
     )
     exchange.add_argument("--ed25519", action="store_true", help="the API key is an Ed25519 key, not a shared secret")
     _add_limits(exchange)
@@ -86,15 +95,17 @@ def _add_limits(exchange: argparse.ArgumentParser) -> None:
 
 
 def _add_faults(exchange: argparse.ArgumentParser) -> None:
-    exchange.add_argument("--latency", default="0ms", metavar="TIME", help="fault: every answer is so much later")
-    exchange.add_argument("--late", default="9s", metavar="TIME", help="how late the orders of --late-rate are")
+    exchange.add_argument("--latency", default="0ms", metavar="TIME", help="fault: delay added to every response")
+    exchange.add_argument("--late", default="9s", metavar="TIME", help="delay of the orders selected by --late-rate")
     exchange.add_argument(
         "--late-rate", type=float, default=0.0, metavar="P", help="fault: share of WebSocket orders matched late"
     )
-    exchange.add_argument("--lag", default="0ms", metavar="TIME", help="fault: histories are so much behind")
+    exchange.add_argument(
+        "--lag", default="0ms", metavar="TIME", help="fault: delay of the trade, order and kline histories"
+    )
     exchange.add_argument("--reject-rate", type=float, default=0.0, metavar="P", help="fault: share of orders refused")
     exchange.add_argument(
-        "--drop-rate", type=float, default=0.0, metavar="P", help="fault: share of requests unanswered"
+        "--drop-rate", type=float, default=0.0, metavar="P", help="fault: share of requests that get no response"
     )
     exchange.add_argument(
         "--disconnect-rate",
@@ -107,7 +118,7 @@ def _add_faults(exchange: argparse.ArgumentParser) -> None:
         "--shutdown-every",
         default="0s",
         metavar="TIME",
-        help="fault: announce a shutdown and cut every connection so often",
+        help="fault: announce a shutdown and close every connection at this interval",
     )
 
 
@@ -248,5 +259,5 @@ def _balance(text: str) -> tuple[str, Decimal]:
     except InvalidOperation:
         value = Decimal(-1)
     if not re.fullmatch(r"\w+", asset) or not value.is_finite() or value < 0:
-        raise ValueError(f"--balance {text}: write for example USDT=10000 or BTC=0.5")
+        raise ValueError(f"--balance {text}: expected ASSET=AMOUNT, such as USDT=10000 or BTC=0.5")
     return asset, value

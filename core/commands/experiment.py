@@ -117,8 +117,8 @@ async def _first_cycles(client: SwarmClient) -> None:
     # Neither the projection nor the experiment takes what ran in numpy.
     while sum(not record.numpy_kernels for record in client.cycles) < FIRST_CYCLES:
         if client.phase.startswith("failed") or time.monotonic() > deadline:
-            phase = client.phase or "the swarm does not answer"
-            raise SessionError(f"no {FIRST_CYCLES} cycles on compiled kernels yet: {phase}")
+            phase = client.phase or "the swarm does not respond"
+            raise SessionError(f"the swarm has not completed {FIRST_CYCLES} cycles on compiled kernels: {phase}")
         await asyncio.sleep(0.1)
 
 
@@ -128,7 +128,7 @@ def design_of(client: SwarmClient, keys: str) -> Design:
     base, own = snapshot.toggles, [switch.key for switch in own_switches(snapshot.nodes)]
     if keys != "aa" and (missing := [key for key in keys if key in SWITCH_OF_KEY and key not in own]):
         raise ValueError(
-            f"{missing[0]} is for a switch of your own strategy, which has none on it: see docs/strategy.md"
+            f"{missing[0]} is for a switch of your own strategy, but no switch uses that key: see docs/strategy.md"
         )
     return pair_design(base, base) if keys == "aa" else toggle_design(base, tuple(keys))
 
@@ -172,7 +172,7 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
         for sentence in not_back:
             remarks(console).print(f"{keys}: {sentence}", style="yellow", highlight=False)
     if not_back:
-        raise SessionError(f"{keys}: the next experiment would begin with the setting that this one left")
+        raise SessionError(f"{keys}: the toggles could not be restored, so no further experiment was started")
     state = state_of(experiment, projection, captions, started_ns, time.time_ns(), switches)
     client.keep_experiment(to_dict(state))
     for line in lines_of(from_off_to_on(state, switches)):

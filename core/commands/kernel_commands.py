@@ -26,7 +26,7 @@ def add_kernel_commands(commands: Any) -> None:
 
 def _risk_flags(commands: Any) -> None:
     risk = commands.add_parser("risk", help="value at risk of a market by several methods, each with a backtest")
-    add_session_argument(risk, "none, --data says which market")
+    add_session_argument(risk, "none; --data selects the market")
     _data_flags(risk)
     risk.add_argument("--level", type=float, default=0.99, help="confidence level, above 0.5")
     risk.add_argument("--steps", type=int, default=250, help="market steps in the backtest")
@@ -37,7 +37,12 @@ def _risk_flags(commands: Any) -> None:
 
 def _data_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--data", default="us-stocks", metavar="SOURCE", help="a shipped market or a path")
-    parser.add_argument("--data-reading", default="", metavar="CHOICES", help="how it is read, as in trading")
+    parser.add_argument(
+        "--data-reading",
+        default="",
+        metavar="CHOICES",
+        help="options for reading the data, as in the setting data_reading",
+    )
 
 
 def run_risk(arguments: argparse.Namespace, console: Console) -> int:
@@ -74,9 +79,11 @@ def _mine_flags(commands: Any) -> None:
     )
     mine.add_argument("--window", type=int, default=64, help="market steps in a pattern")
     mine.add_argument("--k", type=int, default=1_000, help="patterns in the library")
-    mine.add_argument("--horizon", type=int, default=1, help="market steps over which the return that follows is taken")
+    mine.add_argument(
+        "--horizon", type=int, default=1, help="market steps over which the return after a pattern is measured"
+    )
     mine.add_argument("--stride", type=int, default=1, help="market steps between candidates")
-    mine.add_argument("--iterations", type=int, default=5, help="most iterations of the clustering")
+    mine.add_argument("--iterations", type=int, default=5, help="maximum number of clustering iterations")
     mine.add_argument("--seed", type=int, default=1, help="seed for shuffling returns")
     mine.add_argument("--processes", type=int, default=os.cpu_count() or 1, help="processes that mine in parallel")
     mine.add_argument(

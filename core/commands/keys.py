@@ -1,4 +1,4 @@
-"""`tradetui keys`: make a key, show its public half, read and change a roster."""
+"""`tradetui keys`: creates keys, shows public keys, and shows or changes a roster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from net.identity import Identity, Roster, RosterEntry
 
 ROLES = ("node", "gateway", "operator", "observer")
-"""As `net.identity.ROLES`, which takes cryptography with it."""
+"""Copy of `net.identity.ROLES`, so that `--help` does not import cryptography."""
 
 
 def add_keys_command(commands: Any) -> None:
@@ -27,7 +27,7 @@ def add_keys_command(commands: Any) -> None:
     actions = keys.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, text in (
         ("new", "create an Ed25519 key in a file of mode 0600"),
-        ("show", "print the public half of a key"),
+        ("show", "print the public key of a private key file"),
     ):
         action = actions.add_parser(name, help=text)
         action.add_argument("file", type=Path, metavar="FILE", help="the private key")
@@ -38,14 +38,14 @@ def add_keys_command(commands: Any) -> None:
         "--add", metavar="NAME", help="add a member, with --id, --role and --public-key; replaces one with the same id"
     )
     roster.add_argument("--id", type=int, metavar="N", help="for --add: number of the member")
-    roster.add_argument("--role", choices=ROLES, default="node", help="for --add: what the member may do")
+    roster.add_argument("--role", choices=ROLES, default="node", help="for --add: role of the member")
     roster.add_argument(
         "--public-key", metavar="HEX", help="for --add: 64 hexadecimal digits, as `tradetui keys show` prints them"
     )
     roster.add_argument(
         "--address",
         metavar="HOST:PORT",
-        help="for --add: where the member listens; leave it out for one that only connects",
+        help="for --add: address that the member listens on; omit it for a member that only connects",
     )
     roster.add_argument(
         "--expires", metavar="TIME", help="for --add: when the key expires, such as 2030-01-01T00:00:00Z"
@@ -57,7 +57,9 @@ def add_keys_command(commands: Any) -> None:
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     path: Path = arguments.file
     if path.exists():
-        raise ConfigError(f"{path} exists; a key that is replaced is lost: remove it yourself or choose another file")
+        raise ConfigError(
+            f"{path} exists; overwriting it would lose the key: remove it yourself or choose another file"
+        )
     console.print(_load(path).public_key.hex(), highlight=False)
     said = f"{path}: the private key, mode 0600; give others the line above"
     remarks(console).print(said, style="dim", highlight=False)

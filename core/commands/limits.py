@@ -1,4 +1,4 @@
-"""`tradetui limits`: what the swarm may do at most, and changing that while it trades."""
+"""`tradetui limits`: shows the swarm's risk limits, and changes them while it trades."""
 
 from __future__ import annotations
 

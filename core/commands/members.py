@@ -1,4 +1,4 @@
-"""`tradetui members`: show who votes; add and remove nodes, and begin newer rules, while the swarm trades."""
+"""`tradetui members`: lists the voters, adds and removes nodes, and upgrades the rules while the swarm trades."""
 
 from __future__ import annotations
 
@@ -62,16 +62,16 @@ async def add_node(session: Session, console: Console) -> int:
             raise SessionError(f"this session has keys for {NODES_MAX} nodes, and all are members; remove one first")
         _want(session, tuple(dict.fromkeys((*session.wanted_nodes(), node))))
         console.print(f"node {node}: starting")
-        await _until(lambda: _runs(session, node), f"node {node} starts")
+        await _until(lambda: _runs(session, node), f"waiting for node {node} to start")
         began = time.monotonic()
         learner = Member(node, entry.public_key, voter=False)
         await change_members(client, lambda before: _with(before, learner))
-        console.print(f"node {node}: learning the log")
-        await _until(lambda: _is_near(client, node), f"node {node} catches up")
+        console.print(f"node {node}: catching up with the log")
+        await _until(lambda: _is_near(client, node), f"waiting for node {node} to catch up")
         index = _commit_index(client, node)
         console.print(f"node {node}: at entry {index:,} after {time.monotonic() - began:.1f} s")
         await change_members(client, lambda before: _with(before, replace(learner, voter=True)))
-        await _until(lambda: node in _newest(client).voters, f"node {node} votes")
+        await _until(lambda: node in _newest(client).voters, f"waiting for node {node} to become a voter")
         console.print(f"node {node} votes; voters are {', '.join(map(str, _newest(client).voters))}")
         return node
 
@@ -115,14 +115,14 @@ async def _until(condition: Callable[[], bool], what: str) -> None:
     deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         if time.monotonic() > deadline:
-            raise SessionError(f"{what}: not within {TIMEOUT_S:g} s; see the event log of the monitor")
+            raise SessionError(f"{what}: timed out after {TIMEOUT_S:g} s; see the event log of the monitor")
         await asyncio.sleep(0.05)
 
 
 def _want(session: Session, nodes: tuple[int, ...]) -> None:
     state = session.running()
     if state is None:
-        raise SessionError("the supervisor is gone")
+        raise SessionError("the supervisor is not running; restart the session with `tradetui attach`")
     session.want_nodes(nodes)
     os.kill(state.supervisor_pid, signal.SIGUSR1)
 
@@ -147,7 +147,7 @@ def _with(before: Membership, member: Member) -> Membership:
 def _without(before: Membership, node: int) -> Membership:
     after = Membership(tuple(each for each in before.members if each.node != node))
     if not after.voters:
-        raise MembershipError("nobody would vote")
+        raise MembershipError("the last voter cannot be removed")
     return after
 
 

@@ -1,4 +1,4 @@
-"""`tradetui mine`: the pattern library from history, with progress, on this machine or a Dask cluster."""
+"""`tradetui mine`: builds a pattern library from history, on this machine or on a Dask cluster."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def mine_library(
         save_library(out, settings, library)
     except OSError as error:
         raise OSError(
-            f"{out} cannot be written ({error.strerror or error}); finished work is in {work}, the same command goes on"
-            " from there"
+            f"{out} cannot be written ({error.strerror or error}); finished work is in {work}, run the same"
+            " command again to continue"
         ) from error
     remove_work(settings, work)
     console.print(_table(settings, library))
@@ -62,13 +62,13 @@ def mine_library(
         f"p = {library.p_value:.3f} against {library.shifts} shifts of the returns in time: {_verdict(library)}"
     )
     console.print(f"{len(library.patterns)} patterns in {out}, {time.perf_counter() - began:.1f} s")
-    remarks(console).print(f"trade by them: tradetui --patterns {out}", style="dim")
+    remarks(console).print(f"to trade with them: tradetui --patterns {out}", style="dim")
     return library
 
 
 def _verdict(library: MinedLibrary) -> str:
     if 1 / (library.shifts + 1) > SIGNIFICANT:
-        return "too few rows out of sample to tell; mine a longer recording, or with a shorter window"
+        return "too few rows out of sample for a conclusion; mine a longer recording, or with a shorter window"
     return "no better than chance" if library.p_value > SIGNIFICANT else "better than chance"
 
 

@@ -1,4 +1,4 @@
-"""`tradetui new strategy NAME`: a commented file to begin with, and a test of it."""
+"""`tradetui new strategy NAME`: writes a commented strategy template and its test."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_it_buys_what_rises_and_sells_what_falls() -> None:
 
 def add_new_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
-    new = commands.add_parser("new", help="write a file to begin with")
+    new = commands.add_parser("new", help="create files from a template")
     kinds = new.add_subparsers(dest="kind", metavar="KIND", required=True)
     strategy = kinds.add_parser("strategy", help="a strategy of your own, with a test")
     strategy.add_argument("name", metavar="NAME", help="such as my_idea: writes my_idea.py and test_my_idea.py here")
@@ -76,7 +76,7 @@ def new_strategy(name: str, folder: Path) -> tuple[Path, Path]:
     files = folder / f"{module}.py", folder / f"test_{module}.py"
     for file in files:
         if file.exists():
-            raise ConfigError(f"{file} is there already")
+            raise ConfigError(f"{file} exists already; choose another NAME or remove the file")
     words = {"module": module, "name": "".join(word[:1].upper() + word[1:] for word in module.split("_"))}
     for file, text in zip(files, (STRATEGY, TEST), strict=True):
         file.write_text(text.format(**words), encoding="utf-8")

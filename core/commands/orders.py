@@ -1,4 +1,4 @@
-"""The commands about orders, for the command line: kill, reduce, resume, verify, pnl, bench orders."""
+"""Arguments and handlers of `tradetui kill`, `reduce`, `resume`, `verify` and `pnl`."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
         document = {"session": session.directory.name, "counts": verdict.counts, "findings": found}
         document["parameters"] = verdict.parameters
         write_json(arguments.json, document)
-    said = "clean: every decision has its order or denial, and every unit of cash is found"
+    said = "clean: every decision has its order or denial, and all cash is accounted for"
     console.print(said if verdict.is_clean else f"{len(verdict.findings)} findings", style="bold")
     return 0 if verdict.is_clean else 1
 

@@ -1,4 +1,4 @@
-"""`tradetui parameters`: those of your own strategy, and changing them while it trades."""
+"""`tradetui parameters`: shows the parameters of the user's strategy, and changes them while it trades."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`tradetui pnl`: what a session's trading came to, by instrument."""
+"""`tradetui pnl`: a session's profit and loss, by instrument."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def show_performance(session: Session, console: Console) -> None:
     )
     if found.turnover:
         console.print(
-            f"what is held is valued at the close of step {found.step:,}, the last with an order", highlight=False
+            f"open positions are valued at the close of step {found.step:,}, the last with an order", highlight=False
         )
     for paid in commissions:
         rate = f"{paid.quanta / paid.turnover:.3%} of {paid.turnover * quantum:,.2f}"
@@ -57,8 +57,8 @@ def show_performance(session: Session, console: Console) -> None:
         text = f"fees as {'maker' if paid.is_maker else 'taker'}: {amount}, {rate}"
         console.print(text, highlight=False, markup=False)
     remarks(console).print(
-        "FIFO: realised, after fees; average: realised at average cost, before fees; open: unrealised; slip: paid"
-        " beyond the middle of the quote on the order's market step",
+        "FIFO: realised, after fees; average: realised at average cost, before fees; open: unrealised;"
+        " slip: cost relative to the mid price at the order's market step",
         style="dim",
     )
 

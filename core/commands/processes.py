@@ -34,7 +34,7 @@ def add_live_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--listen", metavar="HOST:PORT", help="listen there; without it only on loopback")
+    parser.add_argument("--listen", metavar="HOST:PORT", help="address to listen on; default: loopback only")
 
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:

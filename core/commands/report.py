@@ -18,13 +18,18 @@ from core.runtime.settings import ConfigError
 
 def add_report_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
-    report = commands.add_parser("report", help="where a session's cycles spend their time, and what to do about it")
+    report = commands.add_parser(
+        "report", help="report where a session's cycles spend their time, and which optimisations would help"
+    )
     add_session_argument(report, FINISHED)
-    report.add_argument("--html", type=Path, metavar="FILE", help="write the report there as one HTML file with plots")
-    report.add_argument("--md", type=Path, metavar="FILE", help="write the report there as Markdown")
+    report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file with plots")
+    report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
     add_json_flag(report)
     report.add_argument(
-        "--toggles", metavar="TOGGLES", help="report on cycles under these; default: where the last experiment began"
+        "--toggles",
+        metavar="TOGGLES",
+        help="report on the cycles that ran with these toggles; default: the toggles at the start of the last"
+        " experiment",
     )
     report.add_argument(
         "--days", metavar="KEY=N,...", default="", help="days of work that each toggle would take, for the ranking"

@@ -1,6 +1,6 @@
-"""`tradetui risk`: value at risk of an equally weighted portfolio by every method, and how each would have done.
+"""`tradetui risk`: value at risk of an equally weighted portfolio by every method, with a backtest of each.
 
-The backtest is honest about time: the figure for a step comes from the `WINDOW` steps before it.
+The backtest does not look ahead: the figure for a step comes from the `WINDOW` steps before it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from kernels.value_at_risk import (
 WINDOW: Final = 500
 PATHS: Final = 10_000
 DEGREES: Final = 5
-"""Of freedom of the Student-t shocks."""
+"""Degrees of freedom of the Student-t shocks."""
 SEED: Final = 1
 
 Returns = NDArray[np.float64]
@@ -99,13 +99,17 @@ def show_risk(
     returns = np.ascontiguousarray((closes[:, 1:] / closes[:, :-1] - 1.0).T)
     if steps < 2 or len(returns) < WINDOW + steps:
         raise ValueError(
-            f"{len(returns)} returns are too few for a backtest of {steps} steps, 2 or more, after {WINDOW} of history"
+            f"{len(returns)} returns are too few for a backtest of {steps} steps: it needs at least 2 steps,"
+            f" after {WINDOW} steps of history"
         )
     weights = np.full(returns.shape[1], 1.0 / returns.shape[1])
     methods = _methods(gpu, console)
     if returns.shape[1] + 1 > DIMENSIONS_MAX:
         del methods[SOBOL]
-        console.print(f"without Sobol points: they have {DIMENSIONS_MAX} dimensions, an instrument each and one more")
+        console.print(
+            f"without Sobol points: they support {DIMENSIONS_MAX} dimensions, and the method needs one per"
+            " instrument plus one"
+        )
     rows = [
         _row(name, method, returns, weights, level, steps)
         for name, method in track(methods.items(), "backtest", console=remarks(console), transient=True)
@@ -130,9 +134,15 @@ def show_risk(
     console.print(table)
     skewness, kurtosis = moments(last @ weights)[2:]
     if not cornish_fisher_rises(skewness, kurtosis, level):
-        console.print(f"Cornish-Fisher: skewness {skewness:.2f} and kurtosis {kurtosis:.2f} are beyond its domain here")
+        console.print(
+            f"Cornish-Fisher: skewness {skewness:.2f} and kurtosis {kurtosis:.2f} are outside the range in which"
+            " it is valid"
+        )
     most = sorted(zip(parts, names, strict=True), reverse=True)[:3]
-    console.print("most of the normal VaR: " + ", ".join(f"{name} {part / parts.sum():.1%}" for part, name in most))
+    console.print(
+        "largest contributions to the normal VaR: "
+        + ", ".join(f"{name} {part / parts.sum():.1%}" for part, name in most)
+    )
     if json_file is not None:
         document = {
             "source": source,
@@ -153,7 +163,7 @@ def _methods(gpu: bool, console: Console) -> dict[str, Method]:
     from kernels.gpu import available
 
     if not available():
-        remarks(console).print("there is no CUDA device: running on the processor")
+        remarks(console).print("there is no CUDA device: running on the CPU")
         return dict(METHODS)
     methods = dict(METHODS)
     del methods[FRESH]

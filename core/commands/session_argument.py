@@ -1,4 +1,4 @@
-"""Which session a command is about: a directory, or a name under the sessions' root; none is the one that runs."""
+"""The SESSION argument of commands: a directory or a session's name; the default is the running session."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def add_session_argument(parser: argparse.ArgumentParser, default: str = RUNNING
         return
     either = parser.add_mutually_exclusive_group()
     either.add_argument("session", type=session_directory, nargs="?", action=_Word, metavar="SESSION", help=said)
-    either.add_argument("--session", type=session_directory, metavar="SESSION", help="the same, as a flag")
+    either.add_argument("--session", type=session_directory, metavar="SESSION", help="same as the SESSION argument")
 
 
 class _Word(argparse.Action):
@@ -78,7 +78,7 @@ def running_session(directory: Path | None) -> Session:
 
 
 def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[str]]:
-    """Of a command that takes `SESSION|NAME=VALUE ...` as `changes`: the session, and what is to be changed in it."""
+    """Split the `SESSION|NAME=VALUE ...` arguments in `changes` into the session and the assignments."""
     directory, changes = arguments.session, arguments.changes
     if directory is None and changes and "=" not in changes[0]:
         directory, changes = session_directory(changes[0]), changes[1:]

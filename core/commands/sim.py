@@ -81,7 +81,7 @@ def replay(name: str, seed: int, events: int, console: Console) -> bool:
     for line in scenario.cluster.trace:
         console.print(line, highlight=False)
     cluster = scenario.cluster
-    said = f"{type(failed).__name__}: {failed}" if failed is not None else "nothing is broken"
+    said = f"{type(failed).__name__}: {failed}" if failed is not None else "no violation"
     console.print(f"{name}, seed {seed}: {cluster.events:,} events, {len(cluster.truth):,} decisions; {said}")
     return failed is None
 
@@ -97,7 +97,7 @@ def _show(violation: Violation, events: int, console: Console) -> None:
 
 
 def _table(tallies: dict[str, Tally]) -> Table:
-    table = Table("kind", "seeds", "events a seed", "at least", "decisions", "violations")
+    table = Table("kind", "seeds", "events per seed", "at least", "decisions", "violations")
     for name, tally in tallies.items():
         table.add_row(
             name,

@@ -1,4 +1,4 @@
-"""`tradetui sweep`: a factorial of toggles and settings over sessions, and what each of them does."""
+"""`tradetui sweep`: runs every combination of toggles and settings, and estimates the effect of each."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
         for each in failed:
             print_error(each, console)
         if failed:
-            remarks(console).print("run the same command again to try these once more", style="dim")
+            remarks(console).print("run the same command again to retry the failed ones", style="dim")
             return 1
         _show(spec, file, arguments, console)
     finally:
@@ -91,9 +91,12 @@ def _show(spec: SweepSpec, file: SweepFile, arguments: argparse.Namespace, conso
 def table_of(spec: SweepSpec, found: list[EffectEstimate], together: bool) -> Table:
     """Effects on the median cycle time."""
     count = len(spec.cells()) * spec.replicates
-    note = "above 1: faster; × is how many times larger the one's effect is with the other; least squares on logarithms"
+    note = (
+        "above 1: faster; × marks an interaction: the factor by which one effect changes when the other is on;"
+        " least squares on logarithms"
+    )
     if together:
-        note += "; workers of one machine slow each other"
+        note += "; workers on the same machine slow each other down"
     table = Table(title=f"{count} runs of {spec.cycles} cycles", caption=note, show_edge=False)
     table.add_column("effect")
     for column in ("times as fast", "95 %"):

@@ -1,4 +1,4 @@
-"""`tradetui kill`, `reduce` and `resume`: the trading state, from the command line."""
+"""`tradetui kill`, `reduce` and `resume`: change the trading state from the command line."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     Raises SessionError when the session does not run.
     """
     if session.running() is None:
-        raise SessionError(f"{session.directory.name} does not run; no order can leave it")
+        raise SessionError(f"{session.directory.name} is not running, so it cannot send orders")
     client = SwarmClient(session, owns_swarm=False)
     await client.connect()
     try:

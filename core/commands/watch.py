@@ -1,4 +1,4 @@
-"""`tradetui watch`: says whether a running swarm drifts, a line a window."""
+"""`tradetui watch`: reports whether a running swarm slows down, one line per window of cycles."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ POLL_S = 0.2
 
 def add_watch_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
-    watch = commands.add_parser("watch", help="say whether a running swarm becomes slower than in its first cycles")
+    watch = commands.add_parser("watch", help="report whether a running swarm becomes slower than in its first cycles")
     add_session_argument(watch)
     watch.add_argument(
         "--window", type=int, default=150, metavar="N", help="cycles in the reference and in each comparison"
@@ -38,7 +38,7 @@ def add_watch_command(commands: Any) -> None:
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.window < 30 or arguments.looks < 0:
-        raise ConfigError("watch needs --window of 30 cycles or more, --looks of 0 (without end) or more")
+        raise ConfigError("watch needs --window of 30 cycles or more, --looks of 0 (no limit) or more")
     session = running_session(arguments.session)
     return asyncio.run(watch(session, arguments.window, arguments.looks, console))
 

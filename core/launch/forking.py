@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, Self
 
 _SET_CHILD_SUBREAPER: Final = 36
-"""Of prctl(2): orphans below this process become its children."""
+"""Option of prctl(2) that makes this process the parent of its orphaned descendants."""
 _NAME_BYTES_MAX: Final = 100
 
 
@@ -95,7 +95,7 @@ class Forking:
                 os.close(stdout)
             pid = await said.readline()
             if not pid:
-                raise ConnectionResetError("the process that forks them has ended")
+                raise ConnectionResetError("the fork helper process has exited")
             return ForkedProcess(int(pid), our_stdin, said)
         except BaseException:
             transport.close()

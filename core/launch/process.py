@@ -78,7 +78,7 @@ def _body(
 
 
 def run_supervised(name: str, directory: Path, recording_mb_max: int | None = None) -> None:
-    """As `run_process`; the exception that ends it is named to the supervisor and stands in the log."""
+    """Call `run_process`, and report a fatal exception to the supervisor and in the log."""
     try:
         run_process(name, Session(directory), owned=True, recording_mb_max=recording_mb_max)
     except Exception as error:

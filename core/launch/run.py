@@ -90,8 +90,8 @@ async def run_cycles(
     console.print(summary_line(result))
     if result["numpy_kernel_cycles"]:
         console.print(
-            f"{result['numpy_kernel_cycles']} of them ran on numpy while kernels were compiled: no figures to compare;"
-            " run again, or tradetui doctor --warm first",
+            f"{result['numpy_kernel_cycles']} of them ran on numpy while kernels were compiled, so the"
+            " timings are not comparable; run again, or run tradetui doctor --warm first",
             style="yellow",
         )
     if json_file is not None:
@@ -120,7 +120,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 raise SessionError("\n".join([f"the swarm stopped: {why_it_stopped(swarm.session)}", *last]))
             if (full := full_disk_in(client.phase)) != disk:
                 disk = full
-                progress.console.print(full or "there is room on the disk again", style="yellow", markup=False)
+                progress.console.print(full or "disk space is available again", style="yellow", markup=False)
             if goal.look(snapshot) > cycles and time.monotonic() - asked_s > ASK_AGAIN_S:
                 await client.trade_on(goal.cycles)
                 asked_s = time.monotonic()

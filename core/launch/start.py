@@ -102,7 +102,7 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
 
 
 def why_it_stopped(session: Session) -> str:
-    """Of a swarm that ended by itself: its supervisor's last word; where it never had one, the last of its log."""
+    """Return why a swarm stopped by itself: the supervisor's final phase, or else the last line of its log."""
     state = session.read_swarm()
     phase = state.phase if state is not None else ""
     if phase.startswith(("failed", "stopped")):
@@ -134,7 +134,9 @@ def take_from_exchange(
     try:
         view = asyncio.run(look())
     except (ConnectorError, OSError) as error:
-        raise ConfigError(f"{mask_url(settings.venue_address)}: {error}; `tradetui doctor --venue` says more") from None
+        raise ConfigError(
+            f"{mask_url(settings.venue_address)}: {error}; `tradetui doctor --venue` shows details"
+        ) from None
     if trouble := clock_trouble(view):
         raise ConfigError(f"{mask_url(settings.venue_address)}: {trouble}")
     taken = settings_from(view, settings)

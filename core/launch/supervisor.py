@@ -50,7 +50,7 @@ QUICK_DEATH_S = 5.0
 DISK_AGAIN_S = 1.0
 """What failed for want of room on the disk is tried again after this time, and so on until there is room."""
 LAST_WORDS_BYTES = 4_096
-"""Of the end of a process's log, to find its last line in."""
+"""Bytes read from the end of a process's log to find its last line."""
 CAUSE_CHARACTERS_MAX = 300
 
 
@@ -65,7 +65,7 @@ class Child:
         self.name = name
         self.process: asyncio.subprocess.Process | ForkedProcess | None = None
         self.reader: asyncio.Task[None] | None = None
-        """Of what the process says on standard output."""
+        """Task that reads the process's standard output."""
         self.state = "starting"
         self.restarts = 0
         self.quick_deaths = 0
@@ -141,7 +141,7 @@ class Supervisor:
             self._children.remove(child)
             end = asyncio.create_task(self._end(child, self._watchers.pop(child.name, None), STOP_GRACE_S))
             self._leaving = [(name, task) for name, task in self._leaving if not task.done()] + [(child.name, end)]
-            self._session.add_event(Severity.INFO, "supervisor", f"{child.name} is no longer wanted: stopped")
+            self._session.add_event(Severity.INFO, "supervisor", f"{child.name} is no longer needed: stopped")
         for name in sorted(wanted - {child.name for child in self._children}):
             self._children.append(Child(name))
             self._watch(self._children[-1:])
@@ -224,7 +224,7 @@ class Supervisor:
         try:
             await compile_in_subprocess(self._compiler_says)
         except CompilerError as error:
-            text = f"the kernels do not compile, so numpy computes: {error}"
+            text = f"the kernels failed to compile, so numpy is used instead: {error}"
             self._session.add_event(Severity.ERROR, "supervisor", text)
         self._compiling = ""
         self._say(self._phase)
@@ -246,7 +246,7 @@ class Supervisor:
             # Of a swarm that trades, nothing is given up for a full disk: it comes back once there is room.
             waits_for_room = self._ready and (names_full_disk(cause) or is_full(self._session.directory))
             if waits_for_room:
-                cause += "; it starts again once there is room on the disk"
+                cause += "; it restarts once disk space is available"
             lived_s = time.monotonic() - child.started
             is_quick = lived_s < QUICK_DEATH_S and not waits_for_room
             child.quick_deaths = child.quick_deaths + 1 if is_quick else 0

@@ -1,7 +1,7 @@
-"""A sweep: runs what its file does not hold yet, one after another here or on a Dask cluster, and keeps it all there.
+"""Executes the runs that a sweep's result file still lacks, locally or on a Dask cluster, and stores the results.
 
-The file is DuckDB: `runs` has a row a run with a column a factor, `effects` what came of them. Runs that failed, or
-ran in part on numpy for want of compiled kernels, are not kept and are tried again by the next call.
+The file is DuckDB: `runs` has one row per run and one column per factor; `effects` has the estimates. Runs that
+failed, or ran in part on numpy because kernels were not compiled, are not stored and are retried by the next call.
 """
 
 from __future__ import annotations
@@ -78,7 +78,9 @@ class SweepFile:
             kept = self._db.execute("SELECT spec FROM sweep").fetchone()
             unmasked = json.dumps(spec.as_dict(masked=False), sort_keys=True)  # as earlier releases stored it
             if kept is not None and kept[0] not in (wanted, unmasked):
-                raise SessionError(f"{path} is of another specification: name another --db, or delete it")
+                raise SessionError(
+                    f"{path} was written for another specification: choose another --db, or delete the file"
+                )
             if kept is None:
                 self._make(wanted)
         except duckdb.Error as error:
@@ -163,7 +165,10 @@ def _not_comparable(result: dict[str, Any]) -> str:
     numpy = result["numpy_kernel_cycles"]
     if not numpy:
         return ""
-    return f"{numpy} of {result['cycles']} cycles ran on numpy, kernels were not compiled: tradetui doctor --warm there"
+    return (
+        f"{numpy} of {result['cycles']} cycles ran on numpy because kernels were not compiled: run tradetui"
+        " doctor --warm on that machine"
+    )
 
 
 def describe(spec: SweepSpec, run: Run) -> str:

@@ -183,7 +183,7 @@ def read_spec(path: Path) -> SweepSpec:
     unknown = set(values) - _KEYS
     if unknown:
         raise ConfigError(
-            f"{path}: {shorten(', '.join(sorted(unknown)))} is unknown; known are {', '.join(sorted(_KEYS))}"
+            f"{path}: {shorten(', '.join(sorted(unknown)))} is unknown; expected one of {', '.join(sorted(_KEYS))}"
         )
     numbers = {name: values.get(name, default) for name, default in (("cycles", 60), ("replicates", 2), ("seed", 1))}
     for name, value in numbers.items():

@@ -1,4 +1,4 @@
-"""Finds ports that another program uses before a swarm starts, not through processes that keep dying."""
+"""Detects ports that are already in use before a swarm starts, so that its processes do not crash repeatedly."""
 
 from __future__ import annotations
 
@@ -29,11 +29,13 @@ def refuse_taken_ports(session: Session, settings: Settings) -> None:
                 "or start a new session"
             )
         if not _is_free(socket.SOCK_DGRAM, host, port, deadline_s):
-            raise SessionError(f"another program has UDP port {port} of {name}; end it, or start a new session")
+            raise SessionError(
+                f"another program uses UDP port {port} of {name}; stop that program, or start a new session"
+            )
     for port in [settings.http_port + node for node in nodes] if settings.http_port else []:
         if not _is_free(socket.SOCK_STREAM, loopback(), port, deadline_s):
             raise SessionError(
-                f"http_port = {settings.http_port}: another program has port {port}; choose another http_port"
+                f"http_port = {settings.http_port}: another program uses port {port}; choose another http_port"
             )
 
 

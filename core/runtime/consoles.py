@@ -53,7 +53,7 @@ class ResultsConsole(PlainConsole):
         return self if sys.stdout.isatty() and sys.stderr.isatty() else self._remarks
 
     def print(self, *objects: Any, **options: Any) -> None:
-        """As rich's, which has every option."""
+        """Print like `rich.console.Console.print`, with the same options."""
         if self.is_terminal:
             super().print(*objects, **options)
         else:

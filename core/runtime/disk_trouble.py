@@ -7,16 +7,16 @@ import os
 from pathlib import Path
 from typing import Final
 
-_PLACE: Final = "name another place, or change its permissions"
+_PLACE: Final = "choose another path, or change its permissions"
 _WAYS_OUT: Final = {
     errno.EACCES: _PLACE,
     errno.EPERM: _PLACE,
-    errno.EROFS: "name a place that can be written",
-    errno.ENOSPC: "make room there, or name another place",
-    errno.EDQUOT: "make room there, or name another place",
-    errno.ENOENT: "name one that exists",
-    errno.EISDIR: "name a file in it",
-    errno.ENOTDIR: "name a folder",
+    errno.EROFS: "choose a writable path",
+    errno.ENOSPC: "free some disk space, or choose another path",
+    errno.EDQUOT: "free some disk space, or choose another path",
+    errno.ENOENT: "check that the path exists",
+    errno.EISDIR: "give the path of a file in it",
+    errno.ENOTDIR: "give the path of a folder",
     errno.EEXIST: "name another",
     errno.EMFILE: "allow more open files (`ulimit -n`)",
 }
@@ -47,7 +47,7 @@ def is_full(folder: Path) -> bool:
 
 def full_disk(folder: Path) -> str:
     """What to do about the full disk that holds `folder`; empty where there is room."""
-    return f"{_FULL_DISK}{folder} is full: make room there; what ended starts again then" if is_full(folder) else ""
+    return f"{_FULL_DISK}{folder} is full: free some space; stopped processes then restart" if is_full(folder) else ""
 
 
 def full_disk_in(phase: str) -> str:

@@ -66,7 +66,7 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
 
 
 def peer_name(peer: int) -> str:
-    """Of a node or the gateway, in a sentence."""
+    """Return the name of a node or the gateway for use in messages."""
     return "the gateway" if peer == GATEWAY_ID else f"node {peer}"
 
 

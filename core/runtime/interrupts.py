@@ -1,4 +1,4 @@
-"""Ends a command on Ctrl-C where nothing needs tidying up."""
+"""Exits immediately on Ctrl-C in code that needs no clean-up."""
 
 from __future__ import annotations
 

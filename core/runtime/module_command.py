@@ -30,6 +30,6 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 def environment_of(name: str) -> dict[str, str]:
-    """Of one process of a swarm, such as `gateway`."""
+    """Return the environment for the swarm process `name`. Only the gateway receives the venue's keys."""
     kept = {k: v for k, v in os.environ.items() if name == "gateway" or k not in KEY_VARIABLES}
     return kept | ONE_THREAD

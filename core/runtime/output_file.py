@@ -26,7 +26,7 @@ def output_file(text: str) -> Path:
 
 def add_json_flag(parser: argparse.ArgumentParser) -> None:
     """`--json FILE`, beside what the command prints."""
-    parser.add_argument("--json", type=output_file, metavar="FILE", help="also write the result there, as JSON")
+    parser.add_argument("--json", type=output_file, metavar="FILE", help="also write the result to this file as JSON")
 
 
 def write_json(path: Path, document: dict[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""Text of others without what a terminal would obey: escape sequences in a symbol, a headline or a venue's answer."""
+"""Makes outside text (symbols, headlines, venue responses) safe for terminals, and formats durations."""
 
 from __future__ import annotations
 

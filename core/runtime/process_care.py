@@ -1,4 +1,4 @@
-"""How processes fail, collect garbage, and share the processor with each other."""
+"""Process-wide set-up: failure handling, garbage collection and CPU scheduling."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who gets pushed updates, and how often: at tenths of a second of the wall clock, the same in every process.
+"""Schedules pushed updates at tenths of a second of the wall clock, the same instants in every process.
 
 So a monitor wakes once for the updates of the whole swarm, and reads and acknowledges them together.
 """
@@ -13,9 +13,9 @@ from core.model.records import EventRow
 from core.runtime.process_care import essential
 
 PUSH_INTERVAL_S = 0.1
-"""Of the node that leads: the cycles are its."""
+"""Push interval of the leader, which reports the cycles."""
 BESIDE_INTERVAL_S = 0.4
-"""Of everybody else, at the fastest: each push costs both sides."""
+"""Minimum push interval of all other members; each push costs CPU time at both ends."""
 BYTES_A_TICK = 32_768
 """A larger push, such as the positions of a large market, waits a tenth of a second longer for each time that it is
 this large."""

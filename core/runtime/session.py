@@ -56,7 +56,7 @@ LOOPBACK = "127.0.0.1"
 
 EVENTS_BYTES_MAX = 4_000_000
 
-EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder keep no more of them"
+EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder store no further events"
 
 KEPT_SESSIONS: int = Settings.model_fields["kept_sessions"].default
 
@@ -138,7 +138,7 @@ class Session:
 
     @property
     def market_folder(self) -> Path:
-        """Of a live market: what its exchange said when the session was created."""
+        """Folder with what the exchange reported about a live market when the session was created."""
         return self.directory / "market"
 
     @property
@@ -220,7 +220,7 @@ class Session:
         self._strategy_copy(file).write_bytes(code)
 
     def settings(self, *, to_run: bool = False) -> Settings:
-        """Those that this release knows. Raises ConfigError, `to_run` the session also for those that it does not."""
+        """Return the settings that this release knows. Raises ConfigError; with `to_run`, also for unknown ones."""
         return read_settings(self.settings_file, to_run=to_run)
 
     def roster(self) -> Roster:
@@ -408,7 +408,7 @@ def free_udp_ports(count: int) -> list[int]:
             with contextlib.suppress(OSError):
                 sockets[-1].bind((loopback(), port))
                 ports.append(port)
-        raise SessionError(f"{count} free UDP ports are wanted, of {_SESSION_PORTS} {len(ports)} are free")
+        raise SessionError(f"{count} free UDP ports are needed, but only {len(ports)} of {_SESSION_PORTS} are free")
     finally:
         for sock in sockets:
             sock.close()
@@ -439,8 +439,8 @@ def create_session(
         if not was_there:  # half a session would be in the way of a whole one
             shutil.rmtree(directory, ignore_errors=True)
         raise SessionError(
-            f"no session can be made in {directory}: {error.strerror}; name a folder that can be written, "
-            "by --session for this one, by TRADETUI_HOME for all"
+            f"no session can be made in {directory}: {error.strerror}; choose a writable folder with"
+            " --session for this session, or with TRADETUI_HOME for all"
         ) from None
     if not session.directory.is_relative_to(home_directory()):
         with contextlib.suppress(OSError):  # Without the marker, a restart asks first.

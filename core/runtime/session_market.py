@@ -1,4 +1,4 @@
-"""The market that a session trades, recorded or live: what everybody needs who reads the session."""
+"""Loads the market that a session trades, recorded or live."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.runtime.settings import Settings
 
 
 def live_market(session: Session) -> LiveMarket:
-    """Of a session with the setting `market`. Raises MarketDataError where it is damaged."""
+    """Load the live market of a session that has the setting `market`. Raises MarketDataError if it is damaged."""
     traded = session.instruments()
     try:
         if traded is None:

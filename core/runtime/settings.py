@@ -673,7 +673,7 @@ def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
             raise
     settings = _stored({name: value for name, value in written.items() if name not in unknown})
     listed = ", ".join(_assignment(name, written[name]) for name in written if name in unknown)
-    return settings, f"this release does not know {bounded.shorten(listed, 400)}: left aside"
+    return settings, f"this release does not know {bounded.shorten(listed, 400)}: ignored"
 
 
 _OF_ANOTHER_RELEASE: Final = {"extra_forbidden", "literal_error", "enum"}

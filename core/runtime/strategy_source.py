@@ -1,4 +1,4 @@
-"""What the settings say of a user's own strategy: where its code is, and its parameters."""
+"""Parses the settings for a user's own strategy: the location of its code, and its parameters."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ class StrategySource:
 
     @property
     def text(self) -> str:
-        """As the setting names it, whatever folder it is read in."""
+        """The source in the format of the setting `strategy`, independent of the working directory."""
         colon = f":{self.class_name}" if self.class_name else ""
         return f"{self.file or self.module}{colon}"
 
     @property
     def name(self) -> str:
-        """As screens and reports name it."""
+        """The name shown on screens and in reports."""
         if self.file is None:
             return f"{self.module}:{self.class_name}"
         return f"{self.file.name}:{self.class_name}" if self.class_name else self.file.name
 
     @property
     def span_name(self) -> str:
-        """As the spans of its time are named."""
+        """The name of the spans that time this strategy."""
         return self.class_name if self.file is None or self.class_name else self.file.stem
 
     @property
     def label(self) -> str:
-        """As parameters of several strategies name it."""
+        """The prefix of this strategy's parameters when several strategies run."""
         return re.sub(r"\W", "_", self.span_name)
 
     def digest(self) -> bytes:
@@ -119,6 +119,6 @@ def parse_parameters(text: str) -> dict[str, float]:
         except ValueError:
             number = float("nan")
         if not is_parameter(name) or not isfinite(number):
-            raise ValueError(f"{part!r} sets no parameter; want NAME=NUMBER")
+            raise ValueError(f"{part!r} sets no parameter; expected NAME=NUMBER")
         found[name] = number
     return found

@@ -16,11 +16,11 @@ from tests.support.tutorial import BLOCK, PAGE, commands, run_all
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 SHOWN = {
     "tradetui run": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
-    "tradetui verify": r"clean: every decision has its order or denial, and every unit of cash is found",
+    "tradetui verify": r"clean: every decision has its order or denial, and all cash is accounted for",
     "tradetui pnl": r"largest drawdown",
     "tradetui report": r"cycles of first",
     "tradetui compare first crossing": r"second − first: .*(cannot tell|earned more)",
-    "tradetui compare": r"venue_latency_ms: 0.0, then 100.0.* most of it .*quic_consensus \+.*slower by 5% or more: ",
+    "tradetui compare": r"venue_latency_ms: 0.0, then 100.0.* mostly from .*quic_consensus \+.*slower by 5% or more: ",
     "tradetui experiment": r"s serialization capnp→msgpack-columns: \w+",
     "tradetui export": r"cycles\.parquet",
 }

@@ -81,7 +81,7 @@ def test_settings_of_another_release_are_told_and_left_aside(
     show_performance(session, Console(width=200))
     assert ", profit" in capsys.readouterr().out
     assert [record.message for record in caplog.records] == [
-        f"{session.settings_file}: this release does not know gateway_protocol = 'itch', warp_factor = 9: left aside"
+        f"{session.settings_file}: this release does not know gateway_protocol = 'itch', warp_factor = 9: ignored"
     ]
     with pytest.raises(ConfigError, match="warp_factor: there is no such setting"):
         session.settings(to_run=True)

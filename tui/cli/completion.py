@@ -1,6 +1,7 @@
-"""`tradetui completion SHELL`: has the shell complete commands, flags, files and names of sessions.
+"""`tradetui completion SHELL`: prints shell code that completes commands, flags, files and session names.
 
-`eval "$(tradetui completion bash)"` takes it up, in zsh too; `tradetui completion fish | source` in fish.
+`eval "$(tradetui completion bash)"` enables it in bash, and likewise in zsh;
+`tradetui completion fish | source` in fish.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`tradetui` and `tradetui attach`: whose swarm the monitor shows, and what becomes of it when the monitor is left."""
+"""`tradetui` and `tradetui attach`: start or find a swarm, show its monitor, and stop it on exit if requested."""
 
 from __future__ import annotations
 
@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.session_argument import running_session
+from core.commands.attach import add_trust_flag
+from core.commands.processes import add_live_flag
+from core.commands.session_argument import running_session, session_directory
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_sources
-from tui.cli.settings_flags import SETTINGS_FLAGS, settings_of
+from tui.cli.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 
 if TYPE_CHECKING:
     from core.client.place import RemotePlace
@@ -29,8 +31,25 @@ if TYPE_CHECKING:
 WATCH_INTERVAL_S = 0.5
 
 
+def add_monitor_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of `tradetui` without a command, which opens the monitor."""
+    parser.add_argument(
+        "--session",
+        type=session_directory,
+        metavar="SESSION",
+        help="directory or name of a session; a new directory starts a swarm there; default: the running one",
+    )
+    add_live_flag(parser)
+    add_trust_flag(parser)
+    parser.add_argument(
+        "--watch", action="store_true", help="with --strategy FILE: start a new session whenever the file has changed"
+    )
+    add_settings_flags(parser)
+    parser.set_defaults(run=open_monitor)
+
+
 def must_have_terminal() -> None:
-    """Raises ConfigError where the monitor could neither be seen nor hear keys, as under cron."""
+    """Raise ConfigError if there is no terminal for the monitor, for example under cron."""
     # A page of `tradetui serve` has no terminal and a driver of its own.
     if "TEXTUAL_DRIVER" not in os.environ and not (os.isatty(0) and os.isatty(2)):
         raise ConfigError("the monitor needs a terminal; `tradetui run --cycles N` trades without one")
@@ -51,9 +70,9 @@ def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> i
 
 
 def left_elsewhere(name: str, last: SwarmSnapshot) -> str:
-    """What to say to whoever leaves the monitor of a swarm of which nothing is known but what it said `last`."""
+    """Return the exit message for a remote swarm, based on its `last` snapshot."""
     if not any(node.reachable for node in last.nodes):
-        return f"no node of the swarm at {name} answered any more: see there whether it runs"
+        return f"no node of the swarm at {name} responds any more: check on that machine whether it is running"
     return f"trading continues at {name}" if last.trading == "active" else f"trading is {last.trading} at {name}"
 
 
@@ -75,7 +94,7 @@ class WatchedStrategy:
         self._settings = settings
         self._files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
         if not self._files:
-            raise ConfigError("--watch: needs --strategy FILE, whose changes it waits for")
+            raise ConfigError("--watch: needs --strategy FILE, the file to watch")
         self._code = self._read()
         self.has_changed = False
 
@@ -189,12 +208,12 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
 
 
 def way_back(session: Session) -> str:
-    """What to say to whoever leaves the monitor. Unnamed, commands find only the newest swarm of the usual place."""
+    """Return the exit message. It names the session unless commands would find it by default."""
     from core.runtime.session import running_sessions
 
     name, place = session.directory.name, shlex.quote(str(session.directory))
     if session.running() is None:
-        return f"{name} does not run any more; `tradetui attach {place}` starts it again"
+        return f"{name} is no longer running; `tradetui attach {place}` starts it again"
     newest = next(iter(running_sessions()), None)
     if newest is not None and newest.directory == session.directory:
         return f"trading continues in {name}; `tradetui` shows it again, `tradetui stop` ends it"
@@ -267,8 +286,8 @@ async def _show(
     loop = asyncio.get_running_loop()
 
     def refuse(sentence: str) -> None:
-        client.add_event(Severity.ERROR, f"{sentence}; the swarm goes on with the code that it has")
-        app.notify(sentence, title="the file was not taken", severity="error", timeout=15, markup=False)
+        client.add_event(Severity.ERROR, f"{sentence}; the swarm keeps running the previous code")
+        app.notify(sentence, title="strategy file not loaded", severity="error", timeout=15, markup=False)
 
     watching = None if watched is None else asyncio.create_task(watched.follow(lambda: app.exit(True), refuse))
     claiming = None if client.read_only else asyncio.create_task(client.take_control_if_free())
@@ -284,7 +303,7 @@ async def _show(
                 task.cancel()
         console = PlainConsole(stderr=True)
         if app.unsettled:
-            console.print("waiting until the toggles are back", style="dim")
+            console.print("waiting until the toggles are restored", style="dim")
         for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
             print_error(sentence, console)
         leaving(client.snapshot())

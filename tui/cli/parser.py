@@ -1,4 +1,4 @@
-"""argparse with answers of one line: a typo names the nearest command or flag, and help shows commands in groups."""
+"""An argparse parser with one-line errors, suggestions for mistyped commands and flags, and grouped help."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import takewhile
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeAlias
 
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
@@ -20,7 +20,7 @@ class CommandParser(argparse.ArgumentParser):
     groups: Mapping[str, Sequence[str]] = {}
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
-        """As argparse's; a flag that is not there ends it at once, also where something else is missing."""
+        """Parse like argparse, but report an unknown flag before any missing argument."""
         words = sys.argv[1:] if args is None else list(args)
         commands = {name for action in self._commands() for name in action.choices}
         for word in takewhile(lambda word: word != "--" and word not in commands, words):
@@ -31,7 +31,7 @@ class CommandParser(argparse.ArgumentParser):
         return super().parse_known_args(words, namespace)
 
     def _get_option_tuples(self, option_string: str) -> Any:
-        """What abbreviates several flags here, and is a whole one of a sub-command, is meant for that."""
+        """Leave an ambiguous abbreviation to a subcommand that has a flag of exactly that name."""
         found = super()._get_option_tuples(option_string)
         below = (parser for action in self._commands() for parser in action.choices.values())
         return (
@@ -39,13 +39,13 @@ class CommandParser(argparse.ArgumentParser):
         )
 
     def error(self, message: str) -> NoReturn:
-        """Ends with code 2 and one line."""
+        """Print a one-line error and exit with code 2."""
         hint = "" if message.endswith("?") else f"; see `{self.prog} --help`"
         message = shorten(mask_text(without_controls(message)), 1_000)  # it quotes the arguments
         self.exit(2, f"{self.prog}: {message}{hint}\n")
 
     def format_help(self) -> str:
-        """With the commands under their headings."""
+        """Format the help with the commands grouped under their headings."""
         formatter = self._get_formatter()
         formatter.add_usage(self.usage, self._actions, self._mutually_exclusive_groups)
         formatter.add_text(self.description)
@@ -74,6 +74,10 @@ class CommandParser(argparse.ArgumentParser):
         if isinstance(action, argparse._SubParsersAction):
             raise argparse.ArgumentError(None, f"there is no {str(action.metavar).lower()} {value!r}{hint}")
         raise argparse.ArgumentError(action, f"there is no {value!r}{hint}")
+
+
+Commands: TypeAlias = "argparse._SubParsersAction[CommandParser]"
+"""The collection that subcommands are added to."""
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

@@ -1,4 +1,4 @@
-"""The pages that are generated from the code.
+"""Generates the reference pages from the code.
 
 `python -m tui.cli.reference docs/commands.md docs/monitor.md` writes commands and settings to the first file, and
 the monitor's keys, screens, spans and words to the second, which may be left out.
@@ -15,6 +15,7 @@ from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
 from tui.cli.commands import GROUPS, build_parser
+from tui.cli.settings_flags import SETTINGS_GROUP, add_settings_flags
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
 from tui.widgets.toggles import value_word
 
@@ -34,11 +35,13 @@ def reference() -> str:
         if description:
             lines += [f"{_sentence(description)}", ""]
         lines += _arguments(parser)
+    flags = argparse.ArgumentParser(add_help=False)
+    add_settings_flags(flags)
+    lines += ["", "## Flags for settings", "", _SETTINGS_FLAGS, "", *_ARGUMENTS_HEADER, *map(_row, flags._actions)]
     lines += ["", "## Settings", "", _SETTINGS, "", "| setting | default | |", "|---|---|---|"]
     for name, field in Settings.model_fields.items():
-        text = " ".join((field.description or "").split()).replace("|", "\\|")
         default = "empty" if field.default == "" else f"`{field.default!s}`"
-        lines.append(f"| `{name}` | {default} | {text} |")
+        lines.append(f"| `{name}` | {default} | {_cell(field.description or '')} |")
     return "\n".join(lines).rstrip() + "\n"
 
 
@@ -74,17 +77,22 @@ def monitor_page() -> str:
 
 
 GENERATED = (
-    "Generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test holds them"
-    " together."
+    "Generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test checks that"
+    " the page is up to date."
 )
 _SETTINGS = (
-    f"Each can stand in a TOML file (`--config`) or in the environment, such as `{ENVIRONMENT_PREFIX}NODES`; flags come"
-    " first, then the environment, then the file."
+    "Every setting can be given in a TOML file (`--config`) or as an environment variable, such as"
+    f" `{ENVIRONMENT_PREFIX}NODES`. Flags override the environment, which overrides the file."
 )
+_SETTINGS_FLAGS = (
+    "Every command that links here accepts these flags. Except for `--config`, each overrides the"
+    " [setting](#settings) of the same name."
+)
+_ARGUMENTS_HEADER = ("| argument | |", "|---|---|")
 _OWN_KEYS = (
-    "The setting `keys` gives an action other keys than usual: `inject_fault=F,next_row=down n`. Written with `S`,"
-    " they hold at once and in the monitors that you open later. Screens and help show them."
-    f" `{ENVIRONMENT_PREFIX}KEYS` and the file of `--config` come first."
+    "The setting `keys` binds actions to other keys: `inject_fault=F,next_row=down n`. Bindings saved with `S` apply"
+    " immediately and in monitors that you open later. Screens and help show them."
+    f" `{ENVIRONMENT_PREFIX}KEYS` and the `--config` file take precedence."
 )
 _HELP: dict[str, str] = {}
 
@@ -105,23 +113,35 @@ def _help_of(parser: argparse.ArgumentParser) -> str:
 
 
 def _sentence(text: str) -> str:
-    text = text.replace("%%", "%").strip()
+    text = " ".join(text.replace("%%", "%").split())
     return text[:1].upper() + text[1:] + ("" if text.endswith((".", "?")) else ".")
 
 
+def _cell(text: str) -> str:
+    """Make `text` safe for a table cell, which a newline or an unescaped bar would end."""
+    return " ".join(text.split()).replace("|", "\\|")
+
+
+def _row(action: argparse.Action) -> str:
+    help_text = (action.help or "").replace("%%", "%")
+    return f"| `{_cell(_usage(action))}` | {_cell(help_text + _default(action))} |"
+
+
 def _arguments(parser: argparse.ArgumentParser) -> list[str]:
+    """Return the table of a command's arguments, with one link in place of the settings flags."""
+    shared = [each for group in parser._action_groups if group.title == SETTINGS_GROUP for each in group._group_actions]
     rows = []
     for action in parser._actions:
-        if isinstance(action, argparse._HelpAction):
+        if isinstance(action, argparse._HelpAction) or action in shared:
             continue
         if isinstance(action, argparse._SubParsersAction):
             for heading, names in (getattr(parser, "groups", None) or {"one of": tuple(action.choices)}).items():
                 rows.append(f"| {action.metavar} | {heading}: {', '.join(f'`{name}`' for name in names)} |")
             continue
-        help_text = (action.help or "").replace("%%", "%").replace("|", "\\|")
-        usage = _usage(action).replace("|", "\\|")
-        rows.append(f"| `{usage}` | {help_text}{_default(action)} |")
-    return ["| argument | |", "|---|---|", *rows] if rows else []
+        rows.append(_row(action))
+    if shared:
+        rows.append("| `--config FILE`, … | all [flags for settings](#flags-for-settings) |")
+    return [*_ARGUMENTS_HEADER, *rows] if rows else []
 
 
 def _usage(action: argparse.Action) -> str:

@@ -32,10 +32,14 @@ SETTINGS_FLAGS = (
 )
 
 
+SETTINGS_GROUP = "settings"
+"""Title of the settings flags in `--help`."""
+
+
 def add_settings_flags(parser: argparse.ArgumentParser) -> None:
-    """`--config` and a flag for each of `SETTINGS_FLAGS`."""
-    group = parser.add_argument_group("settings")
-    group.add_argument("--config", type=Path, metavar="FILE", help="settings as TOML")
+    """Add `--config` and a flag for each of `SETTINGS_FLAGS`."""
+    group = parser.add_argument_group(SETTINGS_GROUP)
+    group.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
     for name in SETTINGS_FLAGS:
         field = Settings.model_fields[name]
         options: dict[str, Any] = {"action": "store_true"} if field.annotation is bool else {}
@@ -46,7 +50,7 @@ def add_settings_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def settings_of(arguments: argparse.Namespace) -> Settings:
-    """Of the file and the flags. Raises ConfigError."""
+    """Load the settings from the flags, the environment and the `--config` file. Raises ConfigError."""
     flags: dict[str, Any] = {name: getattr(arguments, name, None) for name in SETTINGS_FLAGS}
     if flags["strategy"] is not None:
         flags["strategy"] = ",".join(flags["strategy"])

@@ -106,7 +106,7 @@ def test_a_wish_for_a_device_that_is_not_there_is_answered_and_the_processor_com
     assert GPU_CAPTION not in trader.captions
     console = Console(file=io.StringIO(), width=120)
     show_risk("us-stocks", 0.99, 2, None, console, gpu=True)
-    assert "there is no CUDA device: running on the processor" in console.file.getvalue()  # type: ignore[attr-defined]
+    assert "there is no CUDA device: running on the CPU" in console.file.getvalue()  # type: ignore[attr-defined]
 
 
 @pytest.mark.skipif(available(), reason="this machine has a CUDA device")

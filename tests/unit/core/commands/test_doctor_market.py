@@ -37,8 +37,8 @@ def test_a_market_that_can_be_followed(tmp_path: Path) -> None:
     passed, text = said(tmp_path, "binance:AAPL,KO")
     assert passed, text
     assert "ticks of 0.0001, lots of 1, orders from 5 USD; commission 0.1000% as maker, 0.1000% as taker" in text
-    assert "1,000 bars of 1s are there to begin with, in USD" in text
-    late = re.search(r"bars come (\d+) ms after their end", text)
+    assert "1,000 bars of 1s of history are available, quoted in USD" in text
+    late = re.search(r"bars arrive (\d+) ms after they close", text)
     assert late, text
     assert int(late[1]) < 1_000
 
@@ -48,7 +48,7 @@ def test_a_market_that_can_be_followed(tmp_path: Path) -> None:
     [
         ("binance:AAPL,NOPE", "1s", 0, "NOPE │ REFUSED │ the exchange has no symbol NOPE"),
         ("binance:AAPL", "1d", 0, "session │ REFUSED │"),
-        ("binance:AAPL", "1s", -700, "clock │ REFUSED │ its clock is -70"),
+        ("binance:AAPL", "1s", -700, "clock │ REFUSED │ the exchange's clock differs by -70"),
     ],
 )
 def test_what_would_be_refused_is_said(tmp_path: Path, market: str, step: str, ahead_ms: int, refusal: str) -> None:

@@ -218,7 +218,7 @@ def test_a_swarm_that_does_not_go_back_is_told_of_with_its_answer(
     monkeypatch.setattr(core.analysis.experiment_run, "PUT_BACK_S", 0.05)
     attach(monkeypatch, LeaderlessSwarm())
     said = io.StringIO()
-    with pytest.raises(SessionError, match="the next experiment would begin with the setting that this one left"):
+    with pytest.raises(SessionError, match="the toggles could not be restored, so no further experiment was started"):
         asyncio.run(
             run_experiments(load_settings(), Session(tmp_path), ["b", "s"], 6, None, Console(file=said, width=1_000))
         )

@@ -29,7 +29,7 @@ def test_a_key_is_made_once_shown_and_put_into_a_roster(
     assert key_file.stat().st_mode & 0o777 == 0o600
     assert public_key == Identity.load_or_create(key_file, 0).public_key.hex()
     assert tradetui(monkeypatch, "keys", "new", str(key_file)) == 2, "an existing key is not replaced"
-    assert "a key that is replaced is lost" in capsys.readouterr().err
+    assert "overwriting it would lose the key" in capsys.readouterr().err
     assert tradetui(monkeypatch, "keys", "show", str(key_file)) == 0
     assert capsys.readouterr().out.strip() == public_key
     added = ("--add", "node-3", "--id", "3", "--public-key", public_key, "--address", "192.0.2.1:7000")

@@ -42,7 +42,7 @@ def test_a_config_file_in_another_encoding_is_refused_with_its_line(tmp_path: Pa
     for attempt in (lambda: load_settings(path), lambda: write_changes(path, {"nodes": 7})):
         with pytest.raises(ConfigError, match=r"tradetui\.toml, line 2: this is not UTF-8; save the file as UTF-8"):
             attempt()
-    with pytest.raises(ConfigError, match="Is a directory; name a file in it"):
+    with pytest.raises(ConfigError, match="Is a directory; give the path of a file in it"):
         load_settings(tmp_path)
 
 
@@ -61,7 +61,7 @@ def test_a_place_that_cannot_hold_a_session_is_named_with_the_ways_to_another(
     (tmp_path / "file").touch()
     for directory in (tmp_path / place, None):
         monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / place))
-        with pytest.raises(SessionError, match=r"no session can be made in .*; name .* --session .* TRADETUI_HOME"):
+        with pytest.raises(SessionError, match=r"no session can be made in .*; choose .* --session .* TRADETUI_HOME"):
             create_session(load_settings(), directory)
 
 
@@ -70,7 +70,7 @@ def test_a_disk_that_fills_up_is_left_without_half_a_session(tmp_path: Path, mon
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr("core.runtime.session.write_settings", full)
-    with pytest.raises(SessionError, match="No space left on device; name a folder"):
+    with pytest.raises(SessionError, match="No space left on device; choose a writable folder"):
         create_session(load_settings(), tmp_path / "one")
     assert list(tmp_path.iterdir()) == []
 
@@ -103,10 +103,13 @@ def test_a_port_that_another_program_has_is_named_before_anything_starts(
         port = held.getsockname()[1]
         if kind is socket.SOCK_STREAM:
             held.listen()
-            settings, said = load_settings(http_port=port - 2), f"has port {port}; choose another http_port"
+            settings, said = load_settings(http_port=port - 2), f"uses port {port}; choose another http_port"
         else:
             monkeypatch.setattr("core.runtime.session.free_udp_ports", lambda count: [port, *range(1, count)])
-            settings, said = load_settings(), f"has UDP port {port} of node-0; end it, or start a new session"
+            settings, said = (
+                load_settings(),
+                f"uses UDP port {port} of node-0; stop that program, or start a new session",
+            )
         with pytest.raises(SessionError, match=said):
             start_swarm(settings, owned=True, session=create_session(settings, tmp_path / "one"))
     assert not (tmp_path / "one" / "log").exists()
@@ -163,9 +166,11 @@ def test_an_event_that_cannot_be_kept_ends_nobody(tmp_path: Path) -> None:
 
 def test_what_the_system_refuses_is_told_with_a_way_out() -> None:
     assert explained(FileNotFoundError(errno.ENOENT, "No such file or directory", "x.toml")) == (
-        "x.toml: No such file or directory; name one that exists"
+        "x.toml: No such file or directory; check that the path exists"
     )
-    assert explained(OSError(errno.ENOSPC, "No space left on device")).startswith("No space left on device; make room")
+    assert explained(OSError(errno.ENOSPC, "No space left on device")).startswith(
+        "No space left on device; free some disk space"
+    )
     assert explained(OSError(errno.EIO, "Input/output error", "x")) == "x: Input/output error"
 
 

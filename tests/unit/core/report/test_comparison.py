@@ -200,7 +200,7 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
     code, said = run(tmp_path / "kept.json", after.directory, "--json", tmp_path / "out.json")
     assert code == 1
     assert "slower by 5% or more: risk_exposure_checks" in said
-    assert "ms, most of it risk_exposure_checks +" in said
+    assert "ms, mostly from risk_exposure_checks +" in said
     document = json.loads((tmp_path / "out.json").read_text(encoding="utf-8"))
     assert [row["name"] for row in document["spans"] if row["slowdown"]] == ["risk_exposure_checks"]
     assert run(tmp_path / "kept.json", after.directory, "--print-only")[0] == 0
@@ -212,7 +212,7 @@ def test_the_command_says_what_it_cannot_compare(tmp_path, run):
     assert run(session.directory) == (2, "tradetui: compare needs two sessions or profiles, or one and --keep FILE")
     code, said = run(session.directory, session.directory, "--toggles", "optimised,b=off")
     assert code == 2
-    assert "no setting with enough cycles" in said
+    assert "no toggle setting has enough cycles" in said
     code, said = run(tmp_path / "nothing.json", session.directory)
     assert code == 2
     assert "No such file" in said

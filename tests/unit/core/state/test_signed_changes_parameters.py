@@ -119,8 +119,8 @@ def test_what_is_typed_is_checked_against_the_strategy() -> None:
         (["step=3"], "no parameter 'step'; it has steps, edge"),
         (["steps=2.5"], "must be a whole number from 2 to 200"),
         (["steps=201"], "must be a whole number from 2 to 200"),
-        (["edge"], "want NAME=NUMBER"),
-        (["edge=much"], "want NAME=NUMBER"),
+        (["edge"], "expected NAME=NUMBER"),
+        (["edge=much"], "expected NAME=NUMBER"),
     ):
         with pytest.raises(SessionError, match=told):
             checked(words, KNOWN)

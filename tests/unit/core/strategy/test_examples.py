@@ -67,7 +67,7 @@ def test_a_new_strategy_trades_and_passes_its_test(tmp_path: Path) -> None:
     alias = "import sys; from core.strategy import tradetui; sys.modules['tradetui'] = tradetui;"
     check = f"{alias} import {test.stem} as t; t.test_it_buys_what_rises_and_sells_what_falls()"
     subprocess.run([sys.executable, "-c", check], cwd=tmp_path, check=True)
-    with pytest.raises(ConfigError, match="is there already"):
+    with pytest.raises(ConfigError, match="exists already"):
         new_strategy("my_idea", tmp_path)
     with pytest.raises(ConfigError, match="must be a name for a Python module"):
         new_strategy("my-idea", tmp_path)

@@ -263,7 +263,7 @@ def test_of_many_shifts_some_are_drawn_and_few_are_no_verdict(library: MinedLibr
     assert min(drawn) >= 65
     assert max(drawn) <= 100_000 - 65
     few, enough = replace(library, shifts=18, p_value=1 / 19), replace(library, shifts=19, p_value=1 / 20)
-    assert "too few rows out of sample to tell" in _verdict(few)
+    assert "too few rows out of sample for a conclusion" in _verdict(few)
     assert _verdict(enough) == "better than chance"
     assert _verdict(replace(enough, p_value=0.3)) == "no better than chance"
 

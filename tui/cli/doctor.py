@@ -1,0 +1,43 @@
+"""Arguments and handler of `tradetui doctor`."""
+
+from __future__ import annotations
+
+import argparse
+
+from rich.console import Console
+
+from tui.cli.parser import Commands
+from tui.cli.settings_flags import add_settings_flags, settings_of
+
+
+def add_doctor_command(commands: Commands) -> None:
+    """Add `tradetui doctor`."""
+    doctor = commands.add_parser("doctor", help="check environment, ports, data, clock and kernels")
+    doctor.add_argument("--warm", action="store_true", help="compile every kernel now, and check nothing else")
+    doctor.add_argument(
+        "--venue",
+        action="store_true",
+        help="check that the exchange at venue_address would accept orders; nothing is traded",
+    )
+    add_settings_flags(doctor)
+    doctor.set_defaults(run=_doctor)
+
+
+def _doctor(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.doctor import doctor, warm
+
+    if arguments.warm:
+        warm(console)
+        return 0
+    settings = settings_of(arguments)
+    if arguments.venue:
+        from core.commands.doctor_venue import doctor_venue
+
+        passed = doctor_venue(settings, console)
+    else:
+        passed = doctor(settings, console)
+    if settings.market:
+        from core.commands.doctor_market import doctor_market
+
+        passed = doctor_market(settings, console) and passed
+    return 0 if passed else 1

@@ -1,0 +1,72 @@
+"""Arguments and handlers of `tradetui replay` and `export`."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from rich.console import Console
+
+from core.commands.session_argument import (
+    FINISHED,
+    add_session_argument,
+)
+from core.runtime.consoles import remarks
+from core.runtime.settings import ConfigError
+from tui.cli.parser import Commands
+
+
+def add_replay_command(commands: Commands) -> None:
+    """Add `tradetui replay`."""
+    replay = commands.add_parser("replay", help="open the monitor on a recording")
+    add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
+    replay.add_argument("--speed", type=float, default=1.0, metavar="X", help="playback speed; 0 starts paused")
+    replay.add_argument("--cycle", type=int, metavar="N", help="start at the end of this cycle")
+    replay.add_argument(
+        "--csv",
+        type=Path,
+        metavar="FILE",
+        help="write the spans up to --cycle (or the end) as CSV instead of opening the monitor",
+    )
+    replay.set_defaults(run=_replay)
+
+
+def _replay(arguments: argparse.Namespace, console: Console) -> int:
+    from core.client.recording import SessionRecording
+    from core.client.replay import Replay, write_csv
+    from core.commands.export import recording_to_open
+
+    if arguments.speed < 0:
+        raise ConfigError(f"--speed {arguments.speed:g}: must be 0 or more")
+    file = recording_to_open(arguments.session, console)
+    client = Replay(SessionRecording(file, read_only=True), arguments.speed)
+    if arguments.csv is not None:
+        write_csv(client, arguments.cycle, arguments.csv)
+        remarks(console).print(f"{arguments.csv}: written", style="dim", highlight=False)
+        return 0
+    from core.analysis.experiment_log import read_experiments
+    from core.runtime.session import Session, sessions_root
+    from tui.app import MonitorApp
+    from tui.keys import own_keys
+
+    if arguments.cycle is not None:
+        client.seek_to_cycle(arguments.cycle)
+    theme = sessions_root().parent / "theme"
+    kept, _ = read_experiments(Session(file.parent).experiments_file)
+    MonitorApp(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), theme_file=theme, experiments=kept).run()
+    return 0
+
+
+def add_export_command(commands: Commands) -> None:
+    """Add `tradetui export`."""
+    export = commands.add_parser("export", help="export a recording as Parquet files")
+    add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
+    export.add_argument("directory", type=Path, metavar="DIR", help="directory for the files; created if missing")
+    export.set_defaults(run=_export)
+
+
+def _export(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.export import export_recording, recording_to_open
+
+    export_recording(recording_to_open(arguments.session, console), arguments.directory, console)
+    return 0

@@ -1,0 +1,125 @@
+"""Arguments and handlers of `tradetui run`, `stop`, `limits` and `members`."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from pathlib import Path
+
+from rich.console import Console
+
+from core.commands.processes import add_live_flag
+from core.commands.session_argument import (
+    add_session_argument,
+    running_session,
+    session_and_changes,
+)
+from core.runtime.consoles import remarks
+from core.runtime.output_file import add_json_flag
+from core.runtime.settings import ConfigError
+from tui.cli.parser import Commands
+from tui.cli.settings_flags import add_settings_flags, settings_of
+
+
+def add_run_command(commands: Commands) -> None:
+    """Add `tradetui run`."""
+    run = commands.add_parser("run", help="trade without the monitor; --json records the time of every span")
+    run.add_argument("--cycles", type=int, required=True, metavar="N", help="trading cycles to run, 1 or more")
+    add_json_flag(run)
+    run.add_argument("--session", type=Path, metavar="DIR", help="keep the session in this new directory")
+    add_live_flag(run)
+    add_settings_flags(run)
+    run.set_defaults(run=_run)
+
+
+def _run(arguments: argparse.Namespace, console: Console) -> int:
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.run import run_cycles
+    from core.launch.start import check_data, take_from_exchange
+    from core.strategy.load import check_strategies
+
+    if arguments.cycles < 1:
+        raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
+    settings = settings_of(arguments)
+    check_strategies(settings)
+
+    def say(text: str) -> None:
+        remarks(console).print(text, style="dim", highlight=False, markup=False)
+
+    traded = check_data(settings, say=say)
+    confirm_live(settings, arguments.live)
+    settings, traded = take_from_exchange(settings, traded, say)
+    work = run_cycles(
+        settings, arguments.cycles, arguments.json, arguments.session, console, live=arguments.live, traded=traded
+    )
+    return 0 if asyncio.run(work) else 1
+
+
+def add_stop_command(commands: Commands) -> None:
+    """Add `tradetui stop`."""
+    stop = commands.add_parser("stop", help="stop a running swarm")
+    add_session_argument(stop)
+    stop.set_defaults(run=_stop)
+
+
+def _stop(arguments: argparse.Namespace, console: Console) -> int:
+    from core.runtime.session import stop_session
+
+    session = running_session(arguments.session)
+    stopped = asyncio.run(stop_session(session))
+    console.print(f"{session.directory.name}: {'stopped' if stopped else 'was not running'}", highlight=False)
+    return 0
+
+
+def add_limits_command(commands: Commands) -> None:
+    """Add `tradetui limits`."""
+    limits = commands.add_parser("limits", help="show the limits of a running swarm; change them while it trades")
+    limits.add_argument(
+        "changes",
+        nargs="*",
+        metavar="SESSION|NAME=VALUE",
+        help="the session, then limits to change; in the quote currency, price_band_bps in basis points",
+    )
+    add_session_argument(limits, word=False)
+    limits.set_defaults(run=_limits)
+
+
+def _limits(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.limits import parse_changes, set_limits, show_limits
+
+    session, changes = session_and_changes(arguments)
+    if changes:
+        asyncio.run(set_limits(session, parse_changes(changes), console))
+    else:
+        asyncio.run(show_limits(session, console))
+    return 0
+
+
+def add_members_command(commands: Commands) -> None:
+    """Add `tradetui members`."""
+    members = commands.add_parser("members", help="show the voting nodes (without an ACTION), add and remove nodes")
+    actions = members.add_subparsers(dest="action", metavar="ACTION")
+    for name, text in (("show", "list every member"), ("add", "start another node and give it a vote")):
+        add_session_argument(actions.add_parser(name, help=text))
+    remove = actions.add_parser("remove", help="remove a node and end its process")
+    remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
+    add_session_argument(remove)
+    add_session_argument(
+        actions.add_parser("rules", help="upgrade to the newest rules version; every voter must support it")
+    )
+    members.set_defaults(run=_members, session=None)
+
+
+def _members(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.members import add_node, begin_rules, remove_node, show_members
+
+    session = running_session(arguments.session)
+    if arguments.action == "add":
+        asyncio.run(add_node(session, console))
+    elif arguments.action == "remove":
+        asyncio.run(remove_node(session, arguments.id, console))
+    elif arguments.action == "rules":
+        asyncio.run(begin_rules(session, console))
+    else:
+        asyncio.run(show_members(session, console))
+    return 0
