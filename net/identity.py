@@ -215,7 +215,7 @@ class Roster:
             if entry.public_key in owner:
                 other = owner[entry.public_key]
                 raise IdentityError(
-                    f"roster: {entry.name!r} and {other.name!r} share one public key; make each its own key"
+                    f"roster: {entry.name!r} and {other.name!r} share one public key; give each its own key"
                 )
             self._by_id[entry.id] = entry
             owner[entry.public_key] = entry
@@ -260,7 +260,7 @@ class Roster:
             raise IdentityError(f"{path}: cannot read the roster: {error.strerror}") from error
         members = document.get("member")
         if not isinstance(members, list) or set(document) != {"member"}:
-            raise IdentityError(f"{path}: a roster holds [[member]] tables and nothing else")
+            raise IdentityError(f"{path}: a roster may contain only [[member]] tables")
         try:
             return cls([_entry_from_table(table) for table in members])
         except IdentityError as error:
@@ -311,7 +311,7 @@ def _read_key_file(path: Path) -> SigningKey:
             raise
         raise IdentityError(f"{path}: no usable private key in it: {error}") from error
     if not isinstance(key, Ed25519PrivateKey):
-        raise IdentityError(f"{path}: holds a {type(key).__name__}, wanted an Ed25519 key")
+        raise IdentityError(f"{path}: holds a {type(key).__name__}, expected an Ed25519 key")
     return SigningKey(key.private_bytes_raw())
 
 
@@ -349,7 +349,7 @@ _REQUIRED: Final = ("id", "name", "role", "public_key")
 
 def _entry_from_table(table: Any) -> RosterEntry:
     if not isinstance(table, dict):
-        raise IdentityError("roster: every member is a [[member]] table")
+        raise IdentityError("roster: every member must be a [[member]] table")
     label = table.get("name", table.get("id", "?"))
     for name, value in table.items():
         if name not in _FIELDS:

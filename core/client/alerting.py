@@ -90,7 +90,7 @@ class AlertWatch:
         last = fresh[-1]
         count = "an order was" if len(fresh) == 1 else f"{len(fresh):,} orders were"
         terms = f"{last.side} {last.quantity:,g} {last.instrument}"
-        text = f"{count} refused: {plain(terms)}: {plain(last.reason) or 'without a reason'}"
+        text = f"{count} refused: {plain(terms)}: {plain(last.reason) or 'no reason given'}"
         return [Alert(Severity.WARNING, text, "refused orders")]
 
 
@@ -155,7 +155,7 @@ class Alerter:
             try:
                 self._waiting.put_nowait(message)
             except asyncio.QueueFull:
-                self._say(f"{WAITING_MAX} alerts wait for on_alert: {message.alert.text} was not sent")
+                self._say(f"{WAITING_MAX} alerts are queued for on_alert: {message.alert.text} was not sent")
 
     async def close(self) -> None:
         """Give the last messages a moment to leave."""
@@ -211,7 +211,7 @@ class SessionAlerter:
         try:
             await self._follow_settings()
         except (ConfigError, OSError) as error:
-            self._fail(f"alerts go on as before: {error}")
+            self._fail(f"keeping the previous alert settings: {error}")
         if self._alerter is not None:
             self._alerter.look(snapshot, changed)
 
@@ -266,14 +266,14 @@ async def run(command: str, body: dict[str, object]) -> str:
         async with asyncio.timeout(TIMEOUT_S):
             await process.communicate(json.dumps(body).encode() + b"\n")
     except TimeoutError:
-        return f"{words[0]} took longer than {TIMEOUT_S:g} s and was ended"
+        return f"{words[0]} took longer than {TIMEOUT_S:g} s and was stopped"
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             await process.wait()
     code = process.returncode
-    return f"{words[0]} ended with code {code}; log/recorder.log has its words" if code else ""
+    return f"{words[0]} exited with code {code}; its output is in log/recorder.log" if code else ""
 
 
 class _NoDetour(urllib.request.HTTPRedirectHandler):
@@ -297,5 +297,5 @@ async def post(address: str, body: dict[str, object]) -> str:
     try:
         await asyncio.to_thread(send)
     except (OSError, HTTPException, ValueError) as error:
-        return f"the web address did not take it: {mask_text(str(error), address) or type(error).__name__}"
+        return f"the webhook request failed: {mask_text(str(error), address) or type(error).__name__}"
     return ""

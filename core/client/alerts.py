@@ -58,15 +58,15 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         return tuple(found)
     if snapshot.phase.startswith("stopped"):
         # every other alarm would tell of the same
-        return (Alert(Severity.WARNING, "the swarm was stopped: every figure here is its last one"),)
+        return (Alert(Severity.WARNING, "the swarm was stopped: the figures shown are final"),)
     if snapshot.phase.startswith("stopping"):
         return (*found, Alert(Severity.WARNING, "the swarm is being stopped"))
     silent_s = (now_ns - snapshot.taken_ns) / 1e9
     if silent_s > STALE_AFTER_S:
-        text = f"no news from the swarm for {age(silent_s)}: every figure here is that old"
+        text = f"no update from the swarm for {age(silent_s)}: the figures shown are stale"
         found.append(Alert(Severity.ERROR, text, "silence"))
     if snapshot.trading == TradingState.HALTED:
-        text = f"HALTED, {snapshot.trading_reason}: no order leaves; `tradetui resume` ends it"
+        text = f"HALTED, {snapshot.trading_reason}: no orders are sent; `tradetui resume` ends it"
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
         text = f"reducing, {snapshot.trading_reason}: only orders that reduce a position; `tradetui resume` ends it"
@@ -75,7 +75,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"
         found.append(Alert(Severity.ERROR, text, "venue"))
     if not snapshot.gateway_connected:
-        found.append(Alert(Severity.ERROR, "gateway is away: no order can be sent until it is back", "gateway"))
+        found.append(Alert(Severity.ERROR, "gateway is unreachable: no order can be sent until it is back", "gateway"))
     found += _disagreements(snapshot)
     found += _nodes(snapshot)
     found += _prices(snapshot)
@@ -111,7 +111,7 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
     market, latest = market_of(snapshot), snapshot.cycles[-1] if snapshot.cycles else None
     if market is not None and latest is not None and latest.wall_ms > market.step_ms:
         took_s, length_s = latest.wall_ms / 1e3, market.step_ms / 1e3
-        text = f"the last cycle took {took_s:.1f} s, longer than a step of {length_s:g} s: its orders come too late"
+        text = f"the last cycle took {took_s:.1f} s, longer than a step of {length_s:g} s: its orders are late"
         found.append(Alert(Severity.WARNING, text))
     return found
 
@@ -151,7 +151,7 @@ def _accusations(snapshot: SwarmSnapshot) -> list[Alert]:
             if accusation.culprit not in proven:
                 suspected.setdefault(accusation.culprit, (accusation.reason, []))[1].append(node.node)
     for culprit, (reason, accusers) in sorted(suspected.items()):
-        text = f"node {culprit} misbehaved: {plain(reason)} (says {_names(accusers)})"
+        text = f"node {culprit} misbehaved: {plain(reason)} (reported by {_names(accusers)})"
         found.append(Alert(Severity.WARNING, text, f"node {culprit} misbehaved"))
     return found
 
@@ -193,7 +193,7 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         found.append(Alert(Severity.ERROR, text, "no leader"))
     for news in next((each.news for each in snapshot.nodes if each.node == snapshot.leader), ()):
         if news.age_s > UNHEARD_S and news.node in voting and str(news.node) not in away:
-            text = f"node {news.node} runs, but the leader has not heard of it for {age(news.age_s)}"
+            text = f"node {news.node} runs, but the leader has had no message from it for {age(news.age_s)}"
             found.append(Alert(Severity.WARNING, text, f"node {news.node} unheard"))
     if away:
         subject = f"node {away[0]} is" if len(away) == 1 else f"nodes {', '.join(away)} are"
@@ -203,6 +203,6 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
             found.append(Alert(Severity.ERROR, text, f"away: {away}"))
         else:
-            text = f"{subject} unreachable: {left} of {total} go on ({needed} needed to agree)"
+            text = f"{subject} unreachable: {left} of {total} continue ({needed} needed to agree)"
             found.append(Alert(Severity.WARNING, text, f"away: {away}"))
     return found

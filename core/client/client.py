@@ -75,7 +75,7 @@ class SwarmClient(SwarmLink):
     async def stop_swarm(self) -> None:
         """Ask the supervisor to stop everything and wait until it is gone."""
         if self.session is None:
-            raise SessionError("a swarm is stopped on its own machine: `tradetui stop`")
+            raise SessionError("a swarm can only be stopped on its own machine: run `tradetui stop` there")
         await stop_session(self.session)
 
     # Control
@@ -280,7 +280,7 @@ class SwarmClient(SwarmLink):
     # Faults
 
     async def kill_node(self, node: int) -> str:
-        """SIGKILL the node's process; the supervisor starts it again. Returns what happened, in a sentence.
+        """SIGKILL the node's process; the supervisor will restart it. Returns what happened, in a sentence.
 
         Raises SessionError when no such process runs on this machine.
         """
@@ -288,7 +288,7 @@ class SwarmClient(SwarmLink):
         self._place.add_event(Severity.WARNING, f"fault on purpose: node {node} was killed")
         if self._news.faults.get(node) is Fault.PAUSED:
             self._note_fault(node, Fault.NONE)
-        return f"node {node} was killed; the supervisor starts it again"
+        return f"node {node} was killed; the supervisor will restart it"
 
     async def set_fault(self, node: int, fault: Fault) -> str:
         """Have a node do wrong on purpose, or right again; every caption says so meanwhile. Returns what happened.
@@ -304,7 +304,7 @@ class SwarmClient(SwarmLink):
             return f"node {node} is paused"
         if self._news.faults.get(node) is Fault.PAUSED:
             self._signal(node, signal.SIGCONT)
-            self._place.add_event(Severity.INFO, f"node {node} goes on")
+            self._place.add_event(Severity.INFO, f"node {node} resumed")
             self._note_fault(node, Fault.NONE)
         deadline = time.monotonic() + PRESS_AGAIN_S
         reply = await self._ask(node, Control.FAULT, {"fault": fault.value})

@@ -80,7 +80,7 @@ class Questions:
             async with asyncio.timeout(timeout_s):
                 return await future
         except TimeoutError:
-            return f"{name} gave no answer within {timeout_s:g} s"
+            return f"{name} did not respond within {timeout_s:g} s"
         finally:
             del self._replies[number]
 
@@ -308,7 +308,7 @@ class SwarmLink:
     async def ask_leader(self, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
         leader = self.snapshot().leader
         if leader is None:
-            return NotTaken("no node leads at present; try again in a moment")
+            return NotTaken("there is no leader at the moment; try again in a moment")
         return await self._ask(leader, kind, values, timeout_s)
 
     async def _ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
@@ -343,7 +343,7 @@ class SwarmLink:
             except ValueError as error:
                 unknown = str(error)
             if unknown:
-                self.add_event(Severity.WARNING, f"node {node} runs under settings of another release: {unknown}")
+                self.add_event(Severity.WARNING, f"node {node} uses settings from a different release: {unknown}")
 
     def _on_message(self, sender: int, message: Message) -> None:
         if not isinstance(message, Application):

@@ -38,7 +38,7 @@ async def keep_market(session: Session) -> None:
                 problem = ""
             except OSError as error:
                 if problem != (problem := explained(error)):
-                    session.add_event(Severity.WARNING, "recorder", f"{NAME} waits: {problem}")
+                    session.add_event(Severity.WARNING, "recorder", f"{NAME} is not written yet: {problem}")
             await asyncio.sleep(WRITE_EVERY_S)
     finally:
         listening.cancel()

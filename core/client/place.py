@@ -133,7 +133,7 @@ class LocalPlace:
                 f"{self.session.directory / 'keys'} holds no {role} key that the roster lists; "
                 f"restore {role}-0.key{watch}"
             )
-        raise SessionError(f"{usable} {role}s are attached to {self.session.directory}; leave one first")
+        raise SessionError(f"{usable} {role}s are attached to {self.session.directory}; detach one first")
 
     def first_peers(self) -> dict[int, Address | None]:
         return dict.fromkeys((*self.session.wanted_nodes(), GATEWAY_ID))
@@ -213,7 +213,7 @@ class RemotePlace:
         if entry is None or entry.role not in MONITOR_ROLES:
             found = "no member has" if entry is None else f"{entry.name} is a {entry.role} and has"
             raise SessionError(
-                f"{roster_file}: {found} the key in {key_file}; a monitor's is added at the swarm with `tradetui keys "
+                f"{roster_file}: {found} the key in {key_file}; add it on the swarm's host with `tradetui keys "
                 f"roster FILE --add NAME --id N --role observer|operator --public-key {anonymous.public_key.hex()}`"
             )
         return Identity(entry.id, anonymous.signing_key)
@@ -231,7 +231,7 @@ class RemotePlace:
             listed = ", ".join(f"node {e.id} {_text(e)}" for e in nodes if e.address is not None)
             raise SessionError(
                 f"{roster_file}: no node is listed at {host_port(host, port)} ({shorten(listed, 400)}); "
-                "--node N says who listens there"
+                "name the node at that address with --node N"
             )
         return found
 
@@ -255,7 +255,7 @@ class RemotePlace:
         return {}
 
     def signal(self, node: int, number: int) -> None:
-        raise SessionError("processes are killed and paused on their own machine only")
+        raise SessionError("a process can only be killed or paused on its own machine")
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
         file = _attached_experiments()

@@ -149,13 +149,13 @@ def write_pair(folder: Path, first: LeaderProfile, second: LeaderProfile, diff: 
 
 INDEX_FILE = "README.md"
 _OPENED_BY = {
-    "screen.svg": ("the monitor as it looked then", "a browser"),
+    "screen.svg": ("a screenshot of the monitor", "a browser"),
     "profile.html": ("where the leader's event loop spent its time, as a tree to unfold", "a browser"),
     "profile.speedscope.json": ("the same as a flame graph", "<https://www.speedscope.app>: drop the file there"),
     "profile.txt": ("the same as text", "any editor"),
     "profile.folded": ("the same as folded stacks", "`flamegraph.pl`, `inferno-flamegraph`"),
-    "profile.pyisession": ("the same as pyinstrument keeps it", "`pyinstrument --load FILE`"),
-    "diff.csv": ("what each function costs in `a` and in `b`, µs a decision", "a spreadsheet"),
+    "profile.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
+    "diff.csv": ("what each function costs in `a` and in `b`, µs per decision", "a spreadsheet"),
     "trace.json": ("the last cycles on one time axis, with every process", "<https://ui.perfetto.dev>"),
     "spans.csv": ("how long each part of a cycle takes", "a spreadsheet"),
     "spans.parquet": ("the same table", "DuckDB, pandas, Polars"),

@@ -130,7 +130,7 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
             recorder.take(snapshot)
             recorder.write()
     except duckdb.Error as error:
-        raise RecordingError(f"{recording.path} lacks cycles, and cannot be written: {error}") from error
+        raise RecordingError(f"{recording.path} is missing cycles and cannot be written: {error}") from error
     finally:
         recording.close()
 
@@ -180,10 +180,10 @@ async def run_recorder_process(
             if is_last or recorder.waiting >= MOMENTS_A_WRITE:
                 dropped = await asyncio.to_thread(recorder.write)
             if lost:
-                text = f"{lost:,} orders changed faster than they can be recorded: the recording lacks them"
+                text = f"{lost:,} orders changed faster than they could be recorded and are missing from the recording"
                 session.add_event(Severity.WARNING, "recorder", text)
             if dropped:
-                text = f"the recording reached {mb_max} MB: its oldest {dropped:,} cycles went"
+                text = f"the recording reached {mb_max} MB: its oldest {dropped:,} cycles were deleted"
                 session.add_event(Severity.WARNING, "recorder", text)
     finally:
         if keeping is not None:

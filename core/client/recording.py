@@ -112,9 +112,9 @@ class SessionRecording:
         except (duckdb.IOException, OSError) as error:
             text = " ".join(str(error).split())
             if "version number" in text:
-                text = "a later DuckDB wrote it than the one installed here; pip install --upgrade duckdb"
+                text = "it was written by a newer DuckDB; run pip install --upgrade duckdb"
             elif "set lock" in text:
-                text = "a running session still writes it; `tradetui stop` ends that"
+                text = "a running session is still writing it; run `tradetui stop` first"
             raise RecordingError(f"{path} cannot be opened: {text}") from None
         except duckdb.Error as error:
             raise RecordingError(f"{path} is not a recording: {error}") from None
@@ -355,7 +355,7 @@ class SessionRecording:
             marks = [row["mark_price"] for row in state["positions"] if row["instrument"] == instrument]
             points += [(step, state["taken_ns"], mark, state["equity"]) for mark in marks if mark]
         if not points:
-            raise RecordingError(f"no price of {instrument} was recorded up to then")
+            raise RecordingError(f"no price of {instrument} was recorded before that time")
         steps, times_ns, closes, equity = (np.array(column) for column in zip(*points, strict=True))
         fills = self._db.execute(
             "SELECT any_value(step), any_value(side) = 'buy', arg_max(filled_quantity, (seen_ns, rowid)),"
@@ -474,7 +474,7 @@ def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
     try:
         return msgspec.convert({**values, "cycles": ()}, SwarmSnapshot)
     except msgspec.ValidationError as error:
-        raise ValueError(f"no state of a swarm: {error}") from None
+        raise ValueError(f"invalid swarm state: {error}") from None
 
 
 def order_from_dict(row: dict[str, Any]) -> OrderRow:

@@ -85,17 +85,17 @@ class Replay:
     take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = _refuse
 
     async def trace(self) -> SwarmTrace:
-        raise ValueError("a recording keeps each span's time, not when it ran")
+        raise ValueError("a recording keeps each span's duration, but not its start time")
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
-        raise ValueError("a recording keeps no book")
+        raise ValueError("a recording does not keep order books")
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
         """A point a second, and `steps` of them at most."""
         return self._recording.chart(instrument, self.now_ns, min(steps, CHART_POINTS_MAX))
 
     async def order_history(self, order: str) -> OrderHistory:
-        raise ValueError("a recording keeps what became of an order, not how")
+        raise ValueError("a recording keeps an order's state, but not its history")
 
     async def denied_decisions(self) -> list[DeniedDecision]:
         raise ValueError("a recording keeps how many decisions were denied, not which")

@@ -279,7 +279,7 @@ def plain_number(value: object) -> float | int:
     if isinstance(value, np.generic):
         number: float | int = value.item()
         return number
-    raise NotImplementedError(f"{type(value).__name__} does not travel")
+    raise NotImplementedError(f"{type(value).__name__} cannot be serialised")
 
 
 _REPORTS = msgspec.msgpack.Encoder(enc_hook=plain_number)
@@ -307,7 +307,7 @@ class Claim:
         """Raises ValueError, KeyError or TypeError for what is none."""
         claimed_ns, held, label = values["claimed_ns"], values["held"], values["label"]
         if not isinstance(claimed_ns, int) or not isinstance(held, bool) or not isinstance(label, str):
-            raise TypeError("a claim holds a time, whether it is held, and a label")
+            raise TypeError("invalid claim: expected a timestamp, a boolean and a label")
         if len(label) > LABEL_CHARACTERS_MAX or not label.isprintable():
-            raise ValueError(f"a label is printable and has {LABEL_CHARACTERS_MAX} characters at most")
+            raise ValueError(f"a label must be printable and at most {LABEL_CHARACTERS_MAX} characters long")
         return cls(claimed_ns, held, label)

@@ -106,4 +106,4 @@ def _converted(values: object, kind: type[_Told]) -> _Told:
     try:
         return msgspec.convert(values, kind)
     except msgspec.ValidationError as error:
-        raise ValueError(f"this is not what a gateway or a node tells of orders: {error}") from error
+        raise ValueError(f"malformed order history: {error}") from error

@@ -156,7 +156,9 @@ def initialise(request: OrderRequest) -> Order:
         raise InvalidOrder(f"order {request.client_order_id}: limit {request.limit_ticks} ticks; must be >= 0")
     for name in ("quantity_lots", "limit_ticks", "step", "epoch", "index", "position"):
         if not 0 <= getattr(request, name) <= NUMBER_MAX:
-            raise InvalidOrder(f"order {request.client_order_id}: {name} {getattr(request, name)} fits no journal")
+            raise InvalidOrder(
+                f"order {request.client_order_id}: {name} {getattr(request, name)} is out of the journal's range"
+            )
     if request.limit_ticks == 0 and request.time_in_force not in (TimeInForce.IOC, TimeInForce.FOK):
         raise InvalidOrder(
             f"order {request.client_order_id}: a market order must be IOC or FOK, not {request.time_in_force}"
@@ -174,11 +176,11 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
     if new not in TRANSITIONS[old]:
         raise RefusedTransition(order.request.client_order_id, old, new)
     if new is S.FILLED:
-        raise RefusedTransition(order.request.client_order_id, old, new, "only a fill fills")
+        raise RefusedTransition(order.request.client_order_id, old, new, "only a fill report can fill an order")
     if new is S.PARTIALLY_FILLED and not order.cumulative_quantity:
         raise RefusedTransition(order.request.client_order_id, old, new, "nothing is filled")
     if new is S.ACCEPTED and order.cumulative_quantity:
-        raise RefusedTransition(order.request.client_order_id, old, new, "it is filled in part already")
+        raise RefusedTransition(order.request.client_order_id, old, new, "it is already partially filled")
     filled = (order.cumulative_quantity, order.value_quanta, order.fee_quanta, order.trade_ids)
     return Order(order.request, new, *filled, venue_order_id or order.venue_order_id, reason)
 

@@ -42,7 +42,7 @@ class PriceChart:
         """The part up to a step of the same lap. Raises ValueError where it is too long ago."""
         count = int(np.searchsorted(self.steps, step, side="right"))
         if not count or self.steps[count - 1] < min(step, 0):
-            raise ValueError("that is too long ago")
+            raise ValueError("prices that old are no longer available")
         arrays = {name: getattr(self, name)[:count] for name in _ARRAYS}
         return replace(self, **arrays, fills=tuple(fill for fill in self.fills if fill.step <= step))
 
@@ -56,5 +56,5 @@ class PriceChart:
         """Raises KeyError, TypeError or ValueError for what is none."""
         arrays = {name: np.frombuffer(values[name], kind) for name, kind in _ARRAYS.items()}
         if len({len(array) for array in arrays.values()}) != 1 or not arrays["steps"].size:
-            raise ValueError("the arrays of a chart are equally long, and not empty")
+            raise ValueError("a chart's arrays must be non-empty and of equal length")
         return cls(str(values["instrument"]), **arrays, fills=tuple(fills))

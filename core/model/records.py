@@ -344,7 +344,9 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
         common = Counter(each.digest for each in told).most_common(1)[0][0]
         for node, each in zip(trading, told, strict=True):
             if each.digest != common:
-                text = f"node {node.node} runs another {each.name} ({each.digest[:8]}) than the others ({common[:8]})"
+                text = (
+                    f"node {node.node} runs a different {each.name} ({each.digest[:8]}) than the others ({common[:8]})"
+                )
                 found.append(text)
     return found
 

@@ -24,4 +24,4 @@ class UnknownRulesError(ValueError):
 def check_known(rules: int) -> None:
     """Raises UnknownRulesError for rules that this release does not know."""
     if rules > NEWEST_RULES:
-        raise UnknownRulesError(f"rules {rules} need a later release; this one knows rules up to {NEWEST_RULES}")
+        raise UnknownRulesError(f"rules {rules} need a newer release; this one supports rules up to {NEWEST_RULES}")

@@ -73,7 +73,7 @@ class _EachItsOwn(DecimalScale):
         """Without a step."""
 
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError("the instruments of this market have ticks and lots of their own: `ticks`, `lots`")
+        raise AttributeError("tick and lot sizes differ by instrument in this market: use `ticks` and `lots`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ class MarketScale:
         """
         names = tuple(instruments)
         if len(set(names)) != len(names) or not names:
-            raise ValueError(f"instruments {names} must be named once each, and at least one")
+            raise ValueError(f"instruments {names} must be unique and not empty")
         ticks, lots = _scales(tick_size, len(names)), _scales(lot_size, len(names))
         worth = {tick.step * lot.step for tick, lot in zip(ticks, lots, strict=True)}
         if len(worth) > 1:

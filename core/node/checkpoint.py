@@ -36,7 +36,7 @@ class NodeCheckpoint:
         """The state behind entry `index`. Raises RuntimeError when it stands elsewhere, OSError for a full disk."""
         if self._state.applied_index != index:
             raise RuntimeError(
-                f"checkpoint of entry {index} asked for, the state stands behind {self._state.applied_index}"
+                f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
             )
         replace_file(self._file, proofs_of(self._state), durable=self._durable)
         return take_snapshot(self._state)
@@ -45,7 +45,7 @@ class NodeCheckpoint:
         """Become what `data` says, with the proofs of the file. Raises ValueError when it is no state at `index`."""
         restore_snapshot(self._state, data)
         if self._state.applied_index != index:
-            raise ValueError(f"the snapshot is of entry {self._state.applied_index}, not of {index}")
+            raise ValueError(f"the snapshot is at entry {self._state.applied_index}, expected {index}")
         kept = self._file.read_bytes() if self._file.exists() else proofs_of(self._state)
         try:
             self.adopt(kept)

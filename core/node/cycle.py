@@ -222,7 +222,7 @@ class Cycle:
             async with asyncio.timeout(self._prices.left_s(step)):
                 opinions = await self._opinions.ask(step, proposals, self._prices.question_of_step(step))
         except TimeoutError:
-            error = StepMissedError(f"no quorum answered on step {step} before the next one was over")
+            error = StepMissedError(f"step {step} skipped: no quorum responded before the next step ended")
             _fail(answered, error)
             raise error from None
         except BaseException as error:
@@ -275,7 +275,7 @@ class Cycle:
 
 
 def _fail(waiting: asyncio.Future[None], error: BaseException) -> None:
-    waiting.set_exception(error if isinstance(error, Exception) else LeadershipLostError("the cycle was broken off"))
+    waiting.set_exception(error if isinstance(error, Exception) else LeadershipLostError("the cycle was aborted"))
     waiting.exception()  # perhaps nobody waits
 
 

@@ -84,19 +84,19 @@ class ControlPages:
         if replica is not None:
             metrics.add("tradetui_commit_index", "gauge", "Highest committed entry.", replica.commit_index)
             leads = int(replica.leader == report.status.node)
-            metrics.add("tradetui_leads", "gauge", "1 where this node leads.", leads)
+            metrics.add("tradetui_leads", "gauge", "1 if this node is the leader.", leads)
         for name, text in (
             ("datagrams_sent", "UDP datagrams sent."),
             ("datagrams_received", "UDP datagrams received."),
-            ("datagrams_dropped", "UDP datagrams of no connection."),
+            ("datagrams_dropped", "UDP datagrams that matched no connection."),
             ("bytes_sent", "UDP payload bytes sent."),
             ("bytes_received", "UDP payload bytes received."),
             ("messages_malformed", "Messages that did not decode."),
-            ("retries_sent", "Strangers answered with a Retry."),
-            ("strangers_shed", "Strangers not answered, because they were too many."),
+            ("retries_sent", "Unknown clients that were sent a QUIC Retry."),
+            ("strangers_shed", "Unknown clients ignored because of the rate limit."),
         ):
             metrics.add(f"tradetui_{name}_total", "counter", text, getattr(endpoint, name))
-        text = "Plain HTTP requests without an answer: clients slow, gone, or too many."
+        text = "Plain HTTP requests without a response: clients slow, gone, or too many."
         metrics.add("tradetui_http_unanswered_total", "counter", text, self.unanswered())
         for reason, count in sorted(endpoint.refusals.items()):
             metrics.add("tradetui_refusals_total", "counter", "Refused handshakes.", count, reason=reason)

@@ -96,7 +96,7 @@ class Leader:
     async def change_toggles(self, change: ToggleChange) -> ToggleAnswer:
         """Have the toggles that an operator signed from the next cycle boundary on."""
         if len(self._asked) >= CHANGES_QUEUED_MAX:
-            return ToggleAnswer(f"{CHANGES_QUEUED_MAX} changes of the toggles are waiting already")
+            return ToggleAnswer(f"{CHANGES_QUEUED_MAX} toggle changes are already queued")
         future: asyncio.Future[ToggleAnswer] = asyncio.get_running_loop().create_future()
         self._asked.append(_Asked(change, future))
         return await future
@@ -133,7 +133,7 @@ class Leader:
             except LeadershipLostError as error:
                 if not self._agreement.leads():
                     return
-                self._event(Severity.WARNING, f"starts again: {error}")
+                self._event(Severity.WARNING, f"restarting as leader: {error}")
                 await asyncio.sleep(0.05)
             except asyncio.CancelledError:
                 raise
@@ -157,8 +157,10 @@ class Leader:
                     record = await self._cycle.run(step, self._state.toggles)
                 except OtherBarsError as error:
                     if self._prices is None:
-                        raise RuntimeError(f"{error} than its recording has: give it the same one") from None
-                    self._event(Severity.WARNING, f"{error} than this one has: it takes theirs")
+                        raise RuntimeError(
+                            f"{error} than this node's recording: give every node the same file"
+                        ) from None
+                    self._event(Severity.WARNING, f"{error} than this node: using theirs")
                     self._prices.adopt(error.bars)
                     self._cycle.forget_last()
                     continue
@@ -168,7 +170,7 @@ class Leader:
                     continue
                 except (GatewayAwayError, RefusedError) as error:
                     in_doubt = isinstance(error, GatewayAwayError)
-                    what = "orders are in doubt" if in_doubt else "the cycle begins anew"
+                    what = "orders are in doubt" if in_doubt else "restarting the cycle"
                     self._event(Severity.WARNING, f"{what}: {error}")
                     self._cycle.forget_last()
                     await self._reconcile()
@@ -244,9 +246,9 @@ class Leader:
         if self._state.trading is TradingState.HALTED:
             return f"halted: {self._state.trading_reason}"
         if self.venue is VenueState.CONNECTED:
-            return f"paused: the gateway takes no orders: {self._trouble}" if self._trouble else None
+            return f"paused: the gateway is not accepting orders: {self._trouble}" if self._trouble else None
         if self.venue is VenueState.UNKNOWN:
-            return "paused: the gateway is away"
+            return "paused: the gateway is unreachable"
         return f"paused: venue is {self.venue.value}"
 
     async def _apply_changes(self) -> bool:
@@ -277,7 +279,7 @@ class Leader:
         if state.toggles == change.toggles:
             return ToggleAnswer(f"now {in_words(state.toggles)}")
         if state.switch_order is not None:
-            return ToggleAnswer(f"consensus is still {state.toggles.consensus}; the switch goes on")
+            return ToggleAnswer(f"consensus is still {state.toggles.consensus}; the switch is in progress")
         text = f"consensus stays {state.toggles.consensus}: another epoch began before the switch; press again"
         return ToggleAnswer(text, stale=True)
 
@@ -297,7 +299,7 @@ class Leader:
         deadline = time.monotonic() + SWITCH_TIMEOUT_S
         while self._state.switch_order == order:
             if time.monotonic() > deadline:
-                self._event(Severity.ERROR, f"consensus did not switch within {SWITCH_TIMEOUT_S:g} s; trying on")
+                self._event(Severity.ERROR, f"consensus did not switch within {SWITCH_TIMEOUT_S:g} s; still trying")
                 return
             await asyncio.sleep(0.002)
 
@@ -325,7 +327,7 @@ class Leader:
             except GatewayAwayError as error:
                 before, self._trouble = self._trouble, str(error) if isinstance(error, GatewayTroubleError) else ""
                 if not self._trouble or self._trouble != before:
-                    self._event(Severity.WARNING, f"orders stay in doubt: {error}")
+                    self._event(Severity.WARNING, f"orders are still in doubt: {error}")
                 if self._trouble:
                     self.activity = self._rest_reason() or self.activity
                     await asyncio.sleep(TROUBLE_AGAIN_S)
@@ -339,7 +341,7 @@ class Leader:
         while missing := self._checkpoint.entries_unproven:
             self.activity = f"waiting for the proofs of {missing} entries"
             if time.monotonic() > deadline:
-                text = f"no peer gave the proofs of {missing} entries: their orders are not handed over"
+                text = f"no peer sent the proofs of {missing} entries: their orders are not sent to the gateway"
                 self._event(Severity.ERROR, text)
                 return
             await asyncio.sleep(CHECK_INTERVAL_S)
@@ -352,7 +354,7 @@ class Leader:
                 async with asyncio.timeout(REPORTS_TIMEOUT_S):
                     await self._orders.reports_arrived.wait()
             except TimeoutError:
-                self._event(Severity.WARNING, "the gateway gave no reports in time; asking again")
+                self._event(Severity.WARNING, "the gateway sent no reports in time; retrying")
                 continue
             batch = self._orders.take_reports(self._state.last_report)
             if batch is None:
@@ -360,7 +362,7 @@ class Leader:
             try:
                 await self._agreement.commit(encode_reports(batch, self._state.toggles.serialization))
             except RefusedError as error:
-                text = f"the gateway's reports count for nothing, asking again: {error}; is its key that of the roster?"
+                text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
                 self._event(Severity.ERROR, text)
                 await asyncio.sleep(REPORTS_TIMEOUT_S)
 
@@ -370,6 +372,6 @@ def _tell(future: asyncio.Future[ToggleAnswer], answer: ToggleAnswer | None) -> 
     if future.done():
         return
     if answer is None:
-        future.set_exception(NotLeadingError("the lead went to another node"))
+        future.set_exception(NotLeadingError("another node became leader"))
     else:
         future.set_result(answer)

@@ -152,7 +152,9 @@ class LivePrices:
         if changed and was_here and step > self._last_differing:
             self._steps_differing += 1
             if step > self._last_differing + 1:
-                self._event(Severity.WARNING, f"step {step}: its exchange tells it other prices than the other nodes")
+                self._event(
+                    Severity.WARNING, f"step {step}: this node's exchange prices differ from those of the other nodes"
+                )
             self._last_differing = step
         return changed
 
@@ -241,7 +243,7 @@ class LivePrices:
             steps_behind=newest - known,
             steps_differing=self._steps_differing,
             steps_missed=self._state.live_bars.steps_missed,
-            problem=self._feed.problem or ("other prices than the other nodes" if self._differs else ""),
+            problem=self._feed.problem or ("prices differ from the other nodes" if self._differs else ""),
         )
 
     @property

@@ -186,7 +186,7 @@ class Node(FormerNodeMethods):
             lambda: self._trader.step,
             self._on_disagreement,
             self._trader.strategy_digest,
-            lambda peer: self._event(Severity.ERROR, f"node {peer} runs another strategy than this node"),
+            lambda peer: self._event(Severity.ERROR, f"node {peer} runs a different strategy than this node"),
         )
         self._observer = ConsensusObserver(
             node=self._node,
@@ -292,7 +292,7 @@ class Node(FormerNodeMethods):
         return with_word(committed, self._node, self._identity.sign)
 
     def _on_disagreement(self, peer: int, index: int) -> None:
-        self._event(Severity.ERROR, f"node {peer} holds another state than this node after entry {index}")
+        self._event(Severity.ERROR, f"node {peer} has a different state than this node after entry {index}")
 
     def _on_cycle(self, record: CycleRecord) -> None:
         """Publish a cycle, unless the profiler slowed it."""
@@ -317,7 +317,9 @@ class Node(FormerNodeMethods):
             self._settings.fast_path,
         )
         if self._lost_disk:
-            self._event(Severity.WARNING, "the log is gone: votes again once the others have admitted the new disk")
+            self._event(
+                Severity.WARNING, "the log is missing: this node votes again once the others have admitted its new disk"
+            )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
         self._observer.apply_toggles()
@@ -374,13 +376,13 @@ class Node(FormerNodeMethods):
         if self._compiles and not all_compiled():
             self._spawn(self._compile())
         await self._kernels.run()
-        self._event(Severity.INFO, "every kernel is compiled: numpy computes none any more")
+        self._event(Severity.INFO, "all kernels are compiled: the numpy fallback is no longer used")
 
     async def _compile(self) -> None:
         try:
             await compile_in_subprocess(lambda line: self._event(Severity.INFO, f"compiling kernels: {line}"))
         except CompilerError as error:
-            self._event(Severity.ERROR, f"the kernels do not compile, numpy computes: {error}")
+            self._event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
     async def _learn_forever(self) -> None:
         """A follower learns from closed trades once a second; the leader does in its cycle."""

@@ -115,7 +115,9 @@ class ConsensusObserver:
         if applied.strays and not recovered:
             text = f"{len(applied.strays)} fills of orders that the swarm did not decide or had closed"
             what = f"{text} ({', '.join(applied.strays[:3])}…)"
-            self._event(Severity.ERROR, f"{what}: the gateway's position is not the swarm's; run `tradetui verify`")
+            self._event(
+                Severity.ERROR, f"{what}: the gateway's position differs from the swarm's; run `tradetui verify`"
+            )
         if recovered:
             return
         if self._prices is not None and applied.vetoes:
@@ -175,7 +177,7 @@ class ConsensusObserver:
         self._trader.learn()
         state = self._checkpoint.take(index)
         if len(state) > STATE_BYTES_MAX:
-            text = f"the state takes {len(state):,} bytes, a checkpoint at most {STATE_BYTES_MAX:,}: the log is not cut"
+            text = f"the state takes {len(state):,} bytes, a checkpoint at most {STATE_BYTES_MAX:,}: no compaction"
             self._event(Severity.ERROR, text)
         return state
 
@@ -255,8 +257,8 @@ class ConsensusObserver:
 
     def stranded(self, peer: int, index: int) -> None:
         text = (
-            f"node {peer} sends a checkpoint of entry {index} with signers unknown here: it makes them up, or they"
-            " joined while this node was away, and it cannot follow until enough of the voters that it knows are back"
+            f"node {peer} sent a checkpoint of entry {index} with unknown signers: they are forged, or they"
+            " joined while this node was offline; it cannot catch up until enough known voters are back"
         )
         self._event(Severity.WARNING, text)
 
@@ -268,10 +270,10 @@ class ConsensusObserver:
         """What this node proposed is not ordered: who waits for it hears why."""
         what = payload_kind(payload).name.lower()
         epoch = self._replica.epoch
-        reason = f"{what} made for other members, or signed wrongly: the voters of epoch {epoch} refuse them"
+        reason = f"{what} refused by the voters of epoch {epoch}: outdated membership or invalid signature"
         self._pending.refused(payload, reason)
 
     def stop_leading(self) -> None:
         """What this node proposed under its lead is for the next leader."""
-        self._pending.fail("the lead went to another node")
+        self._pending.fail("another node became leader")
         self._leader.stop()

@@ -70,16 +70,18 @@ class ControlClaims:
     def claim(self, sender: int, claim: Claim) -> str:
         """Take or give up control; returns what happened, in a sentence. Raises ValueError where it is refused."""
         if sender not in self._names:
-            raise ValueError("an observer looks on and changes nothing")
+            raise ValueError("an observer has read-only access")
         if not claim.held:
             if self.holder is None or self.holder.operator != sender:
                 return f"{self._names[sender]} was not in control"
             self.holder = None
             return f"{self._names[sender]} gave up control"
         if claim.claimed_ns > max(self._clock_ns(), self.latest_ns) + int(AHEAD_MAX_S * 1e9):
-            raise ValueError(f"the claim is dated more than {AHEAD_MAX_S:g} s ahead; set that machine's clock")
+            raise ValueError(
+                f"the claim's timestamp is more than {AHEAD_MAX_S:g} s ahead; correct that machine's clock"
+            )
         if claim.claimed_ns < self.latest_ns:
-            raise ValueError(f"a later claim came first: {self._held_by()}")
+            raise ValueError(f"superseded by a newer claim: {self._held_by()}")
         self.latest_ns = claim.claimed_ns
         self.holder = InControl(sender, self._names[sender], claim.label, claim.claimed_ns)
         return self._held_by()
@@ -94,7 +96,7 @@ class ControlClaims:
         if kind in FREE_TO_READ:
             return None
         if sender not in self._names:
-            return "an observer looks on and changes nothing"
+            return "an observer has read-only access"
         if kind in SIGNED or kind == Control.CLAIM or self.holder is None or self.holder.operator == sender:
             return None
         return f"{self.holder.name} is in control; C takes over"
@@ -118,7 +120,7 @@ class LoopProfiler:
         taken.
         """
         if self._profiling:
-            raise ValueError("a profile is being taken already")
+            raise ValueError("a profile is already running")
         self._profiling = True
         self._first_cycle = self._first_cycle or self._state.cycles_done + 1
         try:
@@ -135,7 +137,7 @@ class LoopProfiler:
             return False
         if not self._profiling:
             first, self._first_cycle = self._first_cycle, None
-            text = f"cycles {first} to {record.cycle} ran under the profiler and are in no statistic"
+            text = f"cycles {first} to {record.cycle} ran under the profiler and are excluded from statistics"
             self._event(Severity.INFO, text)
         return True
 
@@ -215,7 +217,7 @@ class OperatorCommands:
             return {"text": self._inject(Fault(values["fault"]))}
         if kind == Control.TIMERS:
             self.tracer.timing = bool(values["on"])
-            return {"text": f"node {self.node} times its spans{'' if self.tracer.timing else ' no more'}"}
+            return {"text": f"node {self.node} {'times' if self.tracer.timing else 'no longer times'} its spans"}
         if kind == Control.CYCLES:
             return {"text": self._trade_on(int(values["cycles"]))}
         if kind == Control.PROFILE:
@@ -236,7 +238,7 @@ class OperatorCommands:
     def _trade_on(self, cycles: int) -> str:
         if self.leader.cycles_max:
             self.leader.cycles_max = max(cycles, self.leader.cycles_max)
-        return f"node {self.node} rests after {self.leader.cycles_max} cycles"
+        return f"node {self.node} stops trading after {self.leader.cycles_max} cycles"
 
     def _inject(self, fault: Fault) -> str:
         if fault is Fault.PAUSED:
@@ -245,15 +247,15 @@ class OperatorCommands:
         if fault is not Fault.NONE:
             self.event(Severity.WARNING, f"fault on purpose: {CAPTIONS[fault]}")
             return f"node {self.node} {CAPTIONS[fault]}"
-        self.event(Severity.INFO, "no fault on purpose any more")
-        return f"node {self.node} does as it should"
+        self.event(Severity.INFO, "the injected fault was cleared")
+        return f"node {self.node} behaves normally again"
 
     async def _change_toggles(self, data: bytes) -> dict[str, object]:
         """Have the toggles that an operator signed; `stale` where the epoch that it was signed for is over."""
         change = decode_toggles(data)
         if not self.state.may_change(change):
-            raise ValueError("the change of the toggles is not signed by an operator")
-        not_taken: dict[str, object] = {"text": f"node {self.node} does not lead; press again", "again": True}
+            raise ValueError("the toggle change is not signed by an operator")
+        not_taken: dict[str, object] = {"text": f"node {self.node} is not the leader; press again", "again": True}
         if not self.leader.leads:
             return not_taken
         try:
@@ -266,11 +268,11 @@ class OperatorCommands:
         """Put a signed change of the trading state to the vote at once, in the middle of a cycle too."""
         change = decode_trading(data)
         if not change.is_signed(self.state.trading_keys):
-            raise ValueError("the change of the trading state is not signed by one who may")
+            raise ValueError("the trading state change is not signed by an authorised member")
         if (refusal := await self._commit(encode_trading_change(change), "press again")) is not None:
             return refusal
         if self.state.trading_pressed_ns != change.pressed_ns:
-            text = f"a later change came first: trading is {self.state.trading}"
+            text = f"superseded by a newer change: trading is {self.state.trading}"
             return {"text": text, "overtaken": STRICTNESS[self.state.trading] < STRICTNESS[change.state]}
         return {"text": f"committed: trading is {self.state.trading}"}
 
@@ -282,7 +284,7 @@ class OperatorCommands:
         if (refusal := await self._commit(encode_limits_change(change), "ask again")) is not None:
             return refusal
         if self.state.limits_signed_ns != change.signed_ns:
-            return {"text": f"a later change came first: {limits_text(self.state)}"}
+            return {"text": f"superseded by a newer change: {limits_text(self.state)}"}
         return {"text": f"committed: {limits_text(self.state)}"}
 
     async def _commit_parameters(self, data: bytes) -> dict[str, object]:
@@ -291,23 +293,23 @@ class OperatorCommands:
         if not self.state.may_change(change):
             raise ValueError("the change of parameters is not signed by an operator")
         if self.state.rules < RULES_OF_OWN_UNITS:
-            raise ValueError("the session has rules of release 0.1: `tradetui members rules` begins newer ones")
+            raise ValueError("the session uses the rules of release 0.1; upgrade them with `tradetui members rules`")
         if self.leader.leads:
             check_parameters(dict(change.values), [each for own in self.strategies() for each in own.parameters])
         if (refusal := await self._commit(encode_parameters_change(change), "ask again")) is not None:
             return refusal
         if self.state.parameters_signed_ns != change.signed_ns:
-            return {"text": f"a later change came first: {parameters_text(self.state)}"}
+            return {"text": f"superseded by a newer change: {parameters_text(self.state)}"}
         return {"text": f"committed: {parameters_text(self.state)}"}
 
     async def _commit(self, payload: bytes, advice: str) -> dict[str, object] | None:
         """Put it to the vote; where that cannot be, or the vote refuses it, the answer that says so."""
         if not self.leader.leads:
-            return {"text": f"node {self.node} does not lead; {advice}", "again": True}
+            return {"text": f"node {self.node} is not the leader; {advice}", "again": True}
         try:
             await self.agreement.commit(payload)
         except LeadershipLostError:
-            return {"text": f"the lead changes hands; {advice}", "again": True}
+            return {"text": f"the leader is changing; {advice}", "again": True}
         except RefusedError as error:
             return {"text": f"refused: {error}"}
         return None

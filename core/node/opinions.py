@@ -46,7 +46,7 @@ class OtherBarsError(RuntimeError):
     """
 
     def __init__(self, bars: NDArray[np.void]) -> None:
-        super().__init__("the other nodes agree on other prices")
+        super().__init__("the other nodes agree on different prices")
         self.bars = bars
 
 
@@ -56,7 +56,7 @@ def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.v
     try:
         return bars[[found[int(row["step"]), int(row["instrument"])] for row in proposals]]
     except KeyError as error:
-        raise ValueError(f"no bar of step and instrument {error}") from None
+        raise ValueError(f"no bar for (step, instrument) {error}") from None
 
 
 class Wire(Protocol):

@@ -252,7 +252,7 @@ def decode(payload: bytes) -> Payload:
         # Any member's bytes come here, from the log of every node alike: whatever breaks in reading them, they are
         # malformed, and no reason for a node to end.
         raise PayloadError(f"malformed {kind.name.lower()} payload: {error}") from error
-    raise PayloadError("a change of the toggles without a signature, as older builds wrote it")
+    raise PayloadError("unsigned toggle change from an older build")
 
 
 def _decode_decisions(payload: bytes) -> DecisionBatch:
@@ -262,7 +262,7 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
     offset += size
     limit_vetoes = _slice(payload, offset, vetoes_size)
     if limit_vetoes and len(limit_vetoes) != proposals.size:
-        raise PayloadError(f"{len(limit_vetoes)} vetoes of the limits for {proposals.size} proposals")
+        raise PayloadError(f"{len(limit_vetoes)} limit vetoes for {proposals.size} proposals")
     offset += vetoes_size
     opinions = []
     for _ in range(opinion_count):

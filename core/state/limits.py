@@ -66,15 +66,15 @@ class Limits:
         for name in ("order_notional_max", "position_notional_max", "gross_exposure_max", "critical_notional"):
             value = getattr(self, name)
             if not 0 < value < _VALUE_MAX:
-                raise ValueError(f"limits: {name} = {value} quanta; want a positive number below 2**52")
+                raise ValueError(f"limits: {name} = {value} quanta; expected a positive number below 2**52")
         if not 0 < self.gross_exposure_soft <= self.gross_exposure_max:
             raise ValueError(
                 f"limits: gross_exposure_soft = {self.gross_exposure_soft} must be above 0 and not above max"
             )
         if not 0 < self.price_band_bps <= 10_000:
-            raise ValueError(f"limits: price_band_bps = {self.price_band_bps}; want 1 to 10,000")
+            raise ValueError(f"limits: price_band_bps = {self.price_band_bps}; expected 1 to 10,000")
         if not 0 <= self.short_max_bps <= 10_000:
-            raise ValueError(f"limits: short_max_bps = {self.short_max_bps}; want 0 to 10,000")
+            raise ValueError(f"limits: short_max_bps = {self.short_max_bps}; expected 0 to 10,000")
 
 
 LIMITS_OF_RELEASE_0_1: Final = 6
@@ -169,7 +169,7 @@ def assess(
 ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """`check` and `is_critical` in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
-        raise TypeError(f"limits.check wants PROPOSAL_DTYPE rows, not {proposals.dtype}")
+        raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
     # Row by row in Python's integers, which never overflow and cost less than as many calls of numpy.
     vetoes: list[int] = []
     critical: list[bool] = []

@@ -221,7 +221,7 @@ class SwarmState:
     def _apply_entry(self, committed: Committed, denied: bool) -> Applied:
         entry = committed.entry
         if entry.kind in ENDS_EPOCH and denied:
-            return Applied(problem="nobody who may signed this end of the epoch")
+            return Applied(problem="the end of the epoch is not signed by an authorised member")
         if entry.kind in ENDS_EPOCH:
             return self._end_epoch(committed)
         try:
@@ -256,9 +256,9 @@ class SwarmState:
 
     def _apply_trading(self, change: TradingChange) -> Applied:
         if not self._may_change_trading(change):
-            return Applied(change, problem="a change of the trading state by somebody who may not")
+            return Applied(change, problem="unauthorised change of the trading state")
         if change.pressed_ns <= self.trading_pressed_ns:
-            return Applied(change, problem=f"a later change of the trading state came before this {change.state}")
+            return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
         return Applied(change)
@@ -271,37 +271,35 @@ class SwarmState:
 
     def _apply_limits(self, change: LimitsChange) -> Applied:
         if not self.may_change(change):
-            return Applied(change, problem="a change of the limits by somebody who may not")
+            return Applied(change, problem="unauthorised change of the limits")
         if change.signed_ns <= self.limits_signed_ns:
-            return Applied(change, problem="a later change of the limits came before this one")
+            return Applied(change, problem="superseded by a newer change of the limits")
         self.limits, self.limits_signed_ns, self.limits_change = change.limits, change.signed_ns, change
         return Applied(change)
 
     def _apply_parameters(self, change: ParametersChange) -> Applied:
         if self.rules < RULES_OF_OWN_UNITS:  # release 0.1 cannot read it
-            return Applied(problem=f"rules {self.rules} know no parameters of a strategy")
+            return Applied(problem=f"rules {self.rules} do not support strategy parameters")
         if not self.may_change(change):
-            return Applied(change, problem="a change of parameters by somebody who may not")
+            return Applied(change, problem="unauthorised change of parameters")
         if change.signed_ns <= self.parameters_signed_ns:
-            return Applied(change, problem="a later change of parameters came before this one")
+            return Applied(change, problem="superseded by a newer change of parameters")
         self.parameters = self.parameters | dict(change.values)
         self.parameters_signed_ns = change.signed_ns
         return Applied(change)
 
     def _apply_toggles(self, committed: Committed, change: ToggleChange) -> Applied:
         if not self.may_change(change):
-            return Applied(change, problem="a change of the toggles by somebody who may not")
+            return Applied(change, problem="unauthorised change of the toggles")
         if change.signed_ns <= self.toggles_signed_ns:
-            return Applied(
-                change, problem="a later change of the toggles came before, by the clocks of those who signed"
-            )
+            return Applied(change, problem="superseded by a toggle change with a newer timestamp")
         running = self.toggles.consensus
         order = None
         if change.toggles.consensus is not running:
             order = change.switch
             try:
                 if order is None:
-                    raise SwitchError("it brings no order to switch")
+                    raise SwitchError("the change includes no signed switch order")
                 voters = len(self.membership.voters)
                 check_switch(order, committed.certificate.context, MODE_OF[running], voters, self.operator_keys)
             except SwitchError as error:

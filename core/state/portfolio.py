@@ -104,7 +104,7 @@ class Portfolio:
         """`starting_cash` in quanta (see `cash_quanta`). Raises ValueError for no instrument or negative cash."""
         if instruments < 1 or starting_cash < 0:
             raise ValueError(
-                f"portfolio: {instruments} instruments and {starting_cash} quanta of cash; want >= 1, >= 0"
+                f"portfolio: {instruments} instruments and {starting_cash} quanta of cash; expected >= 1, >= 0"
             )
         self.cash = starting_cash
         self.starting_cash = starting_cash
@@ -339,7 +339,7 @@ class Portfolio:
         try:
             state: dict[str, Any] = msgpack.unpackb(data)
             if state["format"] != FORMAT:
-                raise ValueError(f"format {state['format']}, want {FORMAT}")
+                raise ValueError(f"format {state['format']}, expected {FORMAT}")
             portfolio = cls(len(state["positions"]), int(state["starting_cash"]))
             portfolio._restore(state)
         except (ValueError, KeyError, TypeError, IndexError, msgpack.UnpackException) as error:

@@ -83,7 +83,7 @@ class RecentExposure:
         for index, data in rows:
             values = np.frombuffer(data, "<i8").astype(np.int64)
             if len(values) < 4 * instruments + LIMITS_OF_RELEASE_0_1:
-                raise ValueError(f"exposure of index {index} was cut short")
+                raise ValueError(f"exposure of index {index} is truncated")
             held, bought, sold, marks = values[: 4 * instruments].reshape(4, instruments)
             limits = Limits(*values[4 * instruments :].tolist())
             if not (changes[-1][0] if changes else -1) < index <= newest:

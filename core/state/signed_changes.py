@@ -87,13 +87,13 @@ def decode_toggles(data: bytes) -> ToggleChange:
     try:
         toggles, switch, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if type(signed_ns) is not int or type(signer) is not int:
-            raise TypeError("the time or the signer is no integer")
+            raise TypeError("timestamp and signer must be integers")
         order = None if switch is None else switch_of(switch)
         change = ToggleChange(from_dict(toggles), order, signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, AttributeError, msgpack.UnpackException) as error:
-        raise ValueError(f"{len(data)} bytes are no change of the toggles: {error}") from error
+        raise ValueError(f"invalid change of the toggles ({len(data)} bytes): {error}") from error
     if encode_toggles(change) != data:
-        raise ValueError("a change of the toggles is not in its one encoding")
+        raise ValueError("a change of the toggles is not canonically encoded")
     if order is not None and order.mode is not MODE_OF[change.toggles.consensus]:
         raise ValueError(f"the toggles name {change.toggles.consensus}, the order to switch {order.mode.name}")
     return change
@@ -107,7 +107,7 @@ def switch_of(fields: tuple[int, int, bytes]) -> SwitchOrder:
     """The inverse of `switch_fields`. Raises ValueError or TypeError for other values."""
     mode, author, signature = fields
     if type(author) is not int or type(signature) is not bytes or len(signature) != SIGNATURE_BYTES:
-        raise TypeError("an order to switch is a mode, an author and a signature")
+        raise TypeError("invalid switch order: expected a mode, an author and a signature")
     return SwitchOrder(Mode(mode), author, signature)
 
 
@@ -158,12 +158,12 @@ def decode_limits(data: bytes) -> LimitsChange:
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(type(value) is int for value in (*values, signed_ns, signer)):
-            raise TypeError("a value is no integer")
+            raise TypeError("a value is not an integer")
         change = LimitsChange(Limits(*values), signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"{len(data)} bytes are no change of the limits: {error}") from error
+        raise ValueError(f"invalid change of the limits ({len(data)} bytes): {error}") from error
     if encode_limits(change) != data:
-        raise ValueError("a change of the limits is not in its one encoding")
+        raise ValueError("a change of the limits is not canonically encoded")
     return change
 
 
@@ -219,14 +219,14 @@ def decode_parameters(data: bytes) -> ParametersChange:
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(is_parameter(name) and type(value) is float and isfinite(value) for name, value in values):
-            raise TypeError("a name or a value is none")
+            raise TypeError("invalid parameter name or value")
         if (type(signed_ns), type(signer)) != (int, int) or not 0 < len(values) <= PARAMETERS_MAX:
             raise TypeError("the time, the signer or the number of values is wrong")
         change = ParametersChange(values, signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"{len(data)} bytes are no change of parameters: {error}") from error
+        raise ValueError(f"invalid change of parameters ({len(data)} bytes): {error}") from error
     if encode_parameters(change) != data or list(values) != sorted(dict(values).items()):
-        raise ValueError("a change of parameters is not in its one encoding")
+        raise ValueError("a change of parameters is not canonically encoded")
     return change
 
 
@@ -294,12 +294,12 @@ def decode_trading(data: bytes) -> TradingChange:
     try:
         state, pressed_ns, signer, reason = msgpack.unpackb(data[:-SIGNATURE_BYTES])
         if (type(pressed_ns), type(signer), type(reason)) != (int, int, str):
-            raise TypeError("the time or the signer is no integer, or the reason no text")
+            raise TypeError("timestamp and signer must be integers, and the reason a string")
         change = TradingChange(TradingState(state), pressed_ns, signer, reason, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"{len(data)} bytes are no change of the trading state: {error}") from error
+        raise ValueError(f"invalid change of the trading state ({len(data)} bytes): {error}") from error
     if encode_trading(change) != data:
-        raise ValueError("a change of the trading state is not in its one encoding")
+        raise ValueError("a change of the trading state is not canonically encoded")
     return change
 
 

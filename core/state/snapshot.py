@@ -103,11 +103,11 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     try:
         values: dict[str, Any] = msgpack.unpackb(data, use_list=False)
         if values["format"] != FORMAT:
-            raise ValueError(f"format {values['format']} of another build, want {FORMAT}; start a new session")
+            raise ValueError(f"format {values['format']} is from another build, expected {FORMAT}; start a new session")
         rules = values.get("rules", FIRST_RULES)
         check_known(rules)
         if values.get("units", state.units) != state.units:
-            raise ValueError("other instruments, ticks or lots than those of this market")
+            raise ValueError("the instruments, ticks or lots differ from this market's")
         portfolio = Portfolio.from_bytes(values["portfolio"])
         instruments = len(state.spec.instruments)
         decided_step, marks = (
@@ -184,7 +184,7 @@ def adopt_proofs(state: SwarmState, data: bytes) -> int:
     try:
         message = decode(data)
     except WireError as error:
-        raise ValueError(f"{len(data)} bytes are no proofs: {error}") from error
+        raise ValueError(f"invalid proofs ({len(data)} bytes): {error}") from error
     if not isinstance(message, CommittedEntries):
         raise ValueError(f"{type(message).__name__} holds no proofs")  # noqa: TRY004 - malformed data, not a wrong call
     missing = {d.committed.entry.index for d in state.open_decisions.values() if not is_proven(d.committed)}
@@ -280,7 +280,7 @@ def _decision(fields: Any, entries: dict[int, Committed]) -> OpenDecision:
 def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> SwarmState:
     """The starting portfolio, limits relative to its worth, the toggles that the settings name."""
     gateway = roster.get(GATEWAY_ID)
-    assert gateway is not None, "a session's roster names its gateway"
+    assert gateway is not None, "a session's roster must include a gateway"
     portfolio = starting_portfolio(settings, spec)
     limits = limits_for_equity(portfolio.starting_cash)
     return SwarmState(

@@ -74,7 +74,7 @@ def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
         io.BytesIO(document), response_headers=headers, resolve_relative_uris=False, sanitize_html=False
     )
     if not parsed.entries and (parsed.bozo or not parsed.version):
-        raise ValueError(f"no RSS or Atom feed ({parsed.get('bozo_exception', 'no entries')})")
+        raise ValueError(f"not an RSS or Atom feed ({parsed.get('bozo_exception', 'no entries')})")
     entries = [FeedEntry(_title(entry), _date(entry)) for entry in reversed(parsed.entries)]
     return [entry for entry in entries if entry.title]
 
@@ -123,9 +123,9 @@ def unpacked(data: bytes, encoding: str = "") -> bytes:
         try:
             data = unpacker.decompress(data, DOCUMENT_BYTES_MAX + 1)
         except zlib.error as error:
-            raise ValueError(f"packed, and damaged: {error}") from None
+            raise ValueError(f"the compressed data is damaged: {error}") from None
         if not unpacker.eof and len(data) <= DOCUMENT_BYTES_MAX:
-            raise ValueError("packed, and cut short")
+            raise ValueError("the compressed data is truncated")
     if len(data) > DOCUMENT_BYTES_MAX:
         raise ValueError(f"larger than {DOCUMENT_BYTES_MAX >> 20} MiB")
     return data

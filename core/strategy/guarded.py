@@ -277,7 +277,7 @@ class GuardedStrategy:
         """Have `said` answer; where the last call was slow in a thread of its own, so that the event loop goes on."""
         if self.is_quick and self.ask_now(question):
             return
-        assert self.strategy is not None, "one that could not be loaded is quick: it says nothing"
+        assert self.strategy is not None, "a strategy that failed to load is handled by ask_now"
         times: list[int] = []
         said, fault = None, ""
         try:
@@ -337,7 +337,7 @@ class GuardedStrategy:
         if self._thread.is_busy:
             line = self._thread.line(self._source)
             self._thread.interrupt()  # perhaps it caught the last one
-            raise StrategyError(sentence(self._source, line, "is still at an earlier step"))
+            raise StrategyError(sentence(self._source, line, "is still computing an earlier step"))
         if not self._thread.is_alive():
             self._thread.start()
         loop = asyncio.get_running_loop()
@@ -400,7 +400,7 @@ class GuardedStrategy:
         self._fault = fault
         if tell and fault not in self._told and len(self._told) < LINES_TOLD:
             self._told.add(fault)
-            self._event(Severity.ERROR, f"{fault}; it says nothing at such steps, and positions stay as they are")
+            self._event(Severity.ERROR, f"{fault}; it gives no signals at such steps, and positions are unchanged")
 
     def _pass_on_prints(self, *, tell: bool) -> None:
         text = self._thread.printed.getvalue()

@@ -25,7 +25,7 @@ from net.bounded import MIB, LimitError, read_bytes
 
 FILE_BYTES_MAX: Final = 4 * MIB
 FAULT_CHARACTERS_MAX: Final = 300
-AHEAD: Final = "; the last column is the present step, nothing of the future is there"
+AHEAD: Final = "; the last column is the current step, future prices are not available"
 
 Described = TypeVar("Described", Switch, Parameter[Any])
 
@@ -70,7 +70,9 @@ def _class_in(module: types.ModuleType, source: StrategySource) -> type[Strategy
     if source.class_name:
         found = getattr(module, source.class_name, None)
         if not (isinstance(found, type) and issubclass(found, Strategy)):
-            raise StrategyError(f"{source.name}: {source.class_name} is no class that inherits from tradetui.Strategy")
+            raise StrategyError(
+                f"{source.name}: {source.class_name} is not a class that inherits from tradetui.Strategy"
+            )
         return found
     classes = [each for each in vars(module).values() if isinstance(each, type) and issubclass(each, Strategy)]
     own = [each for each in classes if each.__module__ == module.__name__]
@@ -134,7 +136,9 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
             if isinstance(value := getattr(strategy, name), str):
                 raise ConfigError(f"--strategy: {source.name}: {name} must be a tuple, such as ({value!r},)")
         if unknown := set(strategy.needs) - set(NEEDS):
-            raise ConfigError(f"--strategy: {source.name} needs {', '.join(unknown)}; can be of {', '.join(NEEDS)}")
+            raise ConfigError(
+                f"--strategy: {source.name} needs {', '.join(unknown)}; allowed values: {', '.join(NEEDS)}"
+            )
     if switches > len(SWITCH_OF_KEY):
         raise ConfigError(f"--strategy: {switches} switches in all; there are keys for {len(SWITCH_OF_KEY)}")
     if agents > AGENTS_MAX:
@@ -142,7 +146,7 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
     for name, value in parse_parameters(parameters).items():
         if name not in known:
             there = f"there are {', '.join(known)}" if known else "there are none"
-            raise ConfigError(f"strategy_parameters: no parameter is called {name}; {there}")
+            raise ConfigError(f"strategy_parameters: unknown parameter {name}; {there}")
         try:
             known[name].checked(value)
         except ValueError as error:
@@ -168,7 +172,7 @@ def told(source: StrategySource, error: BaseException) -> str:
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if is_of(source, frame.filename)]
     line = error.lineno if isinstance(error, SyntaxError) else lines[-1] if lines else None
     if isinstance(error, ModuleNotFoundError):
-        what = f"there is no module {error.name!r} here: install it, or leave it out"
+        what = f"module {error.name!r} is not installed: install it, or remove the import"
     elif isinstance(error, SyntaxError):
         what = f"{type(error).__name__}: {error.msg}"
     else:

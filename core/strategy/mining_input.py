@@ -45,7 +45,7 @@ def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.fl
     found = partitions_of(source, reading)
     if digest and found.digest != digest:
         raise ValueError(
-            f"{source} is another recording on {os.uname().nodename} than where mining was started: give every machine"
+            f"{source} on {os.uname().nodename} differs from the recording that mining started with: give every machine"
             " the same file"
         )
     return found.closes
@@ -113,7 +113,7 @@ def _root() -> Path:
         reason = "permission denied"
     except OSError as error:
         reason = error.strerror or type(error).__name__
-    warnings.warn(f"{root} cannot be written ({reason}): this process makes partitions of its own", stacklevel=2)
+    warnings.warn(f"{root} cannot be written ({reason}): this process builds its own partitions", stacklevel=2)
     return Path(_private_folder().name)
 
 

@@ -73,7 +73,7 @@ def read_arrays(path: Path) -> dict[str, NDArray[Any]]:
 def _header(archive: zipfile.ZipFile, name: str) -> tuple[tuple[int, ...], np.dtype[Any]]:
     member = archive.getinfo(f"{name}.npy")
     if member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
-        raise zipfile.BadZipFile("zipfile unpacks other methods without a limit, and numpy never writes them")
+        raise zipfile.BadZipFile("unsupported compression method")
     with archive.open(member) as file:
         head = io.BytesIO(file.read(_HEADER_BYTES_MAX))
     read = npy.read_array_header_1_0 if npy.read_magic(head) == (1, 0) else npy.read_array_header_2_0
@@ -111,7 +111,7 @@ def _check_headers(path: Path, headers: dict[str, tuple[tuple[int, ...], np.dtyp
 
 
 def _refusal(path: Path, name: str) -> _RefusalError:
-    cause = f"is damaged: its arrays do not belong together ({name} has the wrong shape, type or values)"
+    cause = f"is damaged: its arrays are inconsistent ({name} has the wrong shape, type or values)"
     if name == "patterns":
         cause = "holds no usable patterns"
     return _RefusalError(f"{path} {cause}; create it again with tradetui mine")

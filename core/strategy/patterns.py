@@ -100,7 +100,7 @@ def mined_library(path: Path, length: int) -> PatternLibrary:
     patterns, horizon = arrays["patterns"], int(arrays["horizon"].item())
     if patterns.shape[1] != length or horizon != 1:
         raise ValueError(
-            f"{path} has patterns of {patterns.shape[1]} steps and returns after {horizon}; trading wants"
+            f"{path} has patterns of {patterns.shape[1]} steps and returns after {horizon}; trading needs"
             f" {length} (window_steps) and 1: mine with --window {length} --horizon 1, or set window_steps"
         )
     for array in arrays.values():
@@ -132,7 +132,7 @@ def hindsight(library: PatternLibrary, data: MarketData) -> str:
     dates = [str(np.datetime64(int(ns), "ns").astype("datetime64[s]")) for ns in (first_ns, last_ns)]
     raise ValueError(
         f"the patterns were mined from {dates[0]} to {dates[1]}, a time that {data.spec.name} trades, with {shared[0]}"
-        " in both: the returns of its own future. Mine the recording that is traded (its first 40 % alone is read), or"
+        " in both: that is look-ahead bias. Mine the recording that is traded (only its first 40 % is read), or"
         " one that ends before"
     )
 

@@ -144,7 +144,7 @@ class Trader:
         from kernels.gpu import available, library_distances_gpu
 
         if not available():
-            self._event(Severity.WARNING, "gpu is set and there is no CUDA device: running on the processor")
+            self._event(Severity.WARNING, "gpu is set and there is no CUDA device: running on the CPU")
             return False
         library_distances_gpu(self._patterns[:1], self._patterns[:1], self._settings.band_steps)
         self._captions += (GPU_CAPTION,)

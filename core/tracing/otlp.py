@@ -335,4 +335,4 @@ def left_out(answer: bytes) -> str:
         return ""
     if not partial.rejected_spans and not partial.error_message:
         return ""
-    return f"{partial.rejected_spans} left out: {partial.error_message or 'no reason given'}"
+    return f"{partial.rejected_spans} rejected: {partial.error_message or 'no reason given'}"

@@ -142,13 +142,13 @@ class Verifier:
         # The quorum is enough: signatures past it stay unverified.
         for node, signature in zip(signers[: self.quorum], certificate.signatures, strict=False):
             if verified.get(node) != signature and not self.verifies(node, message, signature):
-                raise WrongSignature(f"entry {certificate.index}: the signature of node {node} does not fit")
+                raise WrongSignature(f"entry {certificate.index}: the signature of node {node} is invalid")
 
     def check_word(self, certificate: Certificate) -> None:
         """Raise `CertificateError` unless one node, the Raft leader, signed the statement of `certificate`."""
         if len(certificate.signers) != 1:
             raise TooFewSigners(
-                f"entry {certificate.index}: {len(certificate.signers)} signers, the leader's word is 1"
+                f"entry {certificate.index}: {len(certificate.signers)} signers, expected only the leader"
             )
         self._check_signers(certificate)
         message = leader_word_bytes(
@@ -156,7 +156,7 @@ class Verifier:
         )
         if not self.verifies(certificate.signers[0], message, certificate.signatures[0]):
             raise WrongSignature(
-                f"entry {certificate.index}: the signature of leader {certificate.signers[0]} does not fit"
+                f"entry {certificate.index}: the signature of leader {certificate.signers[0]} is invalid"
             )
 
     def _check_signers(self, certificate: Certificate) -> None:
@@ -183,7 +183,7 @@ def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifie
     the log (a witnessed entry of AUTO still wrapped); `verify_committed` unwraps.
     """
     if certificate.index != entry.index or entry_digest(certificate.parent, entry) != certificate.digest:
-        raise WrongDigest(f"the certificate of index {certificate.index} is not about this entry {entry.index}")
+        raise WrongDigest(f"the certificate of index {certificate.index} does not match entry {entry.index}")
     if certificate.phase not in DECIDING:
         raise WrongMode(f"entry {entry.index}: a {certificate.phase.name} certificate proves no commit")
     if certificate.mode is Mode.BFT:
@@ -218,7 +218,7 @@ def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> No
         raise WrongMode(f"entry {entry.index}: the witness is a {witness.mode.name} {witness.phase.name} certificate")
     block = Entry(witness.index, witness.term, entry.kind, entry.payload)
     if entry_digest(witness.parent, block) != witness.digest:
-        raise WrongDigest(f"entry {entry.index}: the witness is about another payload")
+        raise WrongDigest(f"entry {entry.index}: the witness is for a different payload")
     verifier.check_quorum(witness)
 
 

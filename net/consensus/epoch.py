@@ -133,7 +133,7 @@ def sign_switch(epoch: Epoch, mode: Mode, author: int, sign: Callable[[bytes], b
 def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
     """The payload of a SWITCH entry. Raises `SwitchError` for an order that has no form there."""
     if not 0 <= order.author < 1 << 16 or len(order.signature) != _SIGNATURE_BYTES:
-        raise SwitchError(f"author {order.author}, {len(order.signature)} bytes of signature: no order to switch")
+        raise SwitchError(f"author {order.author}, {len(order.signature)} bytes of signature: invalid switch order")
     hint = _NO_HINT if leader_hint is None else leader_hint
     return _PAYLOAD.pack(VERSION, hint, order.mode, order.author, order.signature)
 
@@ -141,10 +141,10 @@ def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
 def decode_switch(payload: bytes) -> tuple[SwitchOrder, int | None]:
     """The order and the leader hint; the signature is not checked. Raises `SwitchError` for other bytes."""
     if len(payload) != _PAYLOAD.size:
-        raise SwitchError(f"{len(payload)} bytes are no switch that an operator signed")
+        raise SwitchError(f"invalid signed switch ({len(payload)} bytes)")
     version, hint, mode, author, signature = _PAYLOAD.unpack(payload)
     if version != VERSION or mode not in Mode.__members__.values():
-        raise SwitchError(f"a switch of version {version} to mode {mode}")
+        raise SwitchError(f"unsupported switch: version {version}, mode {mode}")
     return SwitchOrder(Mode(mode), author, signature), None if hint == _NO_HINT else hint
 
 
@@ -244,16 +244,16 @@ def decode_change(payload: bytes) -> MembershipChange:
         version, *rest = msgpack.unpackb(payload, use_list=False)
         members, hint, author, signature, rules = rest if version == 2 else (*rest, None)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise MembershipError(f"{len(payload)} bytes are no change of membership: {error}") from error
+        raise MembershipError(f"invalid membership change ({len(payload)} bytes): {error}") from error
     fields = ((version, int), (members, bytes), (author, int), (signature, bytes), (0 if hint is None else hint, int))
     # Exact types: 1.0 and True equal 1, would pass for a voter's id, and fail where the signed bytes are packed.
     if any(type(value) is not kind for value, kind in fields) or version not in (1, 2):
-        raise MembershipError("a change of membership of another version or form")
+        raise MembershipError("unsupported version or format of a membership change")
     if version == 2 and (type(rules) is not int or not FIRST_RULES < rules <= _RULES_MAX):
         raise MembershipError(f"rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
     membership = decode_membership(members)
     if hint is not None and hint not in membership.voters:
-        raise MembershipError(f"node {hint!r:.20} is to lead, and does not vote")
+        raise MembershipError(f"node {hint!r:.20} is named as leader but is not a voter")
     return MembershipChange(membership, hint, author, signature, rules)
 
 
@@ -318,7 +318,7 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
         raise MembershipError(f"the change is not signed by {change.author} for epoch {epoch.number}")
     readmits = change.rules is None and _readmits_only(change.author, epoch.membership, change.membership)
     if change.author not in authorities and not readmits:
-        raise MembershipError(f"node {change.author} may name its own disk and change nothing else")
+        raise MembershipError(f"node {change.author} may only change its own disk identity")
     rules = epoch.rules if change.rules is None else change.rules
     return make_epoch(epoch.number + 1, epoch.mode, index, digest, change.leader_hint, change.membership, rules)
 

@@ -137,7 +137,9 @@ class Cluster(Truth):
             self.now, _, action = heapq.heappop(self._queue)
             self.events += 1
             if self.events > MAX_EVENTS:
-                raise InvariantBroken(f"seed {self.seed}: {MAX_EVENTS} events and no end: messages beget messages")
+                raise InvariantBroken(
+                    f"seed {self.seed}: {MAX_EVENTS} events without finishing: probably a message loop"
+                )
             action()
         self.now = max(self.now, until)
         return stop is not None and stop()

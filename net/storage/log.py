@@ -53,7 +53,7 @@ class LogDamaged(LogError):
 
     def __init__(self, path: Path, offset: int, reason: str) -> None:
         super().__init__(
-            f"{path}: damaged at byte {offset}: {reason}; restore the file or let the node catch up afresh"
+            f"{path}: damaged at byte {offset}: {reason}; restore the file or let the node catch up from its peers"
         )
         self.path = path
         self.offset = offset
@@ -134,7 +134,7 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
         raise LogDamaged(path, offset, f"the {part} of a record fails its checksum")
     batches.update(record.batch for record in _found_in(written))
     if len(batches) > 1:
-        raise LogDamaged(path, offset, "a hole of zeros, and records behind it that were written after a sync")
+        raise LogDamaged(path, offset, "a gap of zeros is followed by records that were written after a sync")
 
 
 def _has_hole(record: bytes, offset: int) -> bool:
@@ -190,7 +190,7 @@ class DurableLog:
 
     def __init__(self, path: Path, durability: Durability = "fdatasync") -> None:
         if durability not in ("fdatasync", "none"):
-            raise ValueError(f"durability is 'fdatasync' or 'none', not {durability!r}")
+            raise ValueError(f"durability must be 'fdatasync' or 'none', not {durability!r}")
         self.path = path
         self.durability: Durability = durability
         self.torn_bytes = 0
@@ -230,7 +230,7 @@ class DurableLog:
         size = os.fstat(self._fd).st_size
         head = os.pread(self._fd, len(MAGIC), 0)
         if head != MAGIC[: len(head)]:
-            raise LogDamaged(self.path, 0, "not a log of this program")
+            raise LogDamaged(self.path, 0, "not a tradetui log")
         if len(head) < len(MAGIC):
             os.ftruncate(self._fd, 0)
             self._write(MAGIC)

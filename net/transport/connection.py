@@ -42,7 +42,7 @@ DATAGRAM_OVERHEAD_BYTES: Final = 64
 PACKETS_PER_KEY: Final = 1 << 22
 """Sent before new keys are asked for. AES-GCM allows twice as many (RFC 9001 §6.6)."""
 
-NO_EXPORTER_YET: Final = "the handshake has not come far enough for an exporter"
+NO_EXPORTER_YET: Final = "keying material cannot be exported before the handshake completes"
 
 _ONE_RTT: Final = tls.Epoch.ONE_RTT
 

@@ -242,7 +242,7 @@ class Endpoint(PeerLinks):
                 link.transmit(self._udp.send if not self._emulates else self._sender(link))
             except Exception as error:
                 # Others wait behind it.
-                self._report(error, "a connection broke as it was to send")
+                self._report(error, "a connection failed while sending")
                 if link.state is not CLOSED:
                     link.close("internal error", refused=link.state is not UP)
                     continue
@@ -276,7 +276,7 @@ class Endpoint(PeerLinks):
                 link.quic.receive_datagram(data, address, self.clock())
             except Exception as error:
                 # A stranger's bytes run through a whole TLS and QUIC stack: whatever breaks there ends that link only.
-                self._report(error, "a received datagram broke its connection")
+                self._report(error, "a connection failed while handling a datagram")
                 link.close("internal error", refused=link.state is not UP)
             self._handle_events(link)
             if not link.rests():

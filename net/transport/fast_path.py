@@ -61,4 +61,4 @@ def qh3_trouble() -> str:
         return f"qh3 is not installed; {install_command('fast')}"
     if installed.startswith(QH3_SERIES):
         return ""
-    return f"qh3 {installed} is not known, only {QH3_SERIES}*; {install_command('fast')}"
+    return f"qh3 {installed} is not supported, only {QH3_SERIES}*; {install_command('fast')}"

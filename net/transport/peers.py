@@ -251,7 +251,7 @@ class PeerLinks:
         try:
             link.handle_events()
         except Exception as error:
-            self._report(error, "an event of a connection broke it")
+            self._report(error, "a connection failed while handling an event")
             link.close("internal error", refused=link.state is not UP)
 
     def _redeem(self, ticket: bytes) -> tuple[tls.SessionTicket, int] | None:

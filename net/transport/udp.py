@@ -241,7 +241,7 @@ def parse_links(text: str) -> LinkModels:
             continue
         found = _PAIR.fullmatch(head.strip())
         if found is None or found[1] == found[2]:
-            raise LinkModelError(f"link {part!r}: {head!r} names no pair of members; write 0-1")
+            raise LinkModelError(f"link {part!r}: {head!r} is not a pair of members, such as 0-1")
         pair = (min(int(found[1]), int(found[2])), max(int(found[1]), int(found[2])))
         if pair in pairs:
             raise LinkModelError(f"link {text!r}: the pair {head} is named twice")
@@ -254,7 +254,7 @@ def _parse_model(text: str) -> LinkModel:
     for part in text.split(","):
         name, _, value = (piece.strip() for piece in part.partition("="))
         if name in values:
-            raise LinkModelError(f"link {text!r}: {name} stands twice")
+            raise LinkModelError(f"link {text!r}: {name} is given twice")
         if name in ("delay", "jitter"):
             found = _TIME.fullmatch(value)
             if found is None or float(found[1]) * _SECONDS[found[2]] > DELAY_S_MAX:

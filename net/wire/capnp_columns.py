@@ -89,7 +89,7 @@ def _field_converter(field: FieldType) -> Check:
 
     def many(values: Any) -> tuple[Any, ...]:
         if len(values) > COUNT_MAX:
-            raise WireError(f"{field.name}: a list of {len(values)} elements; at most {COUNT_MAX} are taken")
+            raise WireError(f"{field.name}: a list of {len(values)} elements; at most {COUNT_MAX} are allowed")
         return tuple([one(value) for value in values])
 
     def nested(value: Any) -> Any:
@@ -143,7 +143,7 @@ def to_columns(message: AppendEntries) -> AppendEntriesColumns:
     """Raises struct.error for a number that does not fit, WireError for too many entries."""
     entries = message.entries
     if len(entries) > COUNT_MAX:
-        raise WireError(f"AppendEntries: {len(entries)} entries; at most {COUNT_MAX} are taken")
+        raise WireError(f"AppendEntries: {len(entries)} entries; at most {COUNT_MAX} are allowed")
     return AppendEntriesColumns(
         *_head(message),
         b"".join([_ROW.pack(entry.index, entry.term, entry.kind, len(entry.payload)) for entry in entries]),
@@ -155,7 +155,7 @@ def from_columns(columns: AppendEntriesColumns) -> AppendEntries:
     """The inverse of `to_columns`. Raises WireError for rows that do not account for every byte of payload."""
     rows, payloads = columns.entries, columns.payloads
     if len(rows) % _ROW.size or len(rows) > COUNT_MAX * _ROW.size:
-        raise WireError(f"AppendEntries: {len(rows)} bytes are no rows of entries")
+        raise WireError(f"AppendEntries: {len(rows)} bytes are not a whole number of entries")
     entries = []
     offset = 0
     for index, term, kind, size in _ROW.iter_unpack(rows):

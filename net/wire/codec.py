@@ -69,7 +69,7 @@ def encode(message: Message, kind: CodecKind) -> bytes:
     """`message` in the codec `kind`, header first. Raises WireError when a value does not fit or it is too long."""
     prefix = _PREFIX.get((kind, type(message)))
     if prefix is None:
-        raise WireError(f"{type(message).__name__} is no message of the wire")
+        raise WireError(f"{type(message).__name__} is not a wire message")
     data = prefix + _CODECS[kind].encode(message)
     if len(data) > MESSAGE_BYTES_MAX:
         raise WireError(f"{type(message).__name__} of {len(data)} bytes is longer than {MESSAGE_BYTES_MAX}")
@@ -79,7 +79,7 @@ def encode(message: Message, kind: CodecKind) -> bytes:
 def decode(data: bytes) -> Message:
     """The message in `data`, whichever codec wrote it. The message owns its bytes. Raises WireError, and only that."""
     if not HEADER_BYTES <= len(data) <= MESSAGE_BYTES_MAX:
-        raise WireError(f"{len(data)} bytes are no message")
+        raise WireError(f"invalid message length: {len(data)} bytes")
     version, codec, number, reserved = data[:HEADER_BYTES]
     if version != VERSION:
         raise WireError(f"wire version {version:#04x} is unknown; this program speaks {VERSION:#04x}")

@@ -54,7 +54,7 @@ def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
 
 def _check_dtype(layout: int, dtype: np.dtype[Any]) -> None:
     if dtype.names is None or dtype.fields is None:
-        raise ValueError(f"layout {layout}: wanted a record dtype with named fields")
+        raise ValueError(f"layout {layout}: expected a record dtype with named fields")
     width = 0
     for name in dtype.names:
         part, offset = dtype.fields[name][:2]
@@ -82,7 +82,7 @@ def check_records(layout: int, size_bytes: int) -> None:
             raise WireError("records without a layout")
         return
     if size_bytes % layout_dtype(layout).itemsize:
-        raise WireError(f"{size_bytes} bytes are no whole number of rows of layout {layout}")
+        raise WireError(f"{size_bytes} bytes are not a whole number of rows of layout {layout}")
 
 
 def rows_as_maps(layout: int, records: bytes) -> list[dict[str, Any]]:
@@ -103,7 +103,7 @@ def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
     dtype = layout_dtype(layout)
     names = dtype.names or ()
     if type(rows) is not list or len(rows) > COUNT_MAX:
-        raise WireError(f"wanted a list of at most {COUNT_MAX} rows")
+        raise WireError(f"expected a list of at most {COUNT_MAX} rows")
     width = len(names)
     try:
         values = [tuple([row[name] for name in names]) for row in rows if len(row) == width]
@@ -123,7 +123,7 @@ def _check_columns(layout: int, dtype: np.dtype[np.void], values: list[tuple[Any
         part = dtype[name]
         if set(map(type, column)) != {_PYTHON_TYPE[part.kind]}:
             raise WireError(
-                f"field {name} of layout {layout} holds a value that is no {_PYTHON_TYPE[part.kind].__name__}"
+                f"field {name} of layout {layout} holds a value that is not of type {_PYTHON_TYPE[part.kind].__name__}"
             )
         if part.kind == "S" and max(map(len, column)) > part.itemsize:
             raise WireError(f"field {name} of layout {layout} holds more than {part.itemsize} bytes")
@@ -146,7 +146,7 @@ def encode_records(array: NDArray[np.void], kind: CodecKind) -> bytes:
     """
     layout = _LAYOUT_OF.get(array.dtype)
     if layout is None or array.ndim != 1:
-        raise WireError("wanted a one-dimensional record array of a registered dtype")
+        raise WireError("expected a one-dimensional record array of a registered dtype")
     if array.nbytes > MESSAGE_BYTES_MAX or (kind is CodecKind.MSGPACK and len(array) > COUNT_MAX):
         raise WireError(f"{len(array)} rows of layout {layout} are too many for one message")
     header = _HEADER.pack(_MAGIC, kind, layout)
@@ -167,12 +167,12 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
     Columns are read in place: the array keeps `data` alive and shares its memory (unaligned). Raises WireError.
     """
     if len(data) < _HEADER.size or len(data) > MESSAGE_BYTES_MAX:
-        raise WireError(f"{len(data)} bytes are no record array")
+        raise WireError(f"{len(data)} bytes are not a record array")
     magic, codec, written = _HEADER.unpack_from(data)
     if magic != _MAGIC or codec not in _CODECS:
-        raise WireError("these bytes are no record array of a known version and codec")
+        raise WireError("not a record array of a known version and codec")
     if written != layout:
-        raise WireError(f"wanted records of layout {layout}, got layout {written}")
+        raise WireError(f"expected records of layout {layout}, got layout {written}")
     dtype = layout_dtype(layout)
     if codec == CodecKind.MSGPACK:
         array = maps_as_array(layout, unpack(data[_HEADER.size :]))
@@ -180,7 +180,7 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
         return array
     start, size = _columns_of(codec, data)
     if size % dtype.itemsize:
-        raise WireError(f"{size} bytes are no whole number of rows of layout {layout}")
+        raise WireError(f"{size} bytes are not a whole number of rows of layout {layout}")
     return np.frombuffer(data, dtype, size // dtype.itemsize, start)
 
 
@@ -197,7 +197,7 @@ def _columns_of(codec: int, data: bytes) -> tuple[int, int]:
             start = _HEADER.size + _BIN.size
             whole, known = start + size, code == 0xC6
     except struct.error as error:
-        raise WireError(f"{len(data)} bytes are no record array") from error
+        raise WireError(f"{len(data)} bytes are not a record array") from error
     if not known or whole != len(data):
         raise WireError("a record array whose frame does not fit its bytes")
     return start, size

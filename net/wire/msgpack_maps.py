@@ -32,7 +32,7 @@ def _from_map(kind: type) -> Check:
 
     def convert(values: Any) -> Any:
         if type(values) is not dict or len(values) != len(steps):
-            raise WireError(f"{kind.__name__}: wanted a map of {len(steps)} fields")
+            raise WireError(f"{kind.__name__}: expected a map of {len(steps)} fields")
         try:
             return kind(*[step(values[name]) for name, step in steps])
         except KeyError as error:

@@ -182,7 +182,7 @@ class RaftCore:
             case ReadIndexReply():
                 self._reads.on_reply(sender, message)
             case _:
-                raise TypeError(f"{type(message).__name__} is no Raft message")
+                raise TypeError(f"{type(message).__name__} is not a Raft message")
         return self._out.take()
 
     def tick(self, now: float) -> list[Effect]:

@@ -305,10 +305,10 @@ class RaftLeader:
         if state.role != "leader":
             raise RuntimeError(f"node {state.node} does not lead term {state.term}")
         if to not in state.peers:
-            raise ValueError(f"leadership goes to another voter, of {state.peers}, not to node {to}")
+            raise ValueError(f"cannot transfer leadership to node {to}: expected one of the voters {state.peers}")
         if self._transfer is not None:
             if self._transfer.to != to:
-                raise RuntimeError(f"leadership is on its way to node {self._transfer.to} already")
+                raise RuntimeError(f"leadership is already being transferred to node {self._transfer.to}")
             return
         self._begun_transfer = Transfer(to, now + self._settings.election_timeout_max_s, [])
         self._send_append(self._progress[to], now, even_if_empty=True)

@@ -118,7 +118,7 @@ def decode_checkpoint(data: bytes) -> Checkpoint:
     except CheckpointError:
         raise
     except (ValueError, TypeError, MembershipError, msgpack.UnpackException, struct.error) as error:
-        raise CheckpointError(f"{len(data)} bytes are no checkpoint: {error}") from error
+        raise CheckpointError(f"invalid checkpoint ({len(data)} bytes): {error}") from error
 
 
 def checkpoint_bytes(index: int, statement: bytes) -> bytes:

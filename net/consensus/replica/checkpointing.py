@@ -63,7 +63,7 @@ class Checkpointing:
         """Where a majority signed what this node holds, it is stable, and the log behind it is cut."""
         certificate, disagree = self._votes.certify(taken, self._log.verifier.verifies)
         for voter in disagree:
-            reason = f"signed another state behind entry {taken.index} than this node"
+            reason = f"signed a different state than this node after entry {taken.index}"
             self._out.append(Evidence(voter, reason, b""))
         if certificate is not None and taken.index > self._log.stable_index:
             self._cut_log(CertifiedCheckpoint(taken, certificate, taken.encode()))

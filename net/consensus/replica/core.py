@@ -409,7 +409,7 @@ class Replica:
         Raises `RuntimeError` where this node does not lead, or a Byzantine epoch runs, `ValueError` for no other voter.
         """
         if self.log.raft is None:
-            raise RuntimeError("in a Byzantine epoch the lead goes with the view, and is not handed over")
+            raise RuntimeError("leadership cannot be transferred in a Byzantine epoch: the view determines the leader")
         self._cores.absorb(self.log.raft.transfer_leadership(to, now), now)
         return self._finish(now)
 

@@ -290,7 +290,7 @@ class ReplicaLog:
         """The durable log that the stable checkpoint allows: it, what was decided above it, what the cores hold."""
         stable, epoch = self.stable, self.running_epoch
         if stable is None:
-            raise RuntimeError("a log is cut behind a stable checkpoint only")
+            raise RuntimeError("the log can only be compacted up to a stable checkpoint")
         warrant = stable.checkpoint.warrant
         records = [
             encode_record(IncarnationRecord(self.incarnation)),

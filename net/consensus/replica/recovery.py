@@ -115,6 +115,6 @@ class Recovery:
 
 def _unsigned(entry: Entry) -> str:
     return (
-        f"no operator signed the {entry.kind.name} of entry {entry.index}, which ended an epoch: a build wrote this "
-        "log that asked for no signature; verify it with that build, and start a new session for this one"
+        f"no operator signed the {entry.kind.name} of entry {entry.index}, which ended an epoch: the log is from a "
+        "build that required no signature; verify it with that build, and start a new session for this one"
     )

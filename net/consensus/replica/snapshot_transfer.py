@@ -39,7 +39,7 @@ def assemble(certificate: CheckpointCertificate, data: bytes) -> CertifiedCheckp
     """The checkpoint in `data`; raises `CheckpointError` where it is not the one that `certificate` signs."""
     checkpoint = decode_checkpoint(data)
     if checkpoint.index != certificate.index or checkpoint.statement != certificate.digest:
-        raise CheckpointError(f"the bytes are not the checkpoint of entry {certificate.index} that was signed")
+        raise CheckpointError(f"the data does not match the signed checkpoint of entry {certificate.index}")
     return CertifiedCheckpoint(checkpoint, certificate, data)
 
 
@@ -114,7 +114,7 @@ class SnapshotReceiver:
         Raises `CheckpointError` where the whole is not what was signed: all of it came from `sender`.
         """
         if not 0 < chunk.total_bytes <= CHECKPOINT_BYTES_MAX:
-            raise CheckpointError(f"a checkpoint of {chunk.total_bytes} bytes; {CHECKPOINT_BYTES_MAX} are the limit")
+            raise CheckpointError(f"a checkpoint of {chunk.total_bytes} bytes; the limit is {CHECKPOINT_BYTES_MAX}")
         self._turn_to(sender, chunk, now)
         if chunk.certificate.index != self.index or chunk.offset != len(self._data) or not chunk.data:
             return None
@@ -140,7 +140,9 @@ class SnapshotReceiver:
             return
         elif certificate.index == self.index:
             if chunk.total_bytes != self._total_bytes:
-                raise CheckpointError(f"one checkpoint of {self._total_bytes} and of {chunk.total_bytes} bytes")
+                raise CheckpointError(
+                    f"chunks disagree on the checkpoint size: {self._total_bytes} and {chunk.total_bytes} bytes"
+                )
             return
         # Who begins a newer one has not begun later because of it, or it could begin for ever.
         self._certificate, self._total_bytes = certificate, chunk.total_bytes

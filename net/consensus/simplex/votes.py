@@ -179,7 +179,7 @@ class Contradiction:
         """
         first, second = self.first, self.second
         if first.voter != second.voter or first.view != second.view:
-            raise EvidenceError("votes of two nodes, or of two views, contradict nothing")
+            raise EvidenceError("votes from different nodes or views do not conflict")
         if not _contradict(first, second):
             raise EvidenceError("an honest node may sign both")
         for vote in (first, second):
@@ -203,7 +203,7 @@ def decode_contradiction(data: bytes) -> Contradiction:
     except EvidenceError:
         raise
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise EvidenceError(f"{len(data)} bytes are no evidence: {error}") from error
+        raise EvidenceError(f"invalid evidence ({len(data)} bytes): {error}") from error
 
 
 def _contradict(first: Vote, second: Vote) -> bool:
