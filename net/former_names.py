@@ -121,7 +121,7 @@ class FormerNames:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """As `importlib.abc.MetaPathFinder`: None for whatever is not in the table."""
+        """Implement `importlib.abc.MetaPathFinder`; return None for names that are not in the table."""
         if name not in self._moved:
             return None
         # `python -m` takes `__file__` and `sys.argv[0]` from the origin.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 else:
 
     def dataclass(cls: Any = None, /, *, frozen: bool = False, eq: bool = True, **options: Any) -> Any:
-        """As `dataclasses.dataclass`, frozen or not: equal, hashed and copied alike."""
+        """Wrap `dataclasses.dataclass`: a frozen class compares, hashes and copies as usual, but is not enforced."""
         return dataclasses.dataclass(cls, eq=eq, unsafe_hash=frozen and eq, **options)
 
 

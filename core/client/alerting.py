@@ -1,4 +1,4 @@
-"""Calls a person to the swarm: hands new alerts to the command or web address of `on_alert`.
+"""Sends new alerts to the command or webhook named by `on_alert`.
 
 The recorder does this: there is one of it, whether monitors are open or not. `AlertWatch` and `Allowance` decide,
 without I/O; `Alerter` sends.
@@ -112,7 +112,7 @@ class Allowance:
         self._last: Alert | None = None
 
     def take(self, found: Sequence[Alert], now_s: float) -> list[Message]:
-        """Those of `found` that may leave now; once there is room again, the last that was left out."""
+        """Return the alerts that the rate limit allows now; once it has room again, also the last suppressed one."""
         messages = []
         for alert in found:
             if self._is_full(now_s):
@@ -207,11 +207,11 @@ class SessionAlerter:
         self._alerter: Alerter | None = None
 
     async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> None:
-        """As `Alerter.look`."""
+        """Pass the snapshot to `Alerter.look`, applying changed alert settings first."""
         try:
             await self._follow_settings()
         except (ConfigError, OSError) as error:
-            self._fail(f"keeping the previous alert settings: {error}")
+            self._fail(f"alerts go on as before: {error}")
         if self._alerter is not None:
             self._alerter.look(snapshot, changed)
 
@@ -229,7 +229,7 @@ class SessionAlerter:
             self._alerter = Alerter(*wanted, self._session.directory.name, self._fail) if settings.on_alert else None
 
     async def close(self) -> None:
-        """As `Alerter.close`."""
+        """Close the current `Alerter`, if there is one."""
         if self._alerter is not None:
             await self._alerter.close()
 

@@ -1,4 +1,4 @@
-"""What a person must know at once, in words; each vanishes by itself when it is over, but for what is proven."""
+"""Alerts that need immediate attention. Each clears when its cause ends, except those about proven misbehaviour."""
 
 from __future__ import annotations
 
@@ -203,6 +203,6 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
             found.append(Alert(Severity.ERROR, text, f"away: {away}"))
         else:
-            text = f"{subject} unreachable: {left} of {total} continue ({needed} needed to agree)"
+            text = f"{subject} unreachable: {left} of {total} go on ({needed} needed to agree)"
             found.append(Alert(Severity.WARNING, text, f"away: {away}"))
     return found

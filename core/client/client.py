@@ -185,7 +185,8 @@ class SwarmClient(SwarmLink):
         second: Toggles,
         tell: Callable[[str], None],
     ) -> tuple[Path, PairDiff]:
-        """As `export_profile`, with the leader's profile under both settings and their difference by function.
+        """Export like `export_profile`, adding the leader's profile under both settings and their difference by
+        function.
 
         `tell` gets a sentence where the swarm does not go back to the toggles that it had.
 
@@ -268,7 +269,7 @@ class SwarmClient(SwarmLink):
         return str(obeyed(reply)["text"])
 
     async def change_parameters(self, values: Mapping[str, float]) -> str:
-        """As `change_limits`, for parameters of the user's own strategy; those not named stay."""
+        """Change parameters of the user's strategy, like `change_limits`. Parameters not named keep their values."""
         if self.read_only:
             raise SessionError(READ_ONLY)
         await self._hear_dates()

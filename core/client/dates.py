@@ -1,9 +1,9 @@
-"""How a monitor dates what an operator signs: behind everything that the swarm has obeyed.
+"""Chooses the timestamp of a change that an operator signs: later than every change the swarm has applied.
 
-The swarm obeys a signed change only where its date is later than that of the last one, so that nobody can repeat an old
-one. This machine's clock alone would lock its operator out once it was set back, or once another operator's was fast.
-So the nodes and the gateway tell the dates that they obeyed last, and what they think the time is. No node can push the
-dates ahead by a lie: a date counts where so many name it or a later one that one of them is honest.
+The swarm applies a signed change only if its timestamp is newer than the previous one, which prevents replay. Using
+only the local clock would lock an operator out if that clock were set back, or if another operator's ran fast. So the
+nodes and the gateway report the last timestamps they applied, and their current time. A lying node cannot push
+timestamps ahead: a timestamp counts only if so many report it, or a later one, that at least one of them is honest.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from core.model.messages import NodeReport
 from net.consensus.membership import byzantine_faults
 
 VOTERS_MIN: Final = 4
-"""Of a Byzantine swarm. Fewer are not believed: the first node that is heard may say that it votes alone."""
+"""Minimum size of a Byzantine swarm. A smaller reported size is ignored: the first node to report may be lying."""
 
 
 class SwarmDates:
@@ -67,7 +67,7 @@ class SwarmDates:
         return latest_first[faults] if len(latest_first) > faults else 0
 
     def _faults(self) -> int:
-        """Of the numbers of voters that nodes name, the one in the middle counts: a liar may make one up."""
+        """Return the number of tolerated faults, from the median reported voter count, since a node may lie."""
         replicas = (report.status.replica for report, _ in self._told.values())
         voters = sorted(len(each.voters) for each in replicas if each is not None)
         middle = voters[len(voters) // 2] if voters else 0

@@ -1,4 +1,4 @@
-"""Keeps the market of a live session as a file, so that last night can be traded again with other settings."""
+"""Saves the prices of a live session to a file, so that they can be traded again with other settings."""
 
 from __future__ import annotations
 

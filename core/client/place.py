@@ -81,7 +81,7 @@ class SwarmPlace(Protocol):
         """Keep a finished experiment."""
 
     def kept_experiments(self) -> list[dict[str, Any]]:
-        """Those that were kept, oldest first. Raises OSError."""
+        """Return the saved experiments, oldest first. Raises OSError."""
 
     def close(self) -> None:
         """Give back what `open` took."""

@@ -65,7 +65,7 @@ class PairDiff:
 
     @property
     def total_us(self) -> tuple[float, float]:
-        """Of the whole loop thread, waiting included, µs a decision."""
+        """Return the total time of the event loop thread in each profile, including waits, in µs per decision."""
         return sum(f.first_us for f in self.functions), sum(f.second_us for f in self.functions)
 
 
@@ -115,7 +115,7 @@ async def _side(swarm: ProfiledSwarm, toggles: Toggles, seconds: float) -> Leade
     while not _settled(swarm.cycles, toggles):
         if time.monotonic() > deadline:
             raise TimeoutError(
-                f"no {SETTLED_CYCLES} cycles under {toggles.label()} within {SETTLE_TIMEOUT_S:g} s; the swarm's answer "
+                f"no {SETTLED_CYCLES} cycles under {toggles.label()} within {SETTLE_TIMEOUT_S:g} s; the swarm's response "
                 f"to the switch: {answer}"
             )
         await asyncio.sleep(0.05)

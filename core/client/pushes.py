@@ -1,4 +1,4 @@
-"""What nodes and gateway have pushed to one monitor, as an immutable snapshot."""
+"""Collects the updates that nodes and the gateway push to a monitor, and builds immutable snapshots from them."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ CYCLES_KEPT = 2_000
 EVENTS_KEPT = 500
 
 ORDERS_KEPT = 200
-"""Of a snapshot."""
+"""Maximum number of orders in a snapshot."""
 ORDERS_KNOWN = 4_000
-"""As many as a gateway tells of anew: charts show what became of them."""
+"""Orders remembered for the charts; as many as the gateway resends to a new monitor."""
 
 STALE_AFTER_S = 1.5
-"""Of pushes two to ten times a second."""
+"""Age after which pushed data is stale; pushes arrive two to ten times per second."""
 
 
 class OrderChanges:
@@ -70,7 +70,7 @@ class OrderChanges:
             self._dropped += 1
 
     def take(self) -> tuple[list[OrderRow], int]:
-        """Those kept, the one that changed first in front, and how many had to go; from here on it is empty."""
+        """Return the buffered orders, earliest change first, and the number dropped; then clear the buffer."""
         taken = list(self._orders.values()), self._dropped
         self._orders.clear()
         self._dropped = 0
@@ -115,7 +115,7 @@ class SwarmNews:
         """The session's; None until they are known."""
         self._dump: tuple[Settings, dict[str, Any]] | None = None
         self.faults: dict[int, Fault] = {}
-        """Those that the session's files name; nodes tell of their own."""
+        """Injected faults listed in the session's files; nodes report their own separately."""
         self.phase = ""
 
     def add_events(self, events: Iterable[EventRow]) -> None:

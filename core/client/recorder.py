@@ -1,5 +1,5 @@
-"""The recorder process: attaches like a monitor, gets news once a second, and writes several seconds at a time.
-Whoever is to be called by an alert is called from here (`core.client.alerting`).
+"""The recorder process: attaches like a monitor, receives updates once per second, and writes several seconds at a
+time. It also sends alerts (`core.client.alerting`).
 
 A write costs nearly the same for one row as for many, and it syncs the disk on which the nodes wait: see
 `MOMENTS_A_WRITE`.
@@ -28,9 +28,9 @@ PUSH_INTERVAL_S = 1.0
 MOMENTS_A_WRITE = 5
 """A recorder that is killed loses as many seconds; nodes and gateway tell its successor what they still keep."""
 CYCLES_KEPT = 4_096
-"""As many as a node tells of anew."""
+"""Cycles remembered; as many as a node resends to a new subscriber."""
 ORDERS_KNOWN = 6_000
-"""More than a gateway tells of anew."""
+"""Orders remembered; more than the gateway resends to a new subscriber."""
 HEARD_ALL_S = 5.0
 """A recorder is ready once every process has told it something, or after this time: one may be away for long. The
 supervisor ends no node before that, so that the last cycles are told to somebody."""
@@ -52,7 +52,7 @@ class Recorder:
         self._bytes_max = bytes_max
         self._cycles = recording.newest_cycles(CYCLES_KEPT)
         self._past_cycle = recording.newest_dropped_cycle()
-        """Up to here a cycle is in the file or had to go."""
+        """Every cycle up to this one is recorded or was deleted to limit the file's size."""
         if len(self._cycles) == CYCLES_KEPT:
             self._past_cycle = max(self._past_cycle, min(self._cycles))
         self._events: frozenset[EventRow] = frozenset()
@@ -104,11 +104,11 @@ class Recorder:
         return 0
 
     def _new_cycles(self, cycles: Sequence[CycleRecord]) -> list[CycleRecord]:
-        """Those not in the file: a former leader's may come behind its successor's."""
+        """Return the cycles not yet recorded. A former leader's cycles may arrive after its successor's."""
         return [record for record in cycles if record.cycle > self._past_cycle and record.cycle not in self._cycles]
 
     def _new_events(self, events: tuple[EventRow, ...]) -> list[EventRow]:
-        """Those neither seen last time nor in the file: whoever attaches is told of the past again."""
+        """Return the events neither seen last time nor recorded. Past events are sent again on every attach."""
         fresh = [event for event in events if event not in self._events]
         self._events = frozenset(events)
         if not fresh:

@@ -46,7 +46,7 @@ ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
 _ENDED_NS = "started_ns + CAST(floor(wall_ms * 1e6) AS BIGINT)"
 
 STORED_FOR_ALL: Final[dict[str, str | bool | int | float | list[str]]] = {"storage_compatibility_version": "v1.4.0"}
-"""Of a connection: the files that it makes can be opened by every DuckDB that pyproject.toml allows."""
+"""DuckDB connection options that keep files readable by every version that pyproject.toml allows."""
 TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "orders": "seen_ns"}
 """Each table with its column of Unix time, ns."""
 
@@ -208,7 +208,7 @@ class SessionRecording:
         self._db.unregister("fresh")
 
     def bytes_on_disk(self) -> int:
-        """Of the file and its log; the log is taken into the file at 16 MB."""
+        """Return the size of the file plus its write-ahead log, which is merged into the file at 16 MB."""
         return sum(path.stat().st_size for path in (self.path, self._beside(WAL)) if path.exists())
 
     def _beside(self, ending: str) -> Path:
@@ -278,7 +278,7 @@ class SessionRecording:
         return min(int(first), int(cycle)), int(last)
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:
-        """Of the state that stood at `since_ns` and of each one after it, in order of time (Unix, ns)."""
+        """Return time (Unix ns) and captions of the state current at `since_ns` and of each later one, in order."""
         found = self._db.execute(
             "SELECT taken_ns, state FROM states WHERE taken_ns >="
             " coalesce((SELECT max(taken_ns) FROM states WHERE taken_ns <= ?), 0) ORDER BY taken_ns",
@@ -287,7 +287,7 @@ class SessionRecording:
         return [(int(taken_ns), tuple(map(mask_text, msgpack.unpackb(state)["captions"]))) for taken_ns, state in found]
 
     def order_states(self, since_ns: int) -> list[tuple[int, str]]:
-        """Of each order seen since then: the market step that decided it, and its last state."""
+        """Return the market step and the last state of each order seen since `since_ns`."""
         return self._db.execute(
             "SELECT any_value(step), arg_max(state, (seen_ns, rowid)) FROM orders WHERE seen_ns >= ?"
             " GROUP BY client_order_id",
@@ -432,7 +432,7 @@ def _number(record: CycleRecord) -> int:
 
 
 def _ended_ns(record: CycleRecord) -> int:
-    """As SQL computes it."""
+    """Return the cycle's end time, rounded the same way as in the SQL queries."""
     return record.started_ns + math.floor(record.wall_ms * 1e6)
 
 

@@ -1,4 +1,4 @@
-"""What became of one order, from its proposal to its last fill, as log and gateway tell monitors.
+"""The history of one order, from proposal to last fill, as the nodes and the gateway report it to monitors.
 
 Prices are in quote currency and quantities in units, not in ticks and lots.
 """
@@ -71,9 +71,9 @@ class OrderHistory:
 
     epoch: int
     index: int
-    """Of the log's entry that decided the order."""
+    """Index of the log entry that decided the order."""
     position: int
-    """Of the decision in that entry."""
+    """Position of the decision within that entry."""
     time_in_force: str
     received_ns: int
     """When the decision reached the gateway."""

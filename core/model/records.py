@@ -124,7 +124,7 @@ class ResultsRow:
     drawdown: float
     """Largest fall of equity from an earlier high."""
     drawdown_fraction: float
-    """Of that high."""
+    """The drawdown as a fraction of the earlier high."""
     closed_trades: int
     winning_trades: int
     """After fees."""
@@ -151,7 +151,7 @@ class StrategyStatus:
     steps: int
     """At which it was asked, since the process started."""
     silent: int
-    """Of these, steps at which it failed and said nothing."""
+    """Number of steps at which the strategy failed and gave no signals."""
     fault: str
     """What it did wrong last, with file and line; empty where it did nothing wrong."""
     printed_lines: int
@@ -203,7 +203,7 @@ class Accusation:
 
     culprit: int
     reason: str
-    """Of the first proof, or of the first suspicion while there is no proof."""
+    """Reason given by the first proof, or by the first suspicion while there is no proof."""
     proven: bool
     """Two signed statements that no honest node signs both; else it is what the accuser alone saw."""
     count: int
@@ -235,7 +235,7 @@ class PeerNews:
     step: int
     applied_index: int
     lessons: int
-    """Of its memory."""
+    """Number of lessons in the node's trade memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,13 +318,13 @@ class NodeStatus:
 
 
 def own_switches(nodes: Sequence[NodeStatus]) -> tuple[OwnSwitch, ...]:
-    """Those of the strategies that the nodes run."""
+    """Return the switches of the strategies that the nodes run."""
     told = (tuple(switch for each in node.strategies for switch in each.switches) for node in nodes)
     return next((switches for switches in told if switches), ())
 
 
 def own_parameters(nodes: Sequence[NodeStatus]) -> tuple[OwnParameter, ...]:
-    """Those of the strategies that the nodes run."""
+    """Return the parameters of the strategies that the nodes run."""
     told = (tuple(parameter for each in node.strategies for parameter in each.parameters) for node in nodes)
     return next((parameters for parameters in told if parameters), ())
 

@@ -85,7 +85,7 @@ class MarketScale:
 
     instruments: tuple[str, ...]
     tick: DecimalScale
-    """Of every instrument, where they share one; else use `ticks`."""
+    """Tick size shared by all instruments. If they differ, use `ticks`."""
     lot: DecimalScale
     quantum: DecimalScale
     quote_asset: str = "USD"

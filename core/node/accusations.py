@@ -1,4 +1,4 @@
-"""What this node holds against others: the evidence that consensus found, kept on disk, one account per culprit."""
+"""Evidence of misbehaviour that consensus found against other nodes, stored on disk with one record per culprit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Coming to agree with the other nodes: the cycle and its leader propose here, and wait for what the log decides."""
+"""The leader's interface to consensus: propose a payload and wait until the log decides it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells monitors how decisions came about: the proposal, what each node thought of it, and why one was denied."""
+"""Explains decisions to monitors: the proposal, each node's opinion, and the reason for a denial."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from net.consensus.replica.history import History
 
 DENIED_KEPT: Final = 100
 DENIED_OF_A_STEP: Final = 20
-"""Of a large market thousands may be denied at once, for the same reason."""
+"""Denied decisions kept per step. In a large market, thousands may be denied at once for the same reason."""
 
 Opinions = Sequence[tuple[int, np.void]]
 """A peer and its row of OPINION_DTYPE, each."""

@@ -1,4 +1,4 @@
-"""The leader's side of order execution: committed decisions go to the gateway, its word comes back.
+"""The leader's side of order execution: sends committed decisions to the gateway and receives its reports.
 
 The toggles decide how much is under way at once and what is waited for:
 parallel orders: up to `in_flight` positions at the venue at once, else one after another;

@@ -1,4 +1,4 @@
-"""Faults that a person asks for by name, to see what the swarm does about them. Off unless a setting names a node."""
+"""Fault injection, to see how the swarm reacts. Off unless a setting names a node."""
 
 from __future__ import annotations
 

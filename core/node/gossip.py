@@ -1,7 +1,7 @@
-"""What a node tells its peers beside the log: that it lives and how far it is, what it holds, what it remembers.
+"""What a node gossips to its peers outside the log: liveness, progress, holdings and the state of its memory.
 
-Nothing here decides anything. The hashes of the replicated state, one every so many entries, let every node see when
-another that applied the same entries came to a different state: that must never be, and is told loudly.
+Nothing here affects decisions. Periodic hashes of the replicated state let each node detect a peer that applied the
+same entries but reached a different state. That must never happen, and is reported prominently.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`/status`, `/metrics` and `/events` of a node, for whoever shows the session's token."""
+"""A node's `/status`, `/metrics` and `/events` routes, which require the session's token."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The prices of a live market in one node: which step it is, whose bars are believed, and what monitors see of it."""
+"""A node's live market prices: the current step, which bars to trust, and the status shown to monitors."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ BARS_ASKED_MAX: Final = 10_000
 ASK_AGAIN_S: Final = 10.0
 """Between questions to the exchange about bars that differ: a leader that lies must not have its peers banned."""
 STEPS_AHEAD_MAX: Final = 2
-"""Of a question, by the exchange's time as this node knows it."""
+"""How far a request may be ahead of the current step, by this node's estimate of the exchange's time."""
 _WANTED: Final = struct.Struct("<Q")  # the first step; the message names the last
 
 
@@ -77,11 +77,11 @@ class LivePrices:
         self._ask_again_s = 0.0
         self._steps_differing = 0
         self._last_differing = -2
-        """Of the steps at which the swarm agreed on other prices than this node's exchange had told it."""
+        """Last step at which the agreed prices differed from those this node received from its exchange."""
         feed.pass_on = self._pass_on
 
     def _pass_on(self, take: Callable[[Bar], None], bar: Bar) -> None:
-        """As a fault on purpose wants it, where one is on."""
+        """Pass `bar` to `take`, applying the injected fault if there is one."""
         fault = self._fault()
         if fault is Fault.WRONG_PRICES:
             first, high, low, close = (round(price * (1 + WRONG_BY)) + 1 for price in bar[:4])

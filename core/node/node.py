@@ -292,7 +292,9 @@ class Node(FormerNodeMethods):
         return with_word(committed, self._node, self._identity.sign)
 
     def _on_disagreement(self, peer: int, index: int) -> None:
-        self._event(Severity.ERROR, f"node {peer} has a different state than this node after entry {index}")
+        self._event(
+            Severity.ERROR, f"node {peer} has diverged: it holds another state than this node after entry {index}"
+        )
 
     def _on_cycle(self, record: CycleRecord) -> None:
         """Publish a cycle, unless the profiler slowed it."""
@@ -318,7 +320,7 @@ class Node(FormerNodeMethods):
         )
         if self._lost_disk:
             self._event(
-                Severity.WARNING, "the log is missing: this node votes again once the others have admitted its new disk"
+                Severity.WARNING, "the log is gone: this node votes again once the others have admitted its new disk"
             )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
@@ -336,7 +338,7 @@ class Node(FormerNodeMethods):
                 self._spawn(self._follow_books())
 
     async def _follow_books(self) -> None:
-        """Those of a live market, for a strategy that reads them."""
+        """Follow the order books of a live market, for a strategy that reads them."""
         market = live_market(self._session)
         source = source_for(market, Pause(self._session.pause_file))
 

@@ -1,4 +1,4 @@
-"""What a node does as its replica decides: apply, keep, lead, and tell the gateway."""
+"""A node's reactions to its replica: apply and store decided entries, take over as leader, and notify the gateway."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""What operators may ask of a node, who of them may, and its answers.
+"""Handles and authorises operators' requests to a node.
 
-Operators change a running swarm, one in control at a time; observers look on. Every node decides by itself what it
-obeys, from the roster and from what operators told it over their own proven links: a monitor that was tampered with
-gains nothing. The latest claim to control wins, so that nodes which heard claims in different orders agree; a claim
-ends with the claimant's link to the node or by its own word. While nobody is in control every operator may act. The
-kill switch, changes of membership, of the limits and of a strategy's parameters are signed by the operator and need no
-control; changes of the toggles are signed and need it, as two who press keys undo each other's.
+Operators change a running swarm, with one in control at a time; observers are read-only. Each node authorises requests
+itself, from the roster and from the claims that operators sent over authenticated links, so a tampered monitor gains
+nothing. The latest claim to control wins, so nodes that received claims in different orders agree. A claim ends when
+the claimant releases it or its link to the node closes. While nobody is in control, every operator may act. The kill
+switch and changes of membership, limits and strategy parameters are signed by the operator and do not require control.
+Toggle changes are signed and do require it, because two operators would undo each other's key presses.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class OpinionKind(IntEnum):
     REQUEST = 1
     ANSWER = 2
     BARS_WANTED = 3
-    """Of a leader without its own bars of a live market; see `core.node.live_prices`."""
+    """Request from a leader that lacks its own bars of a live market; see `core.node.live_prices`."""
     BARS = 4
 
 

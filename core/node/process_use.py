@@ -1,4 +1,4 @@
-"""What this process holds and has used, for monitors that ask."""
+"""Resource usage of this process, reported to monitors on request."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from core.runtime.process_care import resident_bytes
 
 
 def process_use() -> ProcessUse:
-    """As of now."""
+    """Return this process's current resource usage."""
     try:
         memory_bytes = resident_bytes()
     except OSError:  # a sandbox may hide it

@@ -163,7 +163,7 @@ class NodeReporter:
     denials: Counter[int]
     """How often each `Veto` denied a decision."""
     prices: LivePrices | None = None
-    """Of a live market."""
+    """The node's live prices; None for a recorded market."""
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         """The state now, around these events."""

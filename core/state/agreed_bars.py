@@ -1,4 +1,4 @@
-"""The prices of a live market that the swarm has agreed on: what a node that was away believes of the past."""
+"""Live market prices that the swarm has agreed on. A node that was offline uses them to fill its history."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class AgreedBars:
         step.bars[fresh["instrument"]] = np.stack([fresh[name] for name in BAR_VALUES], axis=1)
 
     def rows(self, steps: int = BARS_KEPT) -> NDArray[np.void]:
-        """Those of the newest `steps`, BAR_DTYPE, oldest first."""
+        """Return the bars of the newest `steps` steps as BAR_DTYPE rows, oldest first."""
         found = []
         for step in list(self._steps)[-steps:]:
             instruments = np.flatnonzero(step.bars[:, 0] != _UNKNOWN)

@@ -97,7 +97,7 @@ class PayloadKind(IntEnum):
     DECISIONS = 1
     REPORTS = 2
     UNSIGNED_TOGGLES = 3
-    """Of older builds; it changes nothing any more."""
+    """Written by older builds; now ignored."""
     TRADING = 4
     LIMITS = 5
     TOGGLES = 6

@@ -1,4 +1,4 @@
-"""What the swarm may do at most: limits, the veto check, and the router of critical decisions.
+"""The swarm's trading limits, the veto check, and the routing of critical decisions.
 
 Whoever proposes, judges, votes, applies a decision or sends an order calls `check` with the marks that it has. At the
 vote it must give the same answer on every honest node. It is integer arithmetic over the replicated portfolio and the

@@ -1,4 +1,4 @@
-"""The replicated state machine: what every node makes of the log, deterministically.
+"""The replicated state machine, which every node derives deterministically from the log.
 
 Two nodes that applied the same entries hold the same state and the same hash. A decision is accepted or denied here and
 nowhere else: by the vetoes of the signed opinions it carries, by the limits against the replicated portfolio, and by
@@ -88,7 +88,7 @@ class SwarmState:
     limits: Limits
     portfolio: Portfolio
     toggles: Toggles
-    """As they hold. Their consensus is that of the running epoch: it becomes another one with the SWITCH entry."""
+    """The toggles in force. Their consensus mode is the running epoch's, and changes with the SWITCH entry."""
     gateway_key: bytes
     """The gateway's 32-byte Ed25519 public key; it signs execution reports."""
     trading_keys: dict[int, bytes] = field(default_factory=dict)
@@ -103,11 +103,11 @@ class SwarmState:
     limits_signed_ns: int = 0
     """When the last change of the limits was signed; an older one changes nothing."""
     limits_change: LimitsChange | None = None
-    """As `trading_change`."""
+    """The last applied change of the limits, with its signature, as proof for processes that do not read the log."""
     toggles_signed_ns: int = 0
     """When the last change of the toggles was signed; an older one changes nothing."""
     parameters: dict[str, float] = field(default_factory=dict)
-    """Of the user's own strategy, by name, as the settings and then operators set them. Others have their defaults."""
+    """Parameters of the user's strategy by name, from the settings and then operators. Others have their defaults."""
     parameters_signed_ns: int = 0
     """When the last change of the parameters was signed; an older one changes nothing."""
     switch_order: SwitchOrder | None = None
@@ -128,7 +128,7 @@ class SwarmState:
     live_bars: AgreedBars | None = field(init=False)
     """None where the market is recorded."""
     cycles_decided: int = 0
-    """Of a live market: steps at which every instrument was decided."""
+    """Number of live market steps at which every instrument was decided."""
     recent: RecentExposure = field(init=False)
     """What the limits were checked against behind each of the last entries."""
     chain: bytes = b"\0" * 32

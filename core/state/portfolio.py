@@ -61,14 +61,14 @@ class ClosedTrade:
 
     instrument: int
     side: int
-    """Of the position: +1 was long."""
+    """Side of the closed position: +1 long, -1 short."""
     quantity: int
     opened_step: int
     closed_step: int
     entry_value: int
     exit_value: int
     fees: int
-    """Of both ends."""
+    """Entry and exit fees together."""
     profit: int
     """Realised, after fees."""
     opening_order: str

@@ -1,4 +1,4 @@
-"""The limits and what they are checked against, as it stood behind each of the last entries of the log.
+"""The limits and the exposure they are checked against, after each of the most recent log entries.
 
 At a Byzantine vote a replica must judge a proposal on the very state that its leader judged it on, or honest replicas
 would split. So the leader names the index of that state, and every node keeps the few arrays that the check reads.

@@ -1,11 +1,11 @@
-"""An operator's signed word that changes the toggles of a running swarm; the log makes it everybody's.
+"""Signed changes to a running swarm's toggles, limits, strategy parameters and trading state, replicated by the log.
 
-A change counts where its date is later than that of the last one that counted, so none can be repeated. Whoever signs
-dates it behind all that the swarm has obeyed (`core.client.dates`), whatever this machine's clock says.
+A change applies only if its timestamp is newer than that of the last applied one, so none can be replayed. The signer
+picks a timestamp later than everything the swarm has applied (`core.client.dates`), whatever the local clock says.
 
-Where the change names another consensus mode than the one that runs, it brings the operator's order to switch
-(`net.consensus.epoch`), signed for the epoch that runs: the log keeps it until that epoch ends, so whoever leads can
-carry it out, and nobody without it.
+A toggle change that names a different consensus mode includes the operator's switch order (`net.consensus.epoch`),
+signed for the running epoch. The log keeps the order until that epoch ends, so any leader can carry it out, and no
+leader can switch without it.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ToggleChange:
 
     toggles: Toggles
     switch: SwitchOrder | None
-    """Of the mode that `toggles` name; None where that mode ran already as this was signed."""
+    """Order to switch to the mode in `toggles`; None if that mode was already running at signing."""
     signed_ns: int
     """Unix time, or later: behind every change that the signer knew of; a later change wins."""
     signer: int
@@ -95,7 +95,7 @@ def decode_toggles(data: bytes) -> ToggleChange:
     if encode_toggles(change) != data:
         raise ValueError("a change of the toggles is not canonically encoded")
     if order is not None and order.mode is not MODE_OF[change.toggles.consensus]:
-        raise ValueError(f"the toggles name {change.toggles.consensus}, the order to switch {order.mode.name}")
+        raise ValueError(f"the toggles name {change.toggles.consensus}, but the switch order {order.mode.name}")
     return change
 
 
@@ -132,7 +132,7 @@ class LimitsChange:
 
     limits: Limits
     signed_ns: int
-    """As that of a `ToggleChange`."""
+    """Timestamp of the signature; see `ToggleChange.signed_ns`."""
     signer: int
     """Roster id of an operator."""
     signature: bytes
@@ -190,7 +190,7 @@ class ParametersChange:
     values: tuple[tuple[str, float], ...]
     """By name, in its order. Which names and values mean anything, the strategy says."""
     signed_ns: int
-    """As that of a `ToggleChange`."""
+    """Timestamp of the signature; see `ToggleChange.signed_ns`."""
     signer: int
     """Roster id of an operator."""
     signature: bytes
@@ -264,7 +264,7 @@ class TradingChange:
 
     state: TradingState
     pressed_ns: int
-    """As `signed_ns` of a `ToggleChange`."""
+    """Timestamp of the signature; see `ToggleChange.signed_ns`."""
     signer: int
     """Roster id of an operator, or of the gateway."""
     reason: str

@@ -1,4 +1,4 @@
-"""What a replica asks of an entry before it votes for it: a function of the entry and of the state behind one index."""
+"""Validates an entry before a replica votes for it, using only the entry and the state after one log index."""
 
 from __future__ import annotations
 

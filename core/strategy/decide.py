@@ -23,7 +23,7 @@ _HEADROOM: Final = 0.95
 @dataclass(frozen=True, slots=True)
 class DecisionConfig:
     base_weights: tuple[float, ...] = (0.25, 0.25, 0.10, 0.10, 0.20, 0.10)
-    """Of the agents in the order of `AGENTS`, before memory multiplies them."""
+    """Agent weights in the order of `AGENTS`, before the memory's multipliers are applied."""
     full_signal: float = 0.45
     """Weighted vote at which a position has its full size."""
     gross_max: float = 1.5

@@ -1,4 +1,4 @@
-"""The strategies that trade in one node, the user's own or else the built-in agents, and what they say together."""
+"""The strategies that trade in one node (the user's, or else the built-in agents) and their combined signals."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Ensemble:
 
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
-        """Of the user's own."""
+        """Return the status of the user's strategies."""
         told = tuple(member.status for member in self._members)
         weights = [OwnParameter(name, value, WEIGHT.low, WEIGHT.high) for name, value in self._weights.items()]
         if not weights:
@@ -116,7 +116,7 @@ class Ensemble:
         return self._together(question)
 
     def ask_now(self, question: Question) -> Said | None:
-        """As `ask`, on the event loop; None where one of them needs longer, and `ask` is to be awaited."""
+        """Run `ask` directly on the event loop. Return None if a strategy needs longer; then await `ask`."""
         if self.is_quick and all(member.ask_now(question) for member in self._members):
             return self._together(question)
         return None

@@ -1,8 +1,9 @@
-"""One strategy in one node, guarded against whatever is wrong with it.
+"""Runs one strategy in one node and isolates the node from its failures.
 
-It may raise, return nonsense, never return, print or import what is missing: then it says nothing at that step, and
-the node goes on with its heartbeats and its log. So it runs in a thread of its own; one that is quick runs on the event
-loop, as waking a thread and being woken by it can take a busy machine many times as long as the strategy itself.
+A strategy may raise, return invalid values, hang, print or import a missing module. After a failure it gives no signals
+at that step, and the node continues its heartbeats and its log. It therefore runs in its own thread. A fast strategy
+runs on the event loop instead, because on a busy machine the thread switches can take many times as long as the
+strategy.
 """
 
 from __future__ import annotations
@@ -54,11 +55,11 @@ ALARM_S: Final = 0.05
 WAITS_S: Final = ALARM_S / 2
 """A call that took so long, whatever its processor time, waited."""
 PRINTED_BYTES_MAX: Final = 1_000_000
-"""Of what it prints, so much goes to the node's log."""
+"""Maximum amount of a strategy's printed output that goes to the node's log."""
 PARTS_MAX: Final = 1_000
 """Timed parts of one call; what a strategy times beyond them is in its own time."""
 LINES_TOLD: Final = 10
-"""Of what it prints, so many lines stand in the event log."""
+"""Maximum number of a strategy's printed lines shown in the event log."""
 
 TimedPart: TypeAlias = tuple[str, int, int]
 """Name, start and end, ns of `time.perf_counter_ns`."""
@@ -196,7 +197,7 @@ class GuardedStrategy:
         self._parameters: dict[str, Parameter[Any]] = {}
         """By name as the log has it."""
         self._values: dict[str, float] = {}
-        """Of these, as the last step had them."""
+        """Parameter values used at the last step."""
         self._fault = ""
         self._is_quick = True
         self._told: set[str] = set()

@@ -1,4 +1,4 @@
-"""Loads a strategy, the user's own or a built-in one, and says in a sentence what is wrong with its code."""
+"""Loads a user's or built-in strategy, and describes errors in its code in one sentence."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a strategy sees of a recording: copies, up to and with one step."""
+"""A strategy's view of a recording: copies of the data up to and including one step."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from core.strategy.patterns import PatternForecast
 from core.strategy.tradetui import Bars, Market
 
 Levels: TypeAlias = tuple[ArrayLike, ArrayLike]
-"""Of an order book: bids and asks, best first, each level a price and a quantity."""
+"""An order book's bids and asks, best first; each level is a price and a quantity."""
 
 
 class BarHistory:
@@ -75,7 +75,7 @@ def market_at(
 
 
 def _in_units(levels: Levels, spec: MarketSpec, instrument: int) -> Levels:
-    """Of ticks and lots the quote currency and units."""
+    """Convert levels from ticks and lots to quote currency and units."""
     units = spec.tick_sizes[instrument], spec.lot_sizes[instrument]
     bids, asks = (np.asarray(side, np.float64).reshape(-1, 2) * units for side in levels)
     return bids, asks

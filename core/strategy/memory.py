@@ -183,7 +183,7 @@ class ReasoningBank:
         return self._victims.pop()
 
     def _worth_least(self, taken: set[int]) -> list[int]:
-        """Of the older half, the lessons with the least said (outcome) and the least used, worst last."""
+        """Return eviction candidates from the older half: smallest outcome and fewest uses, least valuable last."""
         older = np.argsort(self._serial[: self._count], kind="stable")[: self._count // 2]
         older = older[~np.isin(older, list(taken))]
         worth = np.abs(self._outcome[older]) * (1.0 + self._hits[older])

@@ -1,4 +1,4 @@
-"""Mining a pattern library from history: k-medoids under DTW, forward returns, and an honest look out of sample.
+"""Mines a pattern library from history: k-medoids under DTW, forward returns, and an out-of-sample test.
 
 Only the part of a recording that belongs to the library is read (see `core.strategy.patterns`), and only its first 70 %
 makes patterns; the rest, with no row in common, judges them. Clusters by Voronoi iteration (Park and Jun 2009, A simple
@@ -66,7 +66,7 @@ class MiningSettings:
         return max(1, int(self.window * self.band_fraction))
 
     def key(self) -> str:
-        """Of the settings and the recording's numbers."""
+        """Return a digest of the settings and the recording's data."""
         settings = asdict(self)
         if not self.reading:
             # as before there was such a choice, for work that was stopped then
@@ -300,7 +300,7 @@ def save_library(path: Path, settings: MiningSettings, library: MinedLibrary) ->
 # Which cluster each candidate belongs to, on disk: a file a task, read a part at a time.
 
 MEMBERS_MAX: Final = 256
-"""Of a larger cluster so many members, evenly spaced in its order, choose the medoid."""
+"""Maximum number of members used to choose a medoid; a larger cluster is sampled evenly."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,7 @@ def _make(source: str, reading: str, folder: Path) -> None:
 
 
 def _key(source: str, reading: str) -> str:
-    """Of the source as it is now."""
+    """Return a cache key for the source's current state and reading options."""
     digest = hashlib.sha256(f"{_FORMAT} {version('tradetui')} {source} {reading}".encode())
     path = Path(source).expanduser()
     if source not in SHIPPED_MARKETS and path.exists():

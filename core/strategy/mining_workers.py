@@ -1,4 +1,4 @@
-"""Who runs mining's tasks: processes of this machine, or a Dask cluster. Either may lose workers and goes on."""
+"""Runs mining tasks in local processes or on a Dask cluster. Both survive the loss of workers."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Candidates:
     stride: int
     instruments: int
     digest: str = ""
-    """Of the recording (`core.strategy.mining_input.closes_of`)."""
+    """Digest of the recording (`core.strategy.mining_input.closes_of`)."""
     reading: str = ""
 
     @property

@@ -45,7 +45,7 @@ class PatternLibrary:
     """[count], the row of the recording with the window's last close."""
     horizon: int
     symbols: tuple[str, ...] = ()
-    """Of the recording that a mined library is of."""
+    """Symbols of the recording that the library was mined from."""
     span_ns: tuple[int, int] | None = None
     """Unix time of the first and of the last row that a mined library was read from; None where nobody knows."""
 

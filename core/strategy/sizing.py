@@ -31,7 +31,7 @@ class RiskConfig:
 
 @dataclass(frozen=True, slots=True)
 class ValueAtRisk:
-    """Of one set of weights, fractions of equity, one step ahead; losses are positive."""
+    """One-step value at risk for one set of weights, as fractions of equity; losses are positive."""
 
     historical: float
     historical_shortfall: float
@@ -61,7 +61,7 @@ class NotionalExposure:
     gross: int
     net: int
     gross_fraction: float
-    """Of equity; 0 when there is no equity."""
+    """Gross exposure as a fraction of equity; 0 when there is no equity."""
     room: int
     """What the hard gross limit still allows."""
     position_room: NDArray[np.int64]

@@ -58,7 +58,7 @@ from kernels.readiness import is_compiled, postponed
 PYTHON_CHUNK = 50
 """Patterns between two looks at the event loop: plain Python DTW must not starve the heartbeats."""
 CELLS_AT_ONCE = 40_000_000
-"""Of warping matrices: with more of them at a stretch a node would answer nobody for too long."""
+"""Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
 DISTANCES_AT_ONCE = 8_000_000
 """12 bytes each while the nearest are chosen: 500 instruments and a million patterns would take 6 GB at once."""
 NEIGHBOURS_REMEMBERED = 8
@@ -144,7 +144,7 @@ class Trader:
         from kernels.gpu import available, library_distances_gpu
 
         if not available():
-            self._event(Severity.WARNING, "gpu is set and there is no CUDA device: running on the CPU")
+            self._event(Severity.WARNING, "gpu is set and there is no CUDA device: running on the processor")
             return False
         library_distances_gpu(self._patterns[:1], self._patterns[:1], self._settings.band_steps)
         self._captions += (GPU_CAPTION,)

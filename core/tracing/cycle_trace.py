@@ -23,7 +23,7 @@ WORK_KEPT = 4_096
 APART_NS = 1_000_000_000
 """Clocks that differ by less are one: two readings of it are microseconds apart, other machines booted long before."""
 GATEWAY_PID, VENUE_PID = 100, 101
-"""Of the Chrome trace, where a node's process is its number."""
+"""Process ids in the Chrome trace; a node uses its node number."""
 
 
 class Work(IntEnum):
@@ -110,7 +110,7 @@ class SwarmTrace:
     orders: tuple[OrderInterval, ...] = ()
 
     def orders_of(self, cycle: CycleTrace) -> list[OrderInterval]:
-        """Those of one cycle: by the step that they name, the venue's by their order."""
+        """Return a cycle's order intervals, matched by market step, or by order id for those of the venue."""
         named = {name for each in self.orders if each.step == cycle.step for name in each.orders}
         return [each for each in self.orders if each.step == cycle.step or (each.step < 0 and named & {*each.orders})]
 
@@ -200,7 +200,7 @@ def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
 
 
 _OWN_TRACK: Final = 90
-"""Of the user's own strategy; its parts come behind it."""
+"""Track of the user's strategy; the tracks of its parts follow."""
 _THREADS_MAX: Final = 1_000
 """Kinds of spans in a process; the second thread of a kind has a number so much higher, and so on."""
 

@@ -110,7 +110,7 @@ def _span_id(trace: bytes, *parts: object) -> bytes:
 
 
 def _order_id(trace: bytes, stage: Stage, interval: OrderInterval) -> bytes:
-    """Of one order: made of its client order id, which gateway and venue both know."""
+    """Return an order's span id, derived from the client order id that both gateway and venue know."""
     if stage in (Stage.PLACE, Stage.MATCH):
         return _span_id(trace, stage.name, interval.orders[0])
     return _span_id(trace, stage.name, interval.start_ns)

@@ -1,5 +1,5 @@
-"""What was told of cycles and is not sent yet. A cycle is done before its orders are, so its trace is sent in parts:
-the leader's spans with whatever else is known, and what comes later by itself.
+"""Cycle data received but not yet exported. A cycle ends before its orders do, so its trace is sent in parts: first the
+leader's spans with everything known so far, then late spans separately.
 
 Every row finds its cycle by what its message carried: the market step of proposals and decisions, the client order id
 at the venue. Handling of consensus messages, which name no step, belongs to the cycle that it ran in.
@@ -17,7 +17,7 @@ from core.model.records import CycleRecord
 from core.tracing.cycle_trace import CycleTrace, OrderInterval, Stage, SwarmTrace, Work, WorkInterval
 
 CYCLES_KNOWN: Final = 512
-"""Of so many cycles late parts are still taken."""
+"""Number of recent cycles for which late spans are still accepted."""
 UNSENT_MAX: Final = 40
 """Cycles that wait for a collector which is away; older ones are lost, trading is not held up."""
 ROWS_WAITING_MAX: Final = 16_384

@@ -95,7 +95,7 @@ class CycleTracer:
         self._coordinating = 0
         self._last: tuple[int, int, tuple[tuple[int, int, int], ...]] = (0, 0, ())
         self.last_own: tuple[tuple[str, int, int], ...] = ()
-        """Of the cycle that was finished last, or that runs: (name, start, end) of what `add_own` got, ns."""
+        """(name, start, end) in ns of the spans given to `add_own` in the running or last finished cycle."""
 
     def begin(self, start_ns: int | None = None) -> int:
         """Start a cycle at `start_ns` (perf_counter_ns; default now) and forget the last one. Returns the start.
@@ -184,7 +184,7 @@ class CycleTracer:
 
     @property
     def last_intervals(self) -> tuple[int, int, tuple[tuple[int, int, int], ...]]:
-        """Of the cycle that was finished last: its start and end, and (span index, start, end) of each interval, ns."""
+        """Return the last finished cycle's start, end, and (span index, start, end) of each interval, in ns."""
         return self._last
 
 

@@ -20,7 +20,7 @@ class BatchPolicy(StrEnum):
     TIMER = "timer"
     """A batch goes when it is full or its first item has waited long enough."""
     ADAPTIVE = "adaptive"
-    """As TIMER, and at once when nothing is in flight."""
+    """Like TIMER, but sends immediately when nothing is in flight."""
 
 
 class Cause(StrEnum):

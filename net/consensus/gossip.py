@@ -1,4 +1,4 @@
-"""What the nodes tell one another beside the log: versioned, signed values, spread by anti-entropy.
+"""Gossip between nodes outside the log: versioned, signed values, spread by anti-entropy.
 
 Push-pull anti-entropy (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987, §1.3), with
 digests of versions in place of the values (as van Renesse et al., "Efficient Reconciliation and Flow Control for
@@ -184,7 +184,7 @@ class Gossip:
         return self._delta(sender, newer, ())
 
     def _delta(self, to: int, newer: list[tuple[int, int]], wanted: tuple[GossipVersion, ...]) -> list[GossipSend]:
-        """As many of `newer` as fit, in random order: none is left behind for ever."""
+        """Send as many of `newer` as fit, in random order so that none starves."""
         self._random.shuffle(newer)
         entries: list[GossipEntry] = []
         size = 0

@@ -1,4 +1,4 @@
-"""What one turn of a protocol has to do, in the order in which its parts came to it."""
+"""The effects of one protocol turn, in the order in which they were produced."""
 
 from __future__ import annotations
 

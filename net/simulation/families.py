@@ -1,4 +1,4 @@
-"""The kinds of clusters that `tradetui sim` runs, and what a stretch of seeds of one kind came to."""
+"""The kinds of clusters that `tradetui sim` runs, and the results of a range of seeds for one kind."""
 
 from __future__ import annotations
 

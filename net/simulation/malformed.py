@@ -1,4 +1,4 @@
-"""What a liar says that no honest node could: true messages with a false field, false names, entries of no form."""
+"""Messages that no honest node sends: valid messages with one corrupt field, false senders and malformed entries."""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ class Kind:
     mode: Mode
     switching: bool = False
     liars: int = 0
-    """Those of a cluster that switches do nothing but forge switches: Raft stands no other lie."""
+    """Number of lying nodes. In a switching cluster they only forge switches, since Raft tolerates no other lie."""
     members: bool = False
     twins: int = 0
     fast: bool = False
@@ -360,7 +360,7 @@ class Scenario:
         return max(replicas, key=lambda replica: (replica.epoch, replica.commit_index))
 
     def _go_on_replacing(self) -> None:
-        """As `tradetui members` does it: the next spare learns the log, gets its vote, and the oldest member goes."""
+        """Replace a member like `tradetui members`: a spare catches up and becomes a voter, then the oldest leaves."""
         self._later(REPLACING_INTERVAL_S, self._go_on_replacing)
         self._replace()
 

@@ -1,1 +1,1 @@
-"""What survives a crash: files that are whole, the log on disk, and the format of votes and entries in it."""
+"""Crash-safe storage: atomic file writes, the durable log, and the format of its votes and entries."""

@@ -1,4 +1,4 @@
-"""Files that a crash leaves whole."""
+"""File writes that are atomic across a crash."""
 
 from __future__ import annotations
 

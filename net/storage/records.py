@@ -273,7 +273,7 @@ _READERS: Final[dict[RecordKind, tuple[type[Any], dict[int, Callable[[Any], Any]
     RecordKind.NULLIFY: (NullifyRecord, {}),
     RecordKind.WARRANT: (WarrantRecord, {1: Mode}),
 }
-"""The class of each kind, and what makes a field of it of what msgpack gives, by the field's place."""
+"""Record class for each kind, with converters for decoded fields, keyed by field index."""
 _KIND_OF: Final = {record: kind for kind, (record, _) in _READERS.items()}
 
 

@@ -1,4 +1,4 @@
-"""Which first datagrams of a connection get any TLS work: members' at once, strangers' after a Retry and in bounds.
+"""Admission of new connections to the TLS handshake: members at once, unknown clients after a Retry and rate-limited.
 
 A handshake costs this process milliseconds, a Retry (RFC 9000 §8.1.2) some microseconds and no memory. A source that a
 member was last proven at, or is listed at, goes ahead. Any other must first show that it owns its address, and gets

@@ -1,4 +1,4 @@
-"""What a link needs of aioquic and aioquic keeps private; a test per known version holds each of them in place.
+"""Access to the private parts of aioquic that a link needs. Tests check each of them for every supported version.
 
 aioquic is sans-I/O and nearly all that a transport needs is public. What is not: the TLS exporter, the key in the
 peer's certificate, what waits to be sent, whether the peer is heard, and a close that is seen when it arrives instead
@@ -142,7 +142,7 @@ class LinkConnection(QuicConnection):
         return size <= room and len(self._datagrams_pending) < DATAGRAMS_WAITING_MAX
 
     def next_event(self) -> events.QuicEvent | None:
-        """As aioquic's, which raises and catches an error for each time that there is none."""
+        """Return the next event or None. aioquic's version raises and catches an exception whenever there is none."""
         return self._events.popleft() if self._events else None
 
     def newest_packet_received(self) -> int:

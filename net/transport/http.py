@@ -1,4 +1,4 @@
-"""Questions over HTTP: what is asked, what is answered, and how both look in HTTP/1.1 and HTTP/3.
+"""HTTP requests and responses, and their encoding in HTTP/1.1 and HTTP/3.
 
 Only GET. Who may ask, and what there is to see, is the program's own affair (`Answerer`).
 """

@@ -47,7 +47,7 @@ _UNANSWERED_MAX: Final = 4
 
 
 class Qh3Connection(QuicConnection):
-    """As `net.transport.connection.LinkConnection`."""
+    """The qh3 counterpart of `net.transport.connection.LinkConnection`."""
 
     def __init__(
         self,
@@ -103,19 +103,19 @@ class Qh3Connection(QuicConnection):
         return bridge
 
     def export_keying_material(self, label: bytes, context: bytes, length: int) -> bytes:
-        """As `LinkConnection.export_keying_material`."""
+        """See `LinkConnection.export_keying_material`."""
         if self._exporter is None:
             raise RuntimeError(NO_EXPORTER_YET)
         return self._exporter.derive(label, context, length)
 
     def peer_public_key(self) -> bytes | None:
-        """As `LinkConnection.peer_public_key`: qh3 too has checked that the peer owns the key."""
+        """See `LinkConnection.peer_public_key`. qh3 also verifies that the peer owns the key."""
         certificate = self.get_peercert()
         key = b"" if certificate is None else certificate.public_key()
         return key.removeprefix(_ED25519_KEY_HEAD) if key.startswith(_ED25519_KEY_HEAD) else None
 
     def renew_keys(self) -> None:
-        """As `LinkConnection.renew_keys`."""
+        """See `LinkConnection.renew_keys`."""
         phase = self._require_core().send_key_phase
         if phase != self._key_phase:
             self._key_phase, self._key_began_at = phase, self._packets_sent
@@ -125,7 +125,7 @@ class Qh3Connection(QuicConnection):
     # Receiving
 
     def receive_datagram(self, data: bytes, addr: Address, now: float) -> None:
-        """As qh3's. After the handshake a datagram is one packet, and what qh3 does for others is left out.
+        """Process a datagram. After the handshake each holds one packet, so qh3's handling of other cases is skipped.
 
         To qh3 it comes up to a millisecond earlier than it did, though not before the last that was sent. qh3 puts an
         acknowledgement only into what leaves a millisecond later, and so it rides with a reply that is quicker.
@@ -160,14 +160,14 @@ class Qh3Connection(QuicConnection):
         return self._packets_heard
 
     def closing_reason(self) -> str | None:
-        """As `LinkConnection.closing_reason`."""
+        """See `LinkConnection.closing_reason`."""
         event = self._close_event
         return None if event is None else event.reason_phrase or f"error {event.error_code:#x}"
 
     # Sending
 
     def send_stream_data(self, stream_id: int, data: Any, end_stream: bool = False) -> None:
-        """As qh3's, which refuses a stream beyond the peer's limit; here it waits, as in aioquic."""
+        """Send stream data. A stream beyond the peer's limit waits, as in aioquic; qh3 would refuse it."""
         self._has_news = True
         if stream_id & 0x02 and self._handshake_complete:
             self._open_waiting()
@@ -183,23 +183,23 @@ class Qh3Connection(QuicConnection):
             super().send_stream_data(*waiting.popleft())
 
     def send_datagram_frame(self, data: bytes) -> None:
-        """As qh3's."""
+        """Queue a DATAGRAM frame and note that there may be something to send."""
         self._has_news = True
         self._datagrams_waiting += 1
         super().send_datagram_frame(data)
 
     def handle_timer(self, now: float) -> None:
-        """As qh3's."""
+        """Run qh3's timer and note that there may be something to send."""
         self._has_news = True
         super().handle_timer(now)
 
     def close(self, *arguments: Any, **named: Any) -> None:
-        """As qh3's."""
+        """Close the connection and note that there may be something to send."""
         self._has_news = True
         super().close(*arguments, **named)
 
     def datagrams_to_send(self, now: float) -> list[tuple[bytes, Address]]:
-        """As qh3's, but an acknowledgement that would leave alone waits up to `ack_delay_s` for company."""
+        """Return the datagrams to send. A lone acknowledgement waits up to `ack_delay_s` for data to go with."""
         if self.rests_until(now):
             return []
         if self._streams_waiting:
@@ -239,7 +239,7 @@ class Qh3Connection(QuicConnection):
         return (due is None or due > at) and not core.get_send_buffer_size()
 
     def get_timer(self) -> float | None:
-        """As qh3's, but for acknowledgements; a loss may be noticed that much later where one waits."""
+        """Return the next timer, allowing for delayed acknowledgements, which can delay loss detection equally."""
         timer = None if self._core is None else self._core.get_timer()
         if timer is None:
             return None
@@ -248,13 +248,13 @@ class Qh3Connection(QuicConnection):
         return due + self._ack_hold_s if held else due
 
     def unacknowledged_bytes(self) -> int:
-        """As `LinkConnection.unacknowledged_bytes`, with what surrounds them in packets under way."""
+        """See `LinkConnection.unacknowledged_bytes`; this count includes the overhead of packets in flight."""
         waiting = sum(len(data) for _, data, _ in self._streams_waiting)
         in_flight = 0 if self._core is None else self._core.bytes_in_flight
         return waiting + self.get_send_buffer_size() + in_flight
 
     def takes_datagram(self, size: int) -> bool:
-        """As `LinkConnection.takes_datagram`."""
+        """See `LinkConnection.takes_datagram`."""
         packet_bytes = self._require_core().active_path[5]
         room = min(packet_bytes - DATAGRAM_OVERHEAD_BYTES, self._remote_max_datagram_frame_size or 0)
         return size <= room and self._datagrams_waiting < DATAGRAMS_WAITING_MAX
@@ -285,7 +285,7 @@ def _fields(ticket: Any, suite: Callable[[int], Any], zone: datetime.tzinfo | No
 
 
 class Qh3Configurations:
-    """As `net.transport.connection.Configurations`."""
+    """The qh3 counterpart of `net.transport.connection.Configurations`."""
 
     __slots__ = ("_acceptor", "_certificate", "_key", "_settings")
 

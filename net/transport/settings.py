@@ -1,4 +1,4 @@
-"""What the transport is told and what it tells: settings, statuses, events. No behaviour."""
+"""The transport's settings, statuses and events. Data only."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class TransportSettings:
     dead_after_s: float = 0.5
     """A peer that was not heard for this long is disconnected. Above the longest stall of a busy peer."""
     monitor_heartbeat_s: float = 1.0
-    """As `heartbeat_s`, to a peer that only looks on: no order waits for it, and each ping costs both sides."""
+    """Heartbeat interval for monitors. It is longer because no order waits for them and each ping costs both sides."""
     monitor_dead_after_s: float = 3.0
-    """As `dead_after_s`, of such a peer."""
+    """Time without a heartbeat after which a monitor's link counts as dead."""
     redial_min_s: float = 0.05
     redial_max_s: float = 0.5
     """Back-off between dials, doubled from the one to the other. The first redial is immediate."""
@@ -97,7 +97,7 @@ class LinkStatus:
     peer: int
     connected: bool
     round_trip_ms: float
-    """Of the last heartbeat, from send to answer in this process; 0 before the first."""
+    """Round-trip time of the last heartbeat, measured in this process; 0 before the first."""
     resumed: bool
     """The present connection came back by 0-RTT resumption."""
     shed: int

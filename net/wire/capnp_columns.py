@@ -53,7 +53,7 @@ def decode(kind: type, data: bytes) -> Any:
 
 
 def decode_any_layout(kind: type, data: bytes) -> Any:
-    """As `decode`, through pycapnp: several segments, any order. Damage often still decodes, so values are checked.
+    """Decode through pycapnp, which accepts any segments and order. Damage often still decodes, so values are checked.
 
     The traversal limit is cumulative, which keeps pointers that overlap from multiplying the bytes. Blobs are copied:
     `get_data_as_view` of pycapnp 2.2.4 leaks the message. Raises WireError.

@@ -1,4 +1,4 @@
-"""The one error of the wire, and the bounds that every codec keeps."""
+"""The wire format's exception, and the size limits that every codec enforces."""
 
 from __future__ import annotations
 

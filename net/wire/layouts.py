@@ -130,7 +130,7 @@ def _check_columns(layout: int, dtype: np.dtype[np.void], values: list[tuple[Any
 
 
 def maps_as_records(layout: int, rows: Any) -> bytes:
-    """As `maps_as_array`, in bytes; layout 0 has no rows."""
+    """Return the result of `maps_as_array` as bytes; layout 0 has no rows."""
     if layout == NO_LAYOUT:
         if rows != []:
             raise WireError("records without a layout")

@@ -1,4 +1,4 @@
-"""A Raft follower (§5.3): it takes what the leader of its term sends, where that fits its log."""
+"""A Raft follower (§5.3): appends the entries from its term's leader if they match its log."""
 
 from __future__ import annotations
 

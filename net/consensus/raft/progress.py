@@ -1,4 +1,4 @@
-"""What a Raft leader knows of its followers: how far each is, and when it last proved to follow."""
+"""A Raft leader's view of its followers: each one's log position and last acknowledgement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a Raft node is bound to in one epoch: term, vote, log, commit index; how they persist, recover and compact."""
+"""A Raft node's state in one epoch (term, vote, log, commit index), with persistence, recovery and compaction."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AUTO: what the Raft leader holds until a Byzantine witness lets it pass, and which witnesses were used."""
+"""AUTO mode: payloads the Raft leader holds until they have a Byzantine witness, and the witnesses already used."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certified checkpoints: a stretch of the log that a state stands for, and the signatures that say so.
+"""Certified checkpoints: a state that replaces a prefix of the log, and the signatures that certify it.
 
 One mechanism for both protocols (Castro and Liskov 1999, §4.3; Raft §7): at every decided index that is a multiple of
 the interval each voter signs a digest over everything that a joiner must know to go on from there. A majority of equal
@@ -36,7 +36,7 @@ _VOTES_KEPT_PER_VOTER: Final = 4
 CHECKPOINT_BYTES_MAX: Final = 48 * 1024 * 1024
 """Below the limit of one record of the durable log."""
 STATE_BYTES_MAX: Final = CHECKPOINT_BYTES_MAX - 1024 * 1024
-"""Of a larger state there is no checkpoint, and the log is kept whole: nobody would take it."""
+"""Largest state that is checkpointed. Above it the whole log is kept, since no peer would accept the checkpoint."""
 
 
 class CheckpointError(ValueError):

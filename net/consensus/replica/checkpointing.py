@@ -1,4 +1,4 @@
-"""This node's checkpoints: signed, stable once a majority signed the same, and the log cut behind them."""
+"""This node's checkpoints: signs them, marks one stable once a majority signed it, and compacts the log up to it."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Checkpointing:
         """Where a majority signed what this node holds, it is stable, and the log behind it is cut."""
         certificate, disagree = self._votes.certify(taken, self._log.verifier.verifies)
         for voter in disagree:
-            reason = f"signed a different state than this node after entry {taken.index}"
+            reason = f"signed another state than this node after entry {taken.index}"
             self._out.append(Evidence(voter, reason, b""))
         if certificate is not None and taken.index > self._log.stable_index:
             self._cut_log(CertifiedCheckpoint(taken, certificate, taken.encode()))

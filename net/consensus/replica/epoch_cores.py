@@ -1,4 +1,4 @@
-"""The protocols of the running epoch at work: contents go in, decided entries come out, and one ends the epoch."""
+"""Drives the running epoch's protocols: payloads go in and decided entries come out, until an entry ends the epoch."""
 
 from __future__ import annotations
 

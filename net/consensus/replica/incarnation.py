@@ -1,4 +1,4 @@
-"""Which disk a node votes from: told from the log itself and a marker that is kept elsewhere."""
+"""Identifies the disk that a node votes from, using the log and a marker stored elsewhere."""
 
 from __future__ import annotations
 

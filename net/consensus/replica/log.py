@@ -80,9 +80,9 @@ class ReplicaLog:
         self.stable: CertifiedCheckpoint | None = None
         """What the durable log begins with."""
         self.noted: dict[int, Checkpoint] = {}
-        """Those whose state was asked for, by their index, without it."""
+        """Checkpoints whose state has been requested, by index; they do not contain the state yet."""
         self.warrant: WarrantRecord | None = None
-        """Of the present members, but for those that the session began with."""
+        """Warrant for the current members; None for the session's initial members."""
         self.nodes: tuple[int, ...] = ()
         self.removed = False
         """Whether this node was a member, and is none any more."""
@@ -149,7 +149,7 @@ class ReplicaLog:
 
     @property
     def cores(self) -> tuple[RaftCore | BftCore, ...]:
-        """Those that run in this epoch."""
+        """Return the protocol cores that run in this epoch."""
         return tuple(core for core in (self.raft, self.bft) if core is not None)
 
     # -- epochs ----------------------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""How what is submitted gets to whoever orders it: handed over to the leader, and again where that brought nothing."""
+"""Forwards submitted payloads to the leader, and resends those that were not committed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the log of a replica comes back from the records on its disk."""
+"""Rebuilds a replica's log from the records on its disk."""
 
 from __future__ import annotations
 

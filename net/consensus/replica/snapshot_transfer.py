@@ -1,4 +1,4 @@
-"""A checkpoint on its way to a peer that lags behind the log, in chunks (Raft §7)."""
+"""Transfers a checkpoint in chunks to a peer that lags behind the compacted log (Raft §7)."""
 
 from __future__ import annotations
 

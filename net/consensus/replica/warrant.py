@@ -1,4 +1,4 @@
-"""An operator's word on who the members of a later epoch are, for nodes that know none of them.
+"""An operator's signed statement of a later epoch's members, for nodes that know none of them.
 
 A node that joins knows the members of the session's beginning, one that was away those of its time; by now others may
 have taken the place of all of them. A warrant is what an operator signed to change the members, with the epoch that the
@@ -25,7 +25,7 @@ from net.storage.records import WarrantRecord
 _NO_ENTRY = bytes(32)
 """In place of the digest that every entry of a log has."""
 _KEPT = 2
-"""Of each node: that of the present members, and that of those who signed its checkpoint."""
+"""Warrants kept per node: one for the current members, one for the signers of its checkpoint."""
 
 
 def warrant_for(ended: Epoch, payload: bytes, authorities: Mapping[int, bytes]) -> WarrantRecord | None:
@@ -56,7 +56,7 @@ def _warrants_in(entries: Iterable[Committed]) -> Iterator[WarrantRecord]:
 
 
 class Warrants:
-    """Those that other nodes have shown, each kept for the node that showed it: nobody takes another's place."""
+    """Warrants received from other nodes, stored per sender so that no node can displace another's."""
 
     def __init__(self, authorities: Mapping[int, bytes], *, fast_path: bool) -> None:
         self._authorities = authorities

@@ -32,7 +32,7 @@ RECENT_BLOCKS = 256
 PAST_SLOTS = 64
 """Decided slots in which a late vote is still compared with what its voter said before."""
 PROPOSED_BYTES_MAX = 64 << 20
-"""Of the undecided blocks of one leader: a liar fills its own share, not the others'."""
+"""Limit on the undecided blocks of each leader, so that a faulty one cannot use up the others' space."""
 SMALL_PAYLOAD_BYTES = 4_096
 """Blocks of so little are bounded by their number alone."""
 _ORDERED = (EntryKind.DATA, EntryKind.BATCH, EntryKind.SWITCH, EntryKind.MEMBERSHIP)
@@ -139,7 +139,7 @@ class BftState:
         self.wanted.clear()
 
     def forget_unwanted(self) -> None:
-        """Of what is wanted, what this node would not vote for any more need not be decided."""
+        """Drop pending contents that this node would no longer vote for."""
         self.wanted = {content: None for content in self.wanted if self.accepts(*content)}
 
     def accepts(self, kind: EntryKind, payload: bytes, height: int | None = None) -> bool:

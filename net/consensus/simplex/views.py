@@ -1,4 +1,4 @@
-"""Byzantine agreement: the patience of a replica, and how it gives up a view (R5 of `net.consensus.simplex.core`)."""
+"""Byzantine agreement: a replica's timeouts, and how it abandons a view (R5 of `net.consensus.simplex.core`)."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class BftViews:
         self._leader_heard_at = 0.0
         self._waiting_since: float | None = None
         self._oldest: Content | None = None
-        """Of what is wanted, and since when it is the oldest; or since when nothing is."""
+        """The oldest pending content, or None if nothing is pending; `_oldest_since` is when this last changed."""
         self._oldest_since = 0.0
         self._ignoring_views = 0
         self._resend_at: float | None = None

@@ -38,11 +38,11 @@ TWO_BYTES_MAX: Final = 0x3FFF
 FIN_BIT: Final = 0x01
 LENGTH_BIT: Final = 0x02
 OFFSET_BIT: Final = 0x04
-"""Of a STREAM frame's type (RFC 9000 §19.8)."""
+"""Bit in a STREAM frame's type that marks an offset field (RFC 9000 §19.8)."""
 STREAM_TYPE: Final = QuicFrameType.STREAM_BASE | OFFSET_BIT | LENGTH_BIT
 ACK_TYPE: Final = int(QuicFrameType.ACK)
 ONE_WAY_BIT: Final = 0x02
-"""Of a stream's id (RFC 9000 §2.1)."""
+"""Bit in a stream id that marks a unidirectional stream (RFC 9000 §2.1)."""
 
 _FORM_AND_FIXED_BITS: Final = 0xC0
 _RESERVED_BITS: Final = 0x18

@@ -84,13 +84,13 @@ class ReadingConnection(LinkConnection):
         self._one_rtt = OneRtt(self)
 
     def newest_packet_received(self) -> int:
-        """As `LinkConnection.newest_packet_received`."""
+        """See `LinkConnection.newest_packet_received`."""
         if self._one_rtt is not None:
             return int(self._one_rtt.space.largest_received_packet)
         return super().newest_packet_received()
 
     def receive_datagram(self, data: bytes, addr: Address, now: float) -> None:
-        """As aioquic's; times are seconds of the caller's clock."""
+        """Process a datagram, on the fast path if possible, else through aioquic. `now` is in seconds."""
         if not self._read_short(data, addr, now):
             self._plain = False
             super().receive_datagram(data, addr, now)

@@ -91,7 +91,7 @@ class SteadyConnection(ReadingConnection):
     # Sending
 
     def datagrams_to_send(self, now: float) -> list[tuple[bytes, Address]]:
-        """As aioquic's, but a waiting acknowledgement rides with data that leaves: half the packets of a round.
+        """Return the datagrams to send. A pending acknowledgement goes with outgoing data, halving a round's packets.
 
         aioquic writes one only once its timer has expired.
         """
@@ -118,7 +118,7 @@ class SteadyConnection(ReadingConnection):
             space.ack_at = now
 
     def get_timer(self) -> float | None:
-        """As aioquic's: when `handle_timer` is due."""
+        """Return the time at which `handle_timer` is due."""
         steady = self._one_rtt
         if steady is None or self._state is not CONNECTED or not self._network_paths[0].is_validated:
             return super().get_timer()
@@ -335,7 +335,7 @@ def _append(sender: QuicStreamSender, data: bytes) -> bool:
 
 
 def stream_delivered(delivery: QuicDeliveryState, sender: QuicStreamSender, start: int, stop: int, fin: bool) -> None:
-    """As aioquic's own, which this leaves all to but the plain case: the oldest bytes have arrived."""
+    """Handle the common delivery case, in which the oldest bytes arrived; delegate all others to aioquic."""
     if (
         delivery is not ACKED
         or start != sender._buffer_start

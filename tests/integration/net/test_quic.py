@@ -383,7 +383,7 @@ def test_a_link_that_breaks_as_it_is_to_send_takes_none_with_it(monkeypatch: pyt
             await until(lambda: [message for _, message in second.messages] == [vote(1)], "the other hears")
             assert broken not in speaker.endpoint._links
             assert speaker.endpoint.connected(2)
-            assert set(reported) == {"a connection broke as it was to send"}
+            assert set(reported) == {"a connection failed while sending"}
 
     asyncio.run(scenario())
 
@@ -416,7 +416,7 @@ def test_a_link_that_breaks_on_an_event_takes_none_with_it_that_was_heard_in_the
             assert [message for _, message in acceptor.messages] == [vote(2)]
             assert not acceptor.endpoint.connected(0)
             assert acceptor.endpoint.connected(1)
-            assert reported == ["an event of a connection broke it"]
+            assert reported == ["a connection failed while handling an event"]
 
     asyncio.run(scenario())
 

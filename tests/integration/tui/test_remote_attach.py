@@ -62,7 +62,7 @@ async def an_observer_changes_nothing(swarm: RunningSwarm) -> None:
         assert observer.read_only
         assert "read-only" in await observer.press("b")
         observer.read_only = False  # a monitor that was tampered with
-        looks_on = "an observer looks on"
+        looks_on = "an observer has read-only access"
         assert looks_on in await observer.press("b")
         assert looks_on in await refused(lambda: observer.set_toggles(OPTIMISED))
         assert looks_on in await refused(lambda: observer.set_fault(2, Fault.SILENT))

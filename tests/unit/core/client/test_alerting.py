@@ -116,7 +116,7 @@ def test_a_command_that_hangs_is_ended_with_what_it_started(tmp_path: Path, monk
     for timeout_s in (0.1, 1, 10):  # until the machine has run the shell so far
         monkeypatch.setattr(core.client.alerting, "TIMEOUT_S", timeout_s)
         failure = asyncio.run(run(f"sh -c 'sleep 60 & echo $! > {started}; wait'", {"text": "x"}))
-        assert f"took longer than {timeout_s} s and was ended" in failure
+        assert f"took longer than {timeout_s} s and was stopped" in failure
         if started.exists() and started.read_text(encoding="utf-8"):
             break
     child = Path("/proc") / started.read_text(encoding="utf-8").strip()

@@ -71,7 +71,7 @@ def test_an_alert_names_the_node_whose_prices_are_wrong(node: MarketStatus, said
 
 def test_a_cycle_that_outlasts_its_step_is_an_alert() -> None:
     taken = snapshot(1_500.0)
-    text = "the last cycle took 1.5 s, longer than a step of 1 s: its orders come too late"
+    text = "the last cycle took 1.5 s, longer than a step of 1 s: its orders are late"
     assert [alert.text for alert in alerts(taken, taken.taken_ns)] == [text]
     taken = snapshot(1_000.0)
     assert alerts(taken, taken.taken_ns) == ()

@@ -61,7 +61,7 @@ def test_who_cannot_be_reached_or_is_silent_says_so() -> None:
         return silent, await questions.ask(1, Control.EPOCH, {})
 
     silent, unreachable = asyncio.run(ask())
-    assert silent == "node 1 gave no answer within 0.01 s"
+    assert silent == "node 1 did not respond within 0.01 s"
     assert unreachable == "node 1 cannot be reached"
     assert not is_to_be_repeated(Control.TRADING, silent)
     assert is_to_be_repeated(Control.SET_TOGGLES, {"text": "node 1 does not lead", "again": True})

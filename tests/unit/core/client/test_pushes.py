@@ -245,7 +245,7 @@ def test_a_takeover_that_was_watched_is_told_with_the_time_it_took(monkeypatch: 
         record = replace(SESSION.cycles[cycle], leader=leader, started_ns=2 * cycle * 10**9, wall_ms=750.0)
         news.hear(leader, Telemetry.CYCLES, pack([cycle_to_dict(record)]))
     assert [each.text for each in news.snapshot().events] == [
-        "node 1 took over 1.25 s after the last cycle heard of node 0"
+        "node 1 took over 1.25 s after the last cycle reported by node 0"
     ]
 
 
@@ -259,4 +259,4 @@ def test_a_node_that_only_monitors_hear_is_named() -> None:
     nodes = list(snapshot.nodes)
     nodes[2] = replace(nodes[2], news=(replace(nodes[2].news[0], age_s=25.0),))
     (alert,) = alerts(replace(snapshot, nodes=tuple(nodes)), snapshot.taken_ns)
-    assert alert.text.startswith("node 0 runs, but the leader has not heard of it for 25")
+    assert alert.text.startswith("node 0 runs, but the leader has had no message from it for 25")

@@ -260,7 +260,7 @@ def test_what_a_later_release_recorded_is_left_aside():
     for later in (values, values["nodes"][0], values["nodes"][0]["replica"], values["positions"][0]):
         later["of_a_later_release"] = 1
     assert snapshot_from_dict(values) == replace(snapshot, cycles=())
-    with pytest.raises(ValueError, match="no state of a swarm"):
+    with pytest.raises(ValueError, match="invalid swarm state"):
         snapshot_from_dict(values | {"nodes": 7})
 
 
@@ -290,9 +290,9 @@ def test_every_duckdb_that_is_allowed_opens_a_recording(tmp_path):
     [
         (
             "Trying to read a database file with version number 999, but we can only read versions",
-            "later DuckDB wrote it",
+            "written by a newer DuckDB",
         ),
-        ("Could not set lock on file: Conflicting lock is held", "running session still writes it"),
+        ("Could not set lock on file: Conflicting lock is held", "running session is still writing it"),
     ],
 )
 def test_why_a_recording_cannot_be_opened_is_told(tmp_path, monkeypatch, said, told):

@@ -62,7 +62,9 @@ def test_new_limits_hold_from_their_entry_on_and_older_ones_come_too_late() -> N
     state.apply(committed(1, payload))
     assert not still_matters(state, payload)
     assert state.limits == NARROW
-    assert "a later change" in state.apply(committed(2, encode_limits_change(signed(signed_ns=4)))).problem
+    assert (
+        "superseded by a newer change" in state.apply(committed(2, encode_limits_change(signed(signed_ns=4)))).problem
+    )
     # It was judged by the limits of index 0, and is denied by those that hold as it is applied.
     assert judge_content(state, before, leads=False) is ContentVerdict.ACCEPT
     assert state.apply(committed(3, before)).vetoes == (Veto.NOTIONAL_LIMIT,)
@@ -82,7 +84,7 @@ def test_only_an_operator_changes_limits(signer: int, key: SigningKey, tmp_path:
     state = state_with_operator()
     change = signed(signer=signer, key=key)
     assert judge_content(state, encode_limits_change(change), leads=False) is ContentVerdict.REFUSE
-    assert "may not" in state.apply(committed(1, encode_limits_change(change))).problem
+    assert "unauthorised" in state.apply(committed(1, encode_limits_change(change))).problem
     assert state.limits != NARROW
     gate = LimitsGate({OPERATOR_ID: TRADING_KEYS[OPERATOR_ID]}, state.limits, tmp_path / "limits")
     with pytest.raises(ValueError, match="may not"):

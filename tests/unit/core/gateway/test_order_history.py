@@ -133,5 +133,5 @@ def test_without_the_decision_a_monitor_has_the_rest_and_the_reason(reply: objec
 
 
 def test_what_is_no_history_is_refused() -> None:
-    with pytest.raises(ValueError, match="tells of orders"):
+    with pytest.raises(ValueError, match="malformed order history"):
         OrderHistory.from_dict({"epoch": "one"})

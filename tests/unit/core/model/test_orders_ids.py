@@ -68,7 +68,7 @@ def test_a_market_scale_has_exact_quanta_and_refuses_doubled_names() -> None:
     scale = MarketScale.of(["A", "B"], 0.25, 0.001)
     assert str(scale.quantum.step) == "0.00025"
     assert scale.index == {"A": 0, "B": 1}
-    with pytest.raises(ValueError, match="once each"):
+    with pytest.raises(ValueError, match="must be unique"):
         MarketScale.of(["A", "A"], 0.25, 1)
 
 
@@ -76,7 +76,7 @@ def test_each_instrument_counts_in_its_own_tick_and_lot_and_money_in_one_quantum
     scale = MarketScale.of(["BTC", "PEPE"], [0.01, 1e-8], ["0.000001", 1])
     assert [tick.text(12) for tick in scale.ticks] == ["0.12", "0.00000012"]
     assert scale.quantum.step == scale.ticks[0].step * scale.lots[0].step == scale.ticks[1].step * scale.lots[1].step
-    with pytest.raises(AttributeError, match="of their own"):
+    with pytest.raises(AttributeError, match="differ by instrument"):
         scale.tick.text(12)
     with pytest.raises(ValueError, match=r"worth 0\.01 to 1"):
         MarketScale.of(["A", "B"], [1, 0.01], 1)

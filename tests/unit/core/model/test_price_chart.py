@@ -72,7 +72,7 @@ def test_what_cannot_be_charted_is_refused(node: Any, symbol: str, steps: int) -
 
 def test_what_is_no_chart_is_refused(node: Any) -> None:
     values = node.chart.chart("AAA", 5).to_dict()
-    with pytest.raises(ValueError, match="equally long"):
+    with pytest.raises(ValueError, match="of equal length"):
         PriceChart.from_dict(values | {"closes": b""})
 
 
@@ -111,7 +111,7 @@ def test_a_chart_ends_where_a_person_looks_back_to() -> None:
     assert (past.steps.tolist(), past.closes.tolist(), past.fills) == ([-1, 0, 1, 2], [1.0, 2.0, 3.0, 4.0], fills[:1])
     other_lap = replace(chart, steps=np.array([-2, -1, 900, 901, 902, 903]))
     for late, step in ((chart, -5), (other_lap, 800)):
-        with pytest.raises(ValueError, match="too long ago"):
+        with pytest.raises(ValueError, match="no longer available"):
             late.until(step)
 
 

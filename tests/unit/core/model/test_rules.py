@@ -73,7 +73,7 @@ def test_rules_never_go_back_and_no_node_begins_them() -> None:
     for rules in (1, 2):
         with pytest.raises(MembershipError, match="already has rules 2"):
             begin(rules, begin(2))
-    with pytest.raises(MembershipError, match="its own disk and change nothing else"):
+    with pytest.raises(MembershipError, match="may only change its own disk identity"):
         begin(2, author=0)
     version, *fields, _ = msgpack.unpackb(sign_change(EPOCH, MEMBERS, 1, OPERATOR, signer(OPERATOR), 2))
     assert version == 2
@@ -146,7 +146,7 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     state = make_state()
     payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 3)
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
-    with pytest.raises(ValueError, match="rules 3 need a later release; this one knows rules up to 2"):
+    with pytest.raises(ValueError, match="rules 3 need a newer release; this one supports rules up to 2"):
         make_state().apply(entry)
     monkeypatch.setattr("core.model.rules.NEWEST_RULES", 3)
     denied = make_state()
@@ -158,7 +158,7 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     restore_snapshot(restored, snapshot)
     assert (restored.rules, restored.state_hash()) == (3, state.state_hash())
     monkeypatch.undo()
-    with pytest.raises(ValueError, match=r"^rules 3 need a later release"):
+    with pytest.raises(ValueError, match=r"^rules 3 need a newer release"):
         restore_snapshot(make_state(), snapshot)
 
 
@@ -167,7 +167,7 @@ def test_under_the_second_rules_ticks_and_lots_are_part_of_the_state() -> None:
     assert make_state(rules=1).state_hash() == make_state(finer, rules=1).state_hash(), "release 0.1 did not look"
     ours, theirs = make_state(), make_state(finer)
     assert ours.state_hash() != theirs.state_hash()
-    with pytest.raises(ValueError, match="other instruments, ticks or lots"):
+    with pytest.raises(ValueError, match="instruments, ticks or lots differ"):
         restore_snapshot(theirs, take_snapshot(ours))
 
 
@@ -189,7 +189,7 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     monkeypatch.setenv("TRADETUI_RULES", "3")
     assert read_settings(file).rules == 1, "whatever the environment of today says"
     monkeypatch.undo()
-    with pytest.raises(ConfigError, match="rules = 3: rules 3 need a later release"):
+    with pytest.raises(ConfigError, match="rules = 3: rules 3 need a newer release"):
         load_settings(rules=3)
 
 
@@ -206,7 +206,7 @@ def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(
     guard.set_members(voters, members.modes, members.rules)
     guard.verify(bought)
     for epoch, error, words in (
-        (2, GuardError, "entry 1: rules 3 need a later release"),
+        (2, GuardError, "entry 1: rules 3 need a newer release"),
         (3, UnknownEpochError, "epoch 3: too few nodes have reported it yet"),
     ):
         with pytest.raises(error, match=words):

@@ -91,7 +91,7 @@ def test_a_leader_begins_the_cycle_anew_reconciled_and_says_why() -> None:
         with pytest.raises(LeadershipLostError, match="end of the test"):
             await leader.run()
         assert reconciled == [0, 1], "what was accepted before the refusal goes to the gateway"
-        assert swarm.events == ["the cycle begins anew: made for other members"]
+        assert swarm.events == ["restarting the cycle: made for other members"]
 
     asyncio.run(work())
 

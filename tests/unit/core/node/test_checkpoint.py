@@ -36,7 +36,7 @@ def test_a_snapshot_of_a_peer_lacks_proofs_until_a_peer_gives_them(tmp_path: Pat
     checkpoint = NodeCheckpoint(state, tmp_path / "proofs", durable=False)
     checkpoint.restore(ENTRIES, take_snapshot(peer))
     assert checkpoint.entries_unproven == len({d.committed.entry.index for d in peer.open_decisions.values()}) > 0
-    with pytest.raises(ValueError, match="no proofs"):
+    with pytest.raises(ValueError, match="invalid proofs"):
         checkpoint.adopt(b"junk")
     assert checkpoint.entries_unproven > 0
     checkpoint.adopt(proofs_of(peer))
@@ -47,7 +47,7 @@ def test_a_snapshot_of_a_peer_lacks_proofs_until_a_peer_gives_them(tmp_path: Pat
 def test_a_checkpoint_at_another_index_is_refused(tmp_path: Path) -> None:
     state = history(SEED, Mode.RAFT, ENTRIES, (0,))
     checkpoint = NodeCheckpoint(state, tmp_path / "proofs", durable=False)
-    with pytest.raises(RuntimeError, match="stands behind 40"):
+    with pytest.raises(RuntimeError, match="is at entry 40"):
         checkpoint.take(ENTRIES + 1)
-    with pytest.raises(ValueError, match="not of 41"):
+    with pytest.raises(ValueError, match="expected 41"):
         checkpoint.restore(ENTRIES + 1, take_snapshot(state))

@@ -66,7 +66,9 @@ def test_a_setting_has_links_run_on_qh3_and_doctor_says_so() -> None:
     assert "links over qh3" in Settings(quic="qh3").captions()
 
 
-@pytest.mark.parametrize(("installed", "reason"), [("", "qh3 is not installed"), ("3.0.0", "qh3 3.0.0 is not known")])
+@pytest.mark.parametrize(
+    ("installed", "reason"), [("", "qh3 is not installed"), ("3.0.0", "qh3 3.0.0 is not supported")]
+)
 def test_without_a_known_qh3_nothing_starts_on_it(installed: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def version(name: str) -> str:
         if not installed:

@@ -132,14 +132,14 @@ def with_field(place: int, value: object) -> bytes:
     ],
 )
 def test_other_bytes_are_no_change(data: bytes) -> None:
-    with pytest.raises(ValueError, match=r"change of the toggles|order to switch"):
+    with pytest.raises(ValueError, match=r"change of the toggles|switch order"):
         decode_toggles(data)
 
 
 def test_a_change_without_a_signature_of_an_older_build_changes_nothing_and_says_so() -> None:
     log = Log()
     old = bytes([PayloadKind.UNSIGNED_TOGGLES]) + b'{"batching": true}'
-    assert log.add(old).problem == "a change of the toggles without a signature, as older builds wrote it"
+    assert log.add(old).problem == "unsigned toggle change from an older build"
     assert log.state.toggles == BASELINE
     assert judge_content(log.state, old, leads=False) is ContentVerdict.REFUSE
 
@@ -150,7 +150,7 @@ def test_only_an_operator_changes_toggles(toggles: Toggles, signer: int, key: in
     log = Log()
     change = signed(toggles, signer=signer, key=KEYS[key])
     assert judge_content(log.state, encode_toggle_change(change), leads=False) is ContentVerdict.REFUSE
-    assert log.change(change).problem == "a change of the toggles by somebody who may not"
+    assert log.change(change).problem == "unauthorised change of the toggles"
     assert (log.state.toggles, log.state.switch_order) == (BASELINE, None)
 
 
@@ -163,7 +163,7 @@ def test_toggles_hold_from_their_entry_on_and_older_ones_come_too_late() -> None
     assert not still_matters(log.state, encode_toggle_change(signed()))
     assert log.state.toggles == BATCHING
     for late in (signed(BASELINE, 4), signed(BASELINE, 5)):
-        assert "a later change" in log.change(late).problem
+        assert "superseded" in log.change(late).problem
     assert log.state.toggles == BATCHING
 
 
@@ -188,7 +188,7 @@ def test_a_switch_that_nobody_signed_leaves_toggles_and_order_as_they_are() -> N
     log = Log()
     change = signed(RAFT)
     log.change(change)
-    assert "nobody who may signed" in log.switch(SwitchOrder(Mode.RAFT, OPERATOR_ID, bytes(64))).problem
+    assert "not signed by an authorised member" in log.switch(SwitchOrder(Mode.RAFT, OPERATOR_ID, bytes(64))).problem
     assert (log.state.toggles, log.state.switch_order) == (BASELINE, change.switch)
 
 
@@ -297,10 +297,7 @@ def test_a_leader_commits_switches_and_tells() -> None:
         assert await node.change(signed(RAFT)) == ToggleAnswer(f"now {in_words(RAFT)}"), "twice is once"
         assert node.log.state.applied_index == index
         late = await node.change(signed(BATCHING, 4, node.log.epoch))
-        assert (
-            late.text
-            == "refused: a later change of the toggles came before, by the clocks of those who signed; press again"
-        )
+        assert late.text == "refused: superseded by a toggle change with a newer timestamp; press again"
         assert not late.stale
         assert not await node.leader._apply_changes(), "nothing is left to do"
 

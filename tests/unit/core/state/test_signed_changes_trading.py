@@ -54,7 +54,7 @@ def test_a_halt_denies_orders_lets_holds_pass_and_ends_by_a_later_word() -> None
     hold = encode_decisions(batch(proposals(1, (0, Side.HOLD, 0, 0))), Serialization.CAPNP)
     assert state.apply(committed(3, hold)).vetoes == (0,)
     late = state.apply(committed(4, encode_trading_change(press(ACTIVE, 9))))
-    assert "a later change" in late.problem
+    assert "superseded by a newer" in late.problem
     assert state.trading is HALTED
     state.apply(committed(5, encode_trading_change(press(ACTIVE, 11))))
     assert len(state.apply(committed(6, order(2))).accepted) == 1
@@ -77,7 +77,7 @@ def test_it_is_critical_checked_at_the_vote_and_kept_in_snapshots() -> None:
     for forged in (press(HALTED, 10, key=KEYS[0]), press(HALTED, 10, signer=0, key=KEYS[0])):
         bad = encode_trading_change(forged)
         assert judge_content(state, bad, leads=False) is ContentVerdict.REFUSE
-    assert "somebody who may not" in state.apply(committed(1, bad)).problem
+    assert "unauthorised" in state.apply(committed(1, bad)).problem
     assert still_matters(state, payload)
     state.apply(committed(2, payload))
     assert not still_matters(state, payload)
@@ -91,10 +91,10 @@ def test_it_is_critical_checked_at_the_vote_and_kept_in_snapshots() -> None:
 def test_the_gateway_may_halt_and_nothing_else() -> None:
     state = state_with_operator()
     by_gateway = {"signer": GATEWAY_ID, "key": KEYS[GATEWAY_ID]}
-    assert "may not" in state.apply(committed(1, encode_trading_change(press(REDUCING, 5, **by_gateway)))).problem
+    assert "unauthorised" in state.apply(committed(1, encode_trading_change(press(REDUCING, 5, **by_gateway)))).problem
     state.apply(committed(2, encode_trading_change(press(HALTED, 6, **by_gateway))))
     assert state.trading is HALTED
-    assert "may not" in state.apply(committed(3, encode_trading_change(press(ACTIVE, 7, **by_gateway)))).problem
+    assert "unauthorised" in state.apply(committed(3, encode_trading_change(press(ACTIVE, 7, **by_gateway)))).problem
 
 
 def gate(folder: Path) -> TradingGate:

@@ -92,9 +92,9 @@ def test_signals_come_from_the_market_and_from_what_start_made(tmp_path: Path) -
         ("        return None\n", "mine.py, line 6: signals returned None, must be 2 numbers"),
         ("        return np.array([0.5, np.nan])\n", "mine.py, line 6: signals returned nan for TWO, must be -1 to +1"),
         ("        return [7, 0]\n", "mine.py, line 6: signals returned 7 for ONE, must be -1 to +1"),
-        ("        return market.closes[:, 30]\n", "nothing of the future is there"),
+        ("        return market.closes[:, 30]\n", "future prices are not available"),
         ("        market.closes[0] = 1\n", "mine.py, line 7: ValueError: assignment destination is read-only"),
-        ("        import nowhere\n", "mine.py, line 7: there is no module 'nowhere' here"),
+        ("        import nowhere\n", "mine.py, line 7: module 'nowhere' is not installed"),
         ("        raise SystemExit\n", "mine.py, line 7: SystemExit"),
         ("        return Mine\n", "mine.py, line 6: signals returned <class 'tradetui_strategy_mine.Mine'>, must be"),
         (
@@ -188,7 +188,7 @@ def test_what_it_prints_stands_in_the_events_and_not_in_the_process_output(
 
 def test_what_cannot_be_loaded_is_refused_with_file_and_line(tmp_path: Path) -> None:
     for head, told in (
-        ("import nowhere\n", "mine.py, line 1: there is no module 'nowhere' here"),
+        ("import nowhere\n", "mine.py, line 1: module 'nowhere' is not installed"),
         ("x = 1\ny = (\n", "mine.py, line 2: SyntaxError"),
         ("x = 1\n", "mine.py has no class that inherits from tradetui.Strategy"),
         (
@@ -202,7 +202,7 @@ def test_what_cannot_be_loaded_is_refused_with_file_and_line(tmp_path: Path) -> 
             check_strategies(Settings(strategy=str(file)))
         assert told in str(refusal.value)
     assert load_strategy(strategy_source(f"{file}:Other")).__name__ == "Other"
-    with pytest.raises(StrategyError, match="Another is no class that inherits"):
+    with pytest.raises(StrategyError, match="Another is not a class that inherits"):
         load_strategy(strategy_source(f"{file}:Another"))
 
 
@@ -287,7 +287,7 @@ def test_parameters_have_the_values_of_the_moment_and_in_start_those_of_the_begi
     assert silent is None
     assert "steps = 10: must be a whole number from 2 to 9" in own.status.fault
     check_strategies(Settings(strategy=str(file), strategy_parameters="steps=9, size=-1"))
-    for given, told in (("steps=10", "must be a whole number"), ("step=5", "no parameter is called step; there are s")):
+    for given, told in (("steps=10", "must be a whole number"), ("step=5", "unknown parameter step; there are s")):
         with pytest.raises(ConfigError, match=told):
             check_strategies(Settings(strategy=str(file), strategy_parameters=given))
     with pytest.raises(ConfigError, match="there are none"):

@@ -268,7 +268,7 @@ def test_a_packed_document_is_unpacked_within_bounds() -> None:
     for packed in (zlib.compress(document), raw.compress(document) + raw.flush()):
         assert unpacked(packed, "deflate") == document
     assert unpacked(gzip.compress(document)) == unpacked(document) == document
-    with pytest.raises(ValueError, match="cut short"):
+    with pytest.raises(ValueError, match="truncated"):
         unpacked(gzip.compress(document)[:-20])
     with pytest.raises(ValueError, match="damaged"):
         unpacked(b"\x1f\x8b" + document)
@@ -337,7 +337,7 @@ def test_bad_settings_and_documents_are_refused() -> None:
             RssHeadlines(address, ())
     with pytest.raises(ValueError, match="positive"):
         RssHeadlines("x.xml", (), interval_s=0)
-    with pytest.raises(ValueError, match="no RSS"):
+    with pytest.raises(ValueError, match="not an RSS"):
         parse_titles(b"<html><body>hello</body></html>")
     with pytest.raises(ValueError, match="half_life"):
         SentimentAggregator(("A",), half_life_steps=0)

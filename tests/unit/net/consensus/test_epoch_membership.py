@@ -46,7 +46,7 @@ def test_a_node_names_its_own_disk_and_nothing_else() -> None:
     readmitted = readmission(MEMBERS, 2, INCARNATION)
     assert after(change(readmitted, 2)).membership.entitles(2, INCARNATION)
     for members in (WITH_LEARNER, readmission(MEMBERS, 1, INCARNATION), MEMBERS, readmission(readmitted, 1, b"j" * 16)):
-        with pytest.raises(MembershipError, match="its own disk and change nothing else"):
+        with pytest.raises(MembershipError, match="may only change its own disk identity"):
             after(change(members, 2))
 
 
@@ -103,5 +103,5 @@ def test_a_membership_is_of_an_exact_version(version: object) -> None:
 
 def test_the_hint_must_vote() -> None:
     payload = sign_change(EPOCH, WITH_LEARNER, 4, OPERATOR, signer(OPERATOR))
-    with pytest.raises(MembershipError, match="does not vote"):
+    with pytest.raises(MembershipError, match="is not a voter"):
         decode_change(payload)

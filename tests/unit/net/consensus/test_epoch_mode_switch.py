@@ -109,7 +109,7 @@ def test_other_bytes_and_forgeries_are_refused(payload: bytes) -> None:
 
 def test_what_fits_in_no_payload_is_refused() -> None:
     for odd in (replace(order(), author=1 << 16), replace(order(), signature=b"short")):
-        with pytest.raises(SwitchError, match="no order to switch"):
+        with pytest.raises(SwitchError, match="invalid switch order"):
             encode_switch(odd, 0)
 
 

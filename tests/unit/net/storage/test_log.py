@@ -141,7 +141,7 @@ def test_a_flipped_bit_in_the_middle_is_refused_with_its_offset(path: Path) -> N
 def test_a_strange_file_is_refused(tmp_path: Path) -> None:
     strange = tmp_path / "log"
     strange.write_bytes(b"not a log at all")
-    with pytest.raises(LogDamaged, match="not a log"):
+    with pytest.raises(LogDamaged, match="not a tradetui log"):
         DurableLog(strange)
     assert strange.read_bytes() == b"not a log at all"
 

@@ -28,7 +28,7 @@ def test_a_description_for_all_and_for_one_pair() -> None:
         ("speed=4ms", "unknown"),
         ("delay=1ms,delay=2ms", "twice"),
         ("delay=1ms;delay=2ms", "two models"),
-        ("0-0:delay=1ms", "no pair"),
+        ("0-0:delay=1ms", "not a pair"),
         ("0-1:delay=1ms;1-0:delay=1ms", "named twice"),
         ("jitter=1ms", "exceed"),
     ],

@@ -50,7 +50,7 @@ def test_a_message_longer_than_the_bound_is_refused_on_both_sides() -> None:
     for codec in CodecKind:
         with pytest.raises(WireError, match="longer than"):
             encode(large, codec)
-    with pytest.raises(WireError, match="no message"):
+    with pytest.raises(WireError, match="invalid message length"):
         decode(bytes(MESSAGE_BYTES_MAX + 1))
 
 
@@ -61,7 +61,7 @@ def test_the_numbers_of_the_kinds_are_unique_bytes() -> None:
 
 @pytest.mark.parametrize("codec", list(CodecKind))
 def test_records_must_fit_their_layout(codec: CodecKind) -> None:
-    with pytest.raises(WireError, match="no whole number of rows"):
+    with pytest.raises(WireError, match="not a whole number of rows"):
         encode(application(LAYOUT, bytes(DTYPE.itemsize + 1)), codec)
     with pytest.raises(WireError, match="without a layout"):
         encode(application(0, b"x"), codec)
@@ -91,8 +91,8 @@ def test_maps_carry_field_names_and_rows() -> None:
     [
         ([{"id": 1, "price": 2.5}], "fields"),
         ([{"id": 1, "price": 2.5, "nom": b""}], "KeyError"),
-        ([{"id": 1.5, "price": 2.5, "name": b""}], "no int"),
-        ([{"id": "1", "price": 2.5, "name": b""}], "no int"),
+        ([{"id": 1.5, "price": 2.5, "name": b""}], "not of type int"),
+        ([{"id": "1", "price": 2.5, "name": b""}], "not of type int"),
         ([{"id": 2**32, "price": 2.5, "name": b""}], "OverflowError"),
         ([{"id": 1, "price": 2.5, "name": b"abcde"}], "more than 4 bytes"),
         ([[1, 2.5, b""]], "TypeError"),
@@ -156,7 +156,7 @@ def test_columns_are_read_in_place() -> None:
 
 def test_record_arrays_must_be_of_the_layout_asked_for() -> None:
     data = encode_records(ROWS, CodecKind.CAPNP)
-    with pytest.raises(WireError, match="wanted records of layout 60011"):
+    with pytest.raises(WireError, match="expected records of layout 60011"):
         decode_records(data, LAYOUT + 1)
     with pytest.raises(WireError, match="registered dtype"):
         encode_records(np.zeros(1, np.dtype([("a", "<u1")])), CodecKind.CAPNP)

@@ -111,7 +111,7 @@ def test_another_recording_under_the_same_name_is_refused(tmp_path: Path) -> Non
     digest = partitions_of(source).digest
     np.testing.assert_array_equal(closes_of(source, digest), closes_of(source))
     panel(path, walk(3))
-    with pytest.raises(ValueError, match="is another recording on"):
+    with pytest.raises(ValueError, match="differs from the recording that mining started with"):
         closes_of(source, digest)
     np.testing.assert_array_equal(closes_of(source), whole(source))
 

@@ -212,10 +212,10 @@ def test_proposals_wait_out_a_transfer_and_follow_if_it_fails() -> None:
 def test_leadership_goes_to_another_voter_only() -> None:
     leader = settled(3, learners=1)
     for to in (0, 3, 9):
-        with pytest.raises(ValueError, match="another voter"):
+        with pytest.raises(ValueError, match="expected one of the voters"):
             leader.transfer_leadership(to, 1.0)
     leader.transfer_leadership(1, 1.0)
-    with pytest.raises(RuntimeError, match="on its way to node 1"):
+    with pytest.raises(RuntimeError, match="already being transferred to node 1"):
         leader.transfer_leadership(2, 1.0)
     with pytest.raises(RuntimeError, match="does not lead"):
         core().transfer_leadership(1, 1.0)

@@ -137,7 +137,7 @@ def test_a_newer_checkpoint_takes_the_place_of_one_under_way() -> None:
 def test_bytes_that_were_not_signed_are_refused() -> None:
     certificate = certificate_of(0, 1, 2)
     data = replace(CHECKPOINT, state=b"a lie").encode()
-    with pytest.raises(CheckpointError, match="are not the checkpoint of entry 12 that was signed"):
+    with pytest.raises(CheckpointError, match="does not match the signed checkpoint of entry 12"):
         assemble(certificate, data)
     receiver = SnapshotReceiver(0.5, 8.0, 100)
     with pytest.raises(CheckpointError):
@@ -165,5 +165,5 @@ def test_one_checkpoint_has_one_length() -> None:
     receiver = SnapshotReceiver(0.5, 8.0, 100)
     first, second, *_ = chunks(CHECKPOINT.encode(), certificate_of(0, 1, 2), 100)
     receiver.take(1, first, 0.0)
-    with pytest.raises(CheckpointError, match="one checkpoint of"):
+    with pytest.raises(CheckpointError, match="disagree on the checkpoint size"):
         receiver.take(1, replace(second, total_bytes=second.total_bytes + 1), 0.0)
