@@ -1,4 +1,4 @@
-"""What a change of toggles did to the cycle time: the quick answer beside the key that was pressed.
+"""Compares cycle times before and after a toggle change: the quick estimate shown next to the key that was pressed.
 
 From the first cycles on it is a rough ratio with what may be said of it so soon; from `CYCLES_NEEDED` cycles on either
 side a ratio of medians with a bootstrap interval. The first cycles of a run are dropped: they pay for the switch.

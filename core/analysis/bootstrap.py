@@ -57,7 +57,7 @@ def quotient_intervals(
     """
     n = parts.shape[0]
     if n < 2:
-        raise ValueError(f"quotient_intervals: {n} cycles have no interval; 2 or more have")
+        raise ValueError(f"quotient_intervals: an interval needs at least 2 cycles, got {n}")
     random = np.random.default_rng(seed)
     drawn = [w @ parts / np.maximum(w @ whole, 1e-300)[:, None] for w in drawn_weights(n, resamples, random)]
     tail = (1.0 - CONFIDENCE) / 2.0
@@ -69,7 +69,7 @@ def median_interval(values: NDArray[np.float64], seed: int, resamples: int = RES
     """95 % percentile interval of the median of `values`, float64 (n,), in time order. Raises ValueError as above."""
     n = len(values)
     if n < 2:
-        raise ValueError(f"median_interval: {n} cycles have no interval; 2 or more have")
+        raise ValueError(f"median_interval: an interval needs at least 2 cycles, got {n}")
     random = np.random.default_rng(seed)
     medians = [
         np.median(values[drawn_indices(n, min(_CHUNK, resamples - first), random)], axis=1)
@@ -124,7 +124,7 @@ def paired_ratios(
     """
     if log_ratios.ndim != 2 or log_ratios.shape[0] < REPLICATES_MIN:
         raise ValueError(
-            f"paired_ratios: must be (replicates of {REPLICATES_MIN} or more, columns), has {log_ratios.shape}"
+            f"paired_ratios: expected shape (at least {REPLICATES_MIN} replicates, columns), got {log_ratios.shape}"
         )
     if not np.isfinite(log_ratios).all():
         raise ValueError("paired_ratios: there are values that are not finite")

@@ -1,4 +1,4 @@
-"""Intervals that hold over all looks together: look after each value, stop whenever you like, and 95 % stay 95 %.
+"""Confidence sequences: intervals that keep 95 % coverage however often you check them and whenever you stop.
 
 An ordinary interval is right 95 times in 100 at one look; whoever watches it until it leaves out "no difference" is
 misled far more often. A confidence sequence (Robbins 1970) is a little wider and bears that. This one holds every mean
@@ -18,8 +18,9 @@ from core.analysis.bootstrap import PairedRatio
 CONFIDENCE = 0.95
 
 PRIOR_VARIANCE = 10.0
-"""Of the effect, in units of the noise's variance. Any value is valid; this one is sharpest for effects of some times
-the noise, which a few values can show."""
+"""Prior variance of the effect, in units of the noise variance. Any value is valid; this one gives the narrowest
+intervals for effects a few times the noise, which a few values can reveal.
+"""
 
 
 def standard_errors(size: float, freedom: int, confidence: float = CONFIDENCE) -> float:

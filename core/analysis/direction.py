@@ -1,4 +1,4 @@
-"""An experiment of two settings, told from off to on whichever way it ran.
+"""Presents an experiment of two settings as off to on, whichever direction it ran in.
 
 Where a toggle was on already, an experiment goes from on to off, and its ratio says what is lost. A person wants to
 know what the toggle brings. What is stored stays as it was measured.
@@ -28,7 +28,7 @@ def goes_back(first: Toggles, second: Toggles) -> bool:
 
 
 def inverse(ratio: PairedRatio) -> PairedRatio:
-    """Of second / first, with its interval."""
+    """Return the reciprocal ratio (second / first) with its interval."""
     low, high = (1.0 / each if each else inf for each in (ratio.high, ratio.low))
     return PairedRatio(1.0 / ratio.ratio, low, high)
 

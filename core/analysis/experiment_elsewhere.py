@@ -1,4 +1,4 @@
-"""Whether somebody else's experiment is switching the toggles, as the cycles tell it: no node knows of experiments."""
+"""Infers from cycles whether another client's experiment is switching toggles; nodes do not track experiments."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ class ExperimentState:
 
     @property
     def faster(self) -> Toggles | None:
-        """Of two settings the one that was found to be faster, once it has ended."""
+        """The faster of two settings, once the experiment has ended and found one."""
         if self.running or self.result is None or len(self.cells) != 2:
             return None
         return {SpeedVerdict.SLOWER: self.cells[0], SpeedVerdict.FASTER: self.cells[1]}.get(self.result.main.verdict)
@@ -247,8 +247,8 @@ def _span_from(values: Mapping[str, Any]) -> SpanResult:
 
 
 def read_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
-    """Those that were kept and can be read, oldest first, and how many lines cannot: a full disk or a killed process
-    cut them short. Raises OSError where the file is there and cannot be read, or exceeds a limit.
+    """Return the readable experiments, oldest first, and the number of unreadable lines (truncated by a full disk or a
+    killed process). Raises OSError if the file exists but cannot be read or exceeds a limit.
     """
     try:
         lines = io.BytesIO(read_bytes(file, FILE_BYTES_MAX, "a log of experiments"))

@@ -1,4 +1,4 @@
-"""Runs an interleaved experiment on a swarm: watches its cycles, asks for the next settings, puts the old ones back."""
+"""Runs an interleaved experiment on a swarm: watches cycles, requests each setting, then restores the original."""
 
 from __future__ import annotations
 
@@ -63,8 +63,8 @@ async def _go_back(swarm: ToggledSwarm, toggles: Toggles) -> str:
                 answer = await _ask(swarm, toggles)
     except TimeoutError:
         return (
-            f"the swarm does not say that it went back to {toggles.label()}; its last answer: {answer}. Look at its "
-            "toggles, and press the keys that differ in a monitor"
+            f"the swarm did not confirm that it restored {toggles.label()}; its last response: {answer}. Check the"
+            " toggles in a monitor, and press the keys of those that differ"
         )
 
 

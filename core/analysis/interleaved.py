@@ -32,7 +32,7 @@ from core.model.spans import INDEX, NAMES
 from core.model.toggles import Toggles
 
 BLOCK_CYCLES = 8
-"""Of recorded noise, blocks of 8 to 10 gave the narrowest interval for the cycles that they cost, switches included."""
+"""On recorded noise, blocks of 8 to 10 cycles gave the narrowest interval per cycle spent, including switches."""
 WARM_UP_CYCLES = 2
 """The first cycles of a block pay for the switch itself; they are counted, and enter nothing."""
 REPLICATES_MIN = 12
@@ -133,14 +133,16 @@ class Result:
     design: Design
     contrasts: tuple[ContrastResult, ...]
     spans: tuple[SpanResult, ...]
-    """Of a comparison of two settings; empty for a factorial design. The root first, `untimed` behind the spans of a
-    cycle, and last those of the user's own strategy."""
+    """Results per span when two settings are compared; empty for a factorial design. Order: the root, the spans of a
+    cycle, `untimed`, then the spans of the user's strategy.
+    """
     cell_ms: tuple[float, ...]
     replicates: int
     cycles: int
-    """Those that entered."""
+    """Number of cycles included in the result."""
     p99_ms: tuple[float, ...] = ()
-    """Of the cycles under each of two settings; empty for a factorial design, and before the first of `P99_LOOKS`."""
+    """The p99 cycle time under each of two settings; empty for a factorial design and before the first of `P99_LOOKS`.
+    """
     p99_ratio: PairedRatio | None = None
 
     @property
@@ -201,7 +203,7 @@ class InterleavedExperiment:
         self._result: Result | None = None
         self._watched: Result | None = None
         self._cycle_ms: list[NDArray[np.float64]] = []
-        """Of two settings: (2, cycles) for each replicate."""
+        """Cycle times when two settings are compared: one array of shape (2, cycles) per replicate."""
         self._p99: tuple[tuple[float, ...], PairedRatio | None] = (), None
         self.accepted: Toggles | None = None
         """What `accept` ended it with."""
@@ -256,7 +258,7 @@ class InterleavedExperiment:
 
     @property
     def certain(self) -> Toggles | None:
-        """Of two settings the one that has been shown to be faster, however often one has looked."""
+        """The one of two settings that the confidence sequence shows to be faster, if any."""
         watched = self.watched
         if watched is None or len(self.design.cells) != 2 or not watched.main.ratio.excludes_one:
             return None
@@ -324,7 +326,7 @@ class InterleavedExperiment:
             self._start_replicate_again()
         if self._stray > STRAY_CYCLES_MAX:
             reason = f"{self._stray} cycles ran under other toggles than the experiment's: is somebody pressing keys?"
-            answer = f" The swarm's answer to the last switch: {self._answer}" if self._answer else ""
+            answer = f" The swarm's response to the last switch: {self._answer}" if self._answer else ""
             self.give_up(reason + answer)
 
     def _start_replicate_again(self) -> None:
@@ -333,7 +335,7 @@ class InterleavedExperiment:
         self._done.clear()
         self._block = _Block(self._visits[0])
         if self.started_again > self.plan.replicates_max:
-            self.give_up(f"{self.started_again} replicates were disturbed: the lead or the toggles keep changing")
+            self.give_up(f"{self.started_again} replicates were disturbed: the leader or the toggles keep changing")
 
     def _finish_block(self) -> None:
         self._done.append(self._block)
@@ -439,8 +441,8 @@ class InterleavedExperiment:
 
 
 def _medians(records: list[CycleRecord], own_names: tuple[str, ...]) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Of one block: logs of the medians of wall, inclusive, untimed and whole ms (60), and of the inclusive ms of
-    `own_names`; medians of own ms (30), and of `own_names`.
+    """Return two arrays for one block. First: logs of the medians of wall, inclusive, untimed and whole ms (60), and of
+    the inclusive ms of `own_names`. Second: medians of exclusive ms (30), and of `own_names`.
     """
     own = np.array([[*r.exclusive_ms, r.untimed_ms] for r in records])
     times = np.array([[r.wall_ms, *r.inclusive_ms, r.untimed_ms] for r in records])

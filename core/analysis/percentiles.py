@@ -32,14 +32,14 @@ SETTINGS_KEPT = 8
 SPANS = (*NAMES, "untimed")
 
 OWN_SPANS_MAX = 64
-"""Of the user's own strategy, which names them as it likes."""
+"""Maximum number of spans from the user's strategy, which can name them freely."""
 
 PERCENTILES = (50.0, 90.0, 99.0, 99.9, 100.0)
 
 
 @dataclass(frozen=True, slots=True)
 class Percentiles:
-    """Of one span's inclusive time a cycle, over the cycles under one value of the toggles; ms."""
+    """Percentiles of one span's inclusive time per cycle, in ms, over the cycles under one toggle setting."""
 
     p50_ms: float
     p90_ms: float
@@ -142,7 +142,7 @@ class LatencyHeat:
 
     def __init__(self) -> None:
         self._counts = np.zeros((2, SECONDS_KEPT, len(NAMES), BUCKETS), np.uint8)
-        """Of compiled kernels, and of numpy."""
+        """Histogram counts; the first axis separates compiled kernels from numpy."""
         self._last_second = 0
         self._spans = np.arange(len(NAMES))
 

@@ -36,9 +36,9 @@ class SpanRow:
     exclusive_ms: float
     background_ms: float
     exclusive_share: float
-    """Of wall time, 0 to 1; the shares of all rows of a table sum to 1."""
+    """Exclusive time as a share of wall time, 0 to 1; the shares of all rows of a table sum to 1."""
     flat_share: float
-    """Of the flat sum of all inclusive totals, 0 to 1."""
+    """Inclusive time as a share of the sum of all inclusive totals, 0 to 1."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,14 +100,14 @@ def remaining(
             said.append(f"{span} {word}")
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
-            said.append("waiting for the peers, who run it too, gone")
+            said.append("no wait for the peers, which run it too")
     # Of a span that is gone it says nothing that it is divided, too.
     said = [each for each in said if " ÷" not in each or f"{each.partition(' ')[0]} gone" not in said]
     return left, ", ".join(dict.fromkeys(said)) or "nothing in a cycle"
 
 
 def rank(toggles: Toggles, key: str) -> int:
-    """Of a toggle's value among all that it has: the higher, the faster it is meant to be."""
+    """Return the rank of a toggle's value among its possible values; a higher rank is meant to be faster."""
     value = getattr(toggles, ANY_FIELD_OF_KEY[key])
     return int(value) if isinstance(value, bool) else _RANK.get(value, 1)
 

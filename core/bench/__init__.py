@@ -1,1 +1,1 @@
-"""Benchmarks, each beside a baseline or another library: `tradetui bench`."""
+"""The benchmarks of `tradetui bench`, each compared with a baseline or another library."""

@@ -1,6 +1,6 @@
-"""`tradetui bench all`: everything that docs/bench.md shows, in one run that can be broken off and taken up again.
+"""`tradetui bench all`: measures everything that docs/bench.md shows, in one run that can be interrupted and resumed.
 
-Each finished task is a line in a file beside the result; a run of the same form on the same machine goes on behind it.
+Each finished task is a line in a `.partial` file; a run with the same options on the same machine resumes from there.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ from net.storage.files import sync_file
 PEERS = "consensus beside others"
 KERNELS = "pattern libraries"
 PATTERNS = (1_000, 10_000, 100_000, 1_000_000)
-"""Of the kernel alone: from some 100,000 on a cycle holds its node longer than the others wait for a heartbeat."""
+"""Library sizes for timing the kernel alone. From about 100,000, a cycle would block a node past the heartbeat timeout.
+"""
 Work = Callable[[Say], Awaitable[list[Row]]]
 
 
@@ -53,7 +54,9 @@ class BenchStore:
             cause = error if isinstance(error, LimitError) else f"{path} was not written by `tradetui bench all`"
             raise SessionError(f"{cause}: delete it, or name another --json") from None
         if whole and {**whole[0], "began": ""} != {**self.head, "began": ""}:
-            raise SessionError(f"{path} is of another form, machine or packages: delete it, or name another --json")
+            raise SessionError(
+                f"{path} was written with different options, packages or hardware: delete it, or name another --json"
+            )
         if whole:
             self.head = whole[0]
         path.write_text("".join(json.dumps(each) + "\n" for each in [self.head, *whole[1:]]), encoding="utf-8")

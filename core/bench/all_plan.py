@@ -1,4 +1,4 @@
-"""What `tradetui bench all` measures: one swarm a task, and in it interleaved experiments of two settings each.
+"""The plan of `tradetui bench all`: one swarm per task, which runs interleaved experiments of two settings each.
 
 Every comparison is A B B A in blocks of cycles on one running swarm. The short form has the same tasks with fewer
 cycles, so wider intervals, and leaves out what takes minutes a point.

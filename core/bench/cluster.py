@@ -1,4 +1,4 @@
-"""Processes of a bench on loopback: keys, roster, start, commands, end.
+"""Starts, controls and stops a benchmark's processes on loopback, with their keys and roster.
 
 A command is a JSON object on one line of a process's standard input, its answer one on its standard output.
 """
@@ -80,7 +80,7 @@ class Cluster:
             async with asyncio.timeout(timeout_s):
                 line = await stdout.readline()
         except TimeoutError as error:
-            raise ClusterError(f"node {node}: no answer within {timeout_s:g} s{self._last_words(node)}") from error
+            raise ClusterError(f"node {node}: no response within {timeout_s:g} s{self._last_words(node)}") from error
         if not line:
             raise ClusterError(f"node {node} is gone{self._last_words(node)}")
         reply: dict[str, Any] = json.loads(line)

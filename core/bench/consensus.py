@@ -1,4 +1,4 @@
-"""`tradetui bench consensus`: decisions a second and their latency, by mode, load and durability, on real processes.
+"""`tradetui bench consensus`: decisions per second and latency, by mode, load and durability, on real processes.
 
 Every case runs in processes of its own. Repetitions are interleaved, so that a slow spell of the machine falls on all
 cases alike; the table and the file give the median repetition and the spread.
@@ -144,7 +144,7 @@ async def bench_consensus(
     rows = [row for case, runs in measured.items() for row in _rows(case, runs, theirs)]
     rows += _rows_between_our_own(measured)
     console.print(_table(results))
-    console.print(table_of("beside other people's consensus, and one of ours beside another", rows))
+    console.print(table_of("comparisons with other consensus libraries and between our own modes", rows))
     for mode, times in outages.items():
         console.print(
             f"{mode.lower()}: a killed leader costs {statistics.median(times):.3f} s (median of {len(times)}, "

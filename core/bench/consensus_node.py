@@ -199,10 +199,12 @@ class BenchNode:
         print(f"evidence against node {culprit}: {reason}", file=sys.stderr, flush=True)
 
     def stranded(self, peer: int, index: int) -> None:
-        raise AssertionError(f"the members never change, and the checkpoint of {index} has signers that are unknown")
+        raise AssertionError(
+            f"the checkpoint at index {index} has unknown signers, although membership is fixed in this benchmark"
+        )
 
     def refused(self, payload: bytes) -> None:
-        raise AssertionError(f"{len(payload)} bytes are refused, and this bench refuses nothing")
+        raise AssertionError(f"a payload of {len(payload)} bytes was refused, which must not happen in this benchmark")
 
     def failed(self, error: Exception) -> None:
         end_process(error)

@@ -1,4 +1,4 @@
-"""Other people's consensus under the same closed loop: PySyncObj where installed, etcd where on the PATH.
+"""Other consensus libraries under the same closed-loop load: PySyncObj if installed, etcd if on the PATH.
 
 Both are Raft. Ours is measured from within the leading process, and so is PySyncObj; etcd is asked by a client of its
 JSON gateway over connections that stay open, one a proposal in flight.
@@ -75,7 +75,7 @@ class _PySyncObj:
                 said = [json.loads(await _line(process, READY_TIMEOUT_S)) for process in processes]
                 leader = next((at for at, each in enumerate(said) if each["leads"]), None)
                 if leader is None:
-                    raise PeerError("PySyncObj: its nodes disagree on who leads")
+                    raise PeerError("PySyncObj: its nodes disagree on the leader")
                 stdin = processes[leader].stdin
                 assert stdin is not None
                 stdin.write(b"load\n")
@@ -182,7 +182,7 @@ async def _line(process: asyncio.subprocess.Process, timeout_s: float) -> bytes:
         async with asyncio.timeout(timeout_s):
             line = await process.stdout.readline()
     except TimeoutError as error:
-        raise PeerError(f"a peer's process says nothing within {timeout_s:g} s") from error
+        raise PeerError(f"the other library's process did not respond within {timeout_s:g} s") from error
     if not line:
         raise PeerError("a peer's process ended")
     return line

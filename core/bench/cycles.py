@@ -87,10 +87,10 @@ class Side:
     figures: dict[str, list[float]] = field(default_factory=dict)
 
     def _processor_s(self) -> dict[str, float]:
-        """Of each process so far, by its name."""
+        """Return the CPU seconds that each process has used so far, keyed by process name."""
         state = self.session.running()
         if state is None:
-            raise SessionError(f"{self.session.directory} does not run any more")
+            raise SessionError(f"session {self.session.directory} is no longer running")
         return {process.name: processor_s(process.pid) for process in state.processes if process.pid}
 
     async def trade(self, cycles: int) -> float:
@@ -118,7 +118,7 @@ class Side:
         told_by_s = time.monotonic() + SILENCE_MAX_S
         while not (records := [record for record in self.client.cycles if record.cycle > before]):
             if time.monotonic() > told_by_s:
-                raise SessionError("no cycle of a block was told of")
+                raise SessionError("the swarm reported no cycle during a block")
             await asyncio.sleep(POLL_S)
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
         # Times compare only where both sides did the same work.

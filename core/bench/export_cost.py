@@ -39,12 +39,12 @@ BLOCKS_LONGER = 3
 
 @dataclass(frozen=True, slots=True)
 class Replicate:
-    """Of blocks A B B A, with export and without. Means, not medians: few cycles of a block hold all of the cost."""
+    """Results of one A B B A group, with and without export. Uses means, because a few cycles carry all of the cost."""
 
     wall_ms: tuple[float, float]
-    """Of a cycle."""
+    """Wall time per cycle."""
     processor_ms: tuple[float, float]
-    """Of all processes, a cycle."""
+    """CPU time of all processes per cycle."""
 
 
 class ExportSwitch:
@@ -117,7 +117,7 @@ async def export_rows(
     try:
         trace_request(session.directory.name, [])
     except OtlpError as error:
-        remarks(console).print(f"what exporting costs is not measured: {error}", style="dim")
+        remarks(console).print(f"the cost of exporting was not measured: {error}", style="dim")
         return []
     switch, pairs = ExportSwitch(session), []
     with Progress(console=remarks(console), transient=True) as progress:

@@ -226,7 +226,7 @@ def every_query(library: peers.Library) -> Callable[[], object]:
 
 
 def microseconds(seconds: list[float], calls: int) -> list[float]:
-    """Of one call, where each figure took `calls`."""
+    """Convert timings of `calls` calls each to microseconds per call."""
     return [s * 1e6 / calls for s in seconds]
 
 

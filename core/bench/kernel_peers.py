@@ -1,4 +1,4 @@
-"""The libraries that our kernels are held against, each spoken to in our convention: squared cost, square root, band.
+"""Adapters that give other libraries our DTW convention (squared cost, square root, band) for comparison.
 
 They come with the optional extra `peers`. All run in this process, on one thread, with float64 inside, and get
 their data in the form that suits them best, prepared outside the measured time. aeon pins another numba than ours, so

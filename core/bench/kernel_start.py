@@ -1,4 +1,4 @@
-"""From the command to the end of the first cycle, with compiled kernels in the cache and without.
+"""Measures the time from the command to the end of the first cycle, with and without cached kernels.
 
 Without them the first cycles run in numpy while the kernels are compiled beside them; `start.kernels` is what a user
 would have waited for otherwise.

@@ -1,4 +1,4 @@
-"""Our batch kernel with other vector instructions of this processor, in a process that is made to use them."""
+"""Runs the batch kernel in a child process that is forced to use another vector instruction set."""
 
 from __future__ import annotations
 

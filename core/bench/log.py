@@ -115,7 +115,7 @@ def _answer(link: Connection) -> Any:
     try:
         return link.recv()
     except EOFError:
-        raise LogBenchError("a process of the bench ended before its time; what it said is above") from None
+        raise LogBenchError("a benchmark process exited early; see its output above") from None
 
 
 # The stores of `tradetui bench log`, each as one call that appends a record and returns once it is on disk, and the

@@ -121,7 +121,7 @@ class Screen:
 
 @dataclass(slots=True)
 class Cost:
-    """Of all segments with the monitor."""
+    """The monitor's cost, over all segments in which it ran."""
 
     cpu_share: list[float] = field(default_factory=list)
     frames_per_s: list[float] = field(default_factory=list)

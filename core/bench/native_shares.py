@@ -25,7 +25,7 @@ HZ: Final = 997
 """Not a multiple of what timers do."""
 NUMBA: Final = "numba"
 NUMBA_SPANS: Final = (*family("pattern_matching_dtw"), "risk_var_calculation", "strategy_indicators")
-"""Those that are hardly more than calls of compiled kernels."""
+"""Spans that consist almost entirely of calls to compiled kernels."""
 _GROUPS: Final = (
     (NUMBA, re.compile(r"^perf-\d+\.map$|^\[JIT\]|^//anon")),
     ("kernel", re.compile(r"^\[(guest\.)?kernel")),
@@ -88,7 +88,9 @@ def parse_samples(text: str) -> NativeSamples:
         times.append(float(found["time"]))
         ms[group_of(found["file"])] += int(found["ns"]) / 1e6
     if len(times) < 2:
-        raise PerfError(f"perf took {len(times)} samples: the process did not run, or perf may not see it")
+        raise PerfError(
+            f"perf took {len(times)} samples: the process did not run, or perf lacks permission to sample it"
+        )
     return NativeSamples(max(times) - min(times), ms)
 
 
@@ -103,7 +105,7 @@ def scheduled_time(pid: int) -> ScheduledTime:
     try:
         ran, waited, _ = Path(f"/proc/{pid}/schedstat").read_text(encoding="utf-8").split()
     except (OSError, ValueError) as error:
-        raise PerfError(f"/proc/{pid}/schedstat cannot be read, and only Linux has it: {error}") from None
+        raise PerfError(f"cannot read /proc/{pid}/schedstat (Linux only): {error}") from None
     return ScheduledTime(int(ran), int(waited))
 
 
@@ -129,10 +131,10 @@ def explained_native(numba: Row, waits: float) -> list[str]:
     """What is behind the difference in the row of numba, and why the other groups have no span beside them."""
     assert numba.theirs is not None
     return [
-        f"numba: {numba.ours:.2f} ms by the spans of its kernels, {numba.theirs:.2f} by perf. Calls from Python and"
-        " numpy beside the kernels are in the spans alone; kernels in no such span are in perf's figure alone. The"
-        f" spans' wall time is {numba.ours * waits:.2f} ms: the leader's loop took {waits:.2f} times as long as it ran,"
-        " for want of a processor",
-        "crypto, kernel: no span is theirs alone. Signatures and QUIC's ciphers are within the quic spans and between"
-        " cycles; the wait for the disk is in quic_consensus and takes no processor, so perf sees none of it",
+        f"numba: {numba.ours:.2f} ms by the spans of its kernels, {numba.theirs:.2f} by perf. Only the spans include"
+        " Python and numpy calls around the kernels; only perf includes kernels outside those spans. The spans' wall"
+        f" time is {numba.ours * waits:.2f} ms: the leader's loop took {waits:.2f} times its CPU time, because it"
+        " waited for a processor",
+        "crypto, kernel: these have no span of their own. Signatures and QUIC's ciphers run within the quic spans and"
+        " between cycles; waiting for the disk is part of quic_consensus and uses no CPU, so perf does not see it",
     ]

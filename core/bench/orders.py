@@ -63,7 +63,7 @@ MODES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class OrderPathTimes:
-    """Of one setting and round."""
+    """Order path timings for one setting in one round."""
 
     blocked_ms: float
     """That a cycle waits for its orders, mean."""
@@ -198,7 +198,7 @@ def book_row(rounds: int) -> Row:
         return run_plain(messages, EXPIRE_TAKER, fees)
 
     if not all(np.array_equal(ours, theirs) for ours, theirs in zip(compiled(), plain(), strict=True)):
-        raise RuntimeError("the two matching engines do not agree; their figures would mean nothing")
+        raise RuntimeError("the two matching engines give different results, so their times cannot be compared")
     seconds = interleaved({"compiled": compiled, "plain": plain}, rounds)
     rates = {name: [BOOK_MESSAGES / each for each in found] for name, found in seconds.items()}
     name = f"orders.book.{BOOK_MESSAGES}"

@@ -241,7 +241,7 @@ async def _stranger(address: tuple[str, int], answers: bool) -> AsyncIterator[Fl
     assert process.stdout is not None
     try:
         if await process.stdout.readline() != b"ready\n":
-            raise ClusterError("the stranger did not start")
+            raise ClusterError("the process that simulates unknown clients did not start")
         yield Flood(process)
     finally:
         process.kill()

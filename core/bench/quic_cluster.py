@@ -1,4 +1,4 @@
-"""Processes of `tradetui bench quic`: keys, roster, start, command, end."""
+"""Starts, controls and stops the processes of `tradetui bench quic`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class QuicCluster(Cluster):
             if (await self.ask(0, do="connected"))["connected"] == self.nodes - 1:
                 return
             await asyncio.sleep(0.02)
-        raise ClusterError(f"{self._carrier}: node 0 does not reach all others{self._last_words(0)}")
+        raise ClusterError(f"{self._carrier}: node 0 cannot reach all other nodes{self._last_words(0)}")
 
     async def cpu_s(self) -> float:
         """Processor time of all processes together."""

@@ -1,4 +1,4 @@
-"""A stranger that opens QUIC connections at a steady rate.
+"""An unknown client that opens QUIC connections at a steady rate.
 
 Run as `python -m core.bench.quic_stranger HOST PORT PER_S ANSWERS`. ANSWERS 1: it also answers the Retry that it gets,
 with its token, as a client must. First flights are made before the start and each is used once. It prints `ready`, and
@@ -97,5 +97,5 @@ if __name__ == "__main__":
     HOST, PORT, PER_S, ANSWERS = sys.argv[1:]
     TARGET = (HOST, int(PORT))
     if not is_loopback(TARGET):
-        sys.exit(f"{HOST} is not of this machine; the stranger floods nobody else")
+        sys.exit(f"{HOST} is not a loopback address; this benchmark sends load only to this machine")
     asyncio.run(_main(TARGET, float(PER_S), ANSWERS == "1"))

@@ -55,7 +55,7 @@ class RecorderProcess:
         return processor_s(self._process.pid)
 
     async def stop(self) -> None:
-        """As the supervisor does; safe to call twice."""
+        """Stop the recorder the way the supervisor does; safe to call twice."""
         if self._process is not None and self._process.returncode is None:
             self._process.terminate()
             await self._process.wait()

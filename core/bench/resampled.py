@@ -18,7 +18,7 @@ from kernels.dtw import z_normalise
 BLOCK_STEPS = 20
 SOURCE = "us-stocks"
 STEPS = 2_000
-"""Of a resampled market: the library's 40 %, the history, and more steps than a benchmark trades."""
+"""Steps in a resampled market: 40 % for the pattern library, the history, and more than a benchmark trades."""
 _CHUNK = 50_000
 
 

@@ -1,4 +1,4 @@
-"""What every `tradetui bench` writes: rows of ours against theirs, both sides interleaved in one run.
+"""The result rows of every `tradetui bench`: our value against a baseline, both interleaved in one run.
 
 Each round runs both sides once, in turn first, and gives one ratio; the row shows the median of the ratios with a 95 %
 interval that assumes nothing of their distribution. So a slow spell of the machine falls on both sides alike.
@@ -62,7 +62,7 @@ def row_of_pairs(
             f"{name}: {len(ours)} and {len(theirs)} rounds; both sides need the same number, at least {ROUNDS_MIN}"
         )
     if min(*ours, *theirs) <= 0.0:
-        raise ValueError(f"{name}: a figure of 0 or less has no ratio")
+        raise ValueError(f"{name}: cannot compute a ratio from a value of 0 or less")
     ratios = [a / b if higher_is_better else b / a for a, b in zip(ours, theirs, strict=True)]
     low, high = median_interval(ratios)
     middle = statistics.median
@@ -77,7 +77,7 @@ def median_interval(values: Sequence[float]) -> tuple[float, float]:
     """
     n = len(values)
     if n < ROUNDS_MIN:
-        raise ValueError(f"{n} values have no 95 % interval of the median; {ROUNDS_MIN} have")
+        raise ValueError(f"a 95 % interval of the median needs at least {ROUNDS_MIN} values, got {n}")
     ordered = sorted(values)
     outside, below = 0.0, 0
     # each side may miss with 2.5 %

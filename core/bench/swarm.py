@@ -40,7 +40,7 @@ async def trading_swarm(
         while len(client.cycles) < first_cycles:
             if client.phase.startswith("failed") or time.monotonic() > deadline:
                 last = [event.text for event in client.snapshot().events[-3:]]
-                said = client.phase or "the swarm does not answer"
+                said = client.phase or "the swarm does not respond"
                 raise SessionError("; ".join([f"no {first_cycles} cycles yet: {said}", *last]))
             say(client.phase or "starting")
             await asyncio.sleep(0.1)

@@ -1,4 +1,4 @@
-"""A swarm's throughput with something and without, in blocks of four segments: without, with, with, without."""
+"""Compares throughput with and without a feature, in blocks of four segments: without, with, with, without."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ COUNTING_PUSH_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Beginning:
-    """Of a segment."""
+    """The state at the start of a segment."""
 
     at_ns: int
     """Unix time."""
@@ -36,7 +36,7 @@ def _sides() -> dict[bool, list[float]]:
 
 @dataclass(slots=True)
 class Throughput:
-    """Of every segment the cycles a second, and the two figures that they are made of.
+    """Cycles per second in each segment, and the two figures that determine it.
 
     Cycles a second are the processor time that the swarm gets, over what a cycle takes of it. What it gets is known to
     a per cent: whoever runs beside it takes it away. What a cycle takes grows where others empty the caches or share a
@@ -45,7 +45,7 @@ class Throughput:
 
     client: SwarmClient
     pids: tuple[int, ...]
-    """Of the swarm's processes."""
+    """Process ids of the swarm."""
     cycles_per_s: dict[bool, list[float]] = field(default_factory=_sides)
     swarm_share: dict[bool, list[float]] = field(default_factory=_sides)
     cycle_ms: dict[bool, list[float]] = field(default_factory=_sides)
@@ -110,8 +110,8 @@ def rate_between(cycles: Iterable[CycleRecord], began_ns: int, ended_ns: int) ->
 
 
 def block_means(rates: Sequence[float]) -> list[float]:
-    """Of each block's two segments with, or its two without: in the order without, with, with, without, a machine
-    that steadily slows down or speeds up does so for both alike. rates: as measured, an even number.
+    """Return the mean of each block's two segments on one side. In the order without, with, with, without, steady drift
+    in the machine's speed affects both sides alike. rates: an even number of them, in the order measured.
     """
     return [statistics.mean(pair) for pair in zip(rates[::2], rates[1::2], strict=True)]
 
@@ -134,7 +134,7 @@ async def cycles_from_now(client: SwarmClient, count: int, ran_so: Callable[[Cyc
         if fresh:
             deadline = time.monotonic() + SILENCE_MAX_S
         elif time.monotonic() > deadline:
-            raise SessionError("no cycle ran as asked: did the lead change hands?")
+            raise SessionError("no cycle ran with the requested setting; the leader may have changed")
         found += fresh
         last = client.cycles[-1].cycle
         await asyncio.sleep(0.02)

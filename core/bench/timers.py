@@ -55,7 +55,7 @@ _TIMED = INDEX["news_fetching"]
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """Of one step among those that compute, 0 to 1."""
+    """One step's share of all computing steps, 0 to 1."""
 
     span: str
     timed: float
@@ -100,7 +100,7 @@ async def _native(client: SwarmClient, session: Session, seconds: float) -> tupl
         return [], [f"no shares of native code: {error}"]
     cycles = [record for record in newer_than(client.cycles, last) if record.leader == leader]
     if len(cycles) < 2:
-        return [], [f"no shares of native code: node {leader}, which was sampled, led no two cycles meanwhile"]
+        return [], [f"no shares of native code: the sampled node {leader} led fewer than two cycles during sampling"]
     rows = native_rows(samples, cycles, waits)
     return rows, explained_native(rows[0], waits)
 
@@ -169,14 +169,14 @@ def compared(cycles: Sequence[CycleRecord], folded: bytes) -> list[Shares]:
                 sampled[span] += us
                 break
     if not sum(sampled.values()):
-        raise ValueError("the sampled stacks hold no step of a cycle: was this node leading?")
+        raise ValueError("the sampled stacks contain no step of a cycle; this node may not have been the leader")
     whole = sum(own.values())
     total_us = sum(sampled.values())
     return [Shares(span, own[span] / whole, sampled[span] / total_us, sampled[span]) for span in FUNCTIONS]
 
 
 def share_rows(shares: Shares) -> list[Row]:
-    """As timed, against as sampled; no ratio, as neither is better."""
+    """Return rows of timed against sampled shares, without a ratio because neither is better."""
     name = f"timers.share.{shares.span}"
     return [Row(name, "of the computing steps", shares.timed, "pyinstrument", shares.sampled)]
 
@@ -187,8 +187,8 @@ def explained(shares: Shares) -> str:
     if abs(points) <= 5.0:
         return f"{shares.span}: {points:+.1f} points, as expected"
     why = (
-        "many Python calls, each of which the sampler makes dearer"
+        "many Python calls, each slowed down by the sampler"
         if points > 0
-        else "one long call of compiled code, which it leaves alone"
+        else "one long call of compiled code, which the sampler does not slow down"
     )
     return f"{shares.span}: {points:+.1f} points by the sampler: {why}"

@@ -1,4 +1,4 @@
-"""Whether spans became slower between two profiles: ratios of medians, with intervals that hold for all spans at once.
+"""Detects spans that became slower between two profiles: ratios of medians, with simultaneous intervals for all spans.
 
 The cycles of each side are resampled in blocks, all spans of a cycle together (the circular block bootstrap). The
 largest studentised deviation of any span sets the width of all intervals: the single-step max-T adjustment (Westfall
@@ -42,7 +42,7 @@ THRESHOLD = 0.05
 """A slowdown of less is shown and does not count."""
 
 MATERIAL_SHARE = 0.01
-"""Of the mean cycle before: what a span that had hardly run must take now to count."""
+"""Share of the earlier mean cycle time that a previously negligible span must now take to count as slower."""
 
 SPANS_CYCLES_MIN = 30
 
@@ -103,7 +103,7 @@ def compare(
     for side, table in (("before", before_ms), ("after", after_ms)):
         if table.ndim != 2 or table.shape[1] != len(rows) or table.shape[0] < SPANS_CYCLES_MIN:
             raise ValueError(
-                f"{side}: must be ({SPANS_CYCLES_MIN} cycles or more, {len(rows)} spans), has {table.shape}"
+                f"{side}: expected at least {SPANS_CYCLES_MIN} cycles of {len(rows)} spans, got shape {table.shape}"
             )
     random = np.random.default_rng(seed)
     after_medians, after_means = _resampled(after_ms, resamples, random)
@@ -222,11 +222,11 @@ def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
         values = parse_json(read_bytes(path, FILE_BYTES_MAX, "a kept profile"), path)
         series = _of_file(values, path.name)
     except OSError as error:
-        raise SessionError(f"{path}: {error.strerror}; must be a session's directory or a kept profile") from None
+        raise SessionError(f"{path}: {error.strerror}; expected a session directory or a saved profile") from None
     except LimitError as error:
         raise SessionError(str(error)) from None
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise SessionError(f"{path} is not a kept profile ({FORMAT}): {shorten(error, 200)}") from None
+        raise SessionError(f"{path} is not a saved profile ({FORMAT}): {shorten(error, 200)}") from None
     return {series.toggles: series}
 
 
@@ -250,15 +250,15 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
 
 def _of_file(values: Any, name: str) -> ProfileSeries:
     if not isinstance(values, dict) or values.get("format") != FORMAT:
-        raise ValueError("it does not name that format")
+        raise ValueError("its format marker is missing or different")
     spans = values["own_ns"]
     own_names = tuple(values.get("strategy_spans", ()))
     if ROWS[0] not in spans or not set(spans) <= {*ROWS, *own_names}:
-        raise ValueError("its spans are not those of a cycle")
+        raise ValueError("its span names do not match the spans of a cycle")
     if len(spans[ROWS[0]]) > FILE_CYCLES_MAX or len(own_names) > FILE_STRATEGY_SPANS_MAX:
         raise LimitError(
-            f"{name} has more than {FILE_CYCLES_MAX:,} cycles or {FILE_STRATEGY_SPANS_MAX} strategy spans, "
-            "the limits for a kept profile"
+            f"{name} has more than {FILE_CYCLES_MAX:,} cycles or {FILE_STRATEGY_SPANS_MAX} strategy spans, the limits"
+            " for a saved profile"
         )
     if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
         raise ValueError("its name, captions and span names must be strings")
@@ -266,7 +266,7 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
     nothing = [0] * len(spans[ROWS[0]])
     own_ms = np.array([spans.get(row, nothing) for row in (*ROWS, *own_names)], np.float64).T / 1e6
     if own_ms.ndim != 2 or len(own_ms) < CYCLES_MIN or not np.isfinite(own_ms).all() or (own_ms < 0).any():
-        raise ValueError(f"want {CYCLES_MIN} cycles or more, every time a number of 0 or more")
+        raise ValueError(f"expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers")
     return ProfileSeries(
         values.get("name", name),
         from_dict(values["toggles"]),

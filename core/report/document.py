@@ -58,15 +58,15 @@ def _summary(report: Report) -> Section:
     top = [row for row in report.profile.ranking if row.name not in (ROOT, "untimed")][:3]
     named = ", ".join(f"{row.name} ({row.exclusive_share:.1%})" for row in top)
     time = (
-        f"Half of all trading cycles take less than {s.cycle_ms_p50:.2f} ms, and 99 of 100 less than"
-        f" {s.cycle_ms_p99:.2f} ms: enough for {s.cycles_per_s:.1f} cycles a second. The largest parts are {named}."
+        f"The median trading cycle takes {s.cycle_ms_p50:.2f} ms, and 99 % take less than {s.cycle_ms_p99:.2f} ms:"
+        f" enough for {s.cycles_per_s:.1f} cycles per second. The largest parts are {named}."
     )
     s = summary_of_all(report.evidence)
     which = "all" if s.cycles == report.evidence.cycles_recorded else "the last"
     orders = (
-        f"In {which} {s.cycles:,} recorded cycles, under whatever toggles,"
-        f" the nodes decided {s.decisions:,} proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were"
-        f" sent, {s.orders_filled:,} filled, {s.orders_rejected:,} unfilled."
+        f"In {which} {s.cycles:,} recorded cycles, across all toggle settings, the nodes decided {s.decisions:,}"
+        f" proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were sent, {s.orders_filled:,} filled,"
+        f" {s.orders_rejected:,} unfilled."
     )
     if s.orders_denied:
         orders += f" The gateway denied {s.orders_denied:,} more, which were never sent."
@@ -80,7 +80,10 @@ def _summary(report: Report) -> Section:
         Figure("cycles", f"Each cycle's wall time, and how it is distributed. {_footing(report)}."),
     ]
     if len(settings) > 1:
-        caption = "Every setting that ran, one after another: no comparison. Experiments compare."
+        caption = (
+            "These settings ran one after another, so the times are not directly comparable. Run an experiment to"
+            " compare them."
+        )
         blocks.append(ReportTable(("toggles", "cycles", "p50 ms", "p99 ms"), settings, caption))
     return Section("Summary", tuple(blocks))
 
@@ -118,10 +121,11 @@ def _ranking(report: Report) -> Section:
         "p99 ms", "background ms", "verdict",
     )  # fmt: skip
     note = (
-        "Exclusive time sums, with untimed, to wall time: decide by it, the verdict does. Inclusive time counts a span"
-        " with all that is nested in it or runs beside it. The flat-sum share divides by the sum of all nested timers,"
-        " to compare with profiles that count so. Verdicts: CRITICAL from 10 % of wall time on, HIGH from 5,"
-        " MEDIUM from 3, ACCEPTABLE from 1, else NEGLIGIBLE. Background time is spent after the cycle ended."
+        "Exclusive times and untimed add up to wall time; use them to decide what to optimise. Inclusive time counts"
+        " a span with everything nested in it or running concurrently. The flat-sum share divides by the sum of all"
+        " nested timers, for comparison with profiles that count that way. Verdicts use the exclusive share of wall"
+        " time: CRITICAL from 10 %, HIGH from 5 %, MEDIUM from 3 %, ACCEPTABLE from 1 %, otherwise NEGLIGIBLE."
+        " Background time is spent after the cycle ended."
     )
     caption = f"Per cycle; {_footing(report)}."
     return Section(
@@ -156,13 +160,13 @@ def _quic(report: Report) -> Section:
     names = {peer: "the gateway" if peer == GATEWAY_ID else f"node {peer}" for peer in q.link_round_trip_ms}
     links = ", ".join(f"to {names[peer]} {ms:.2f} ms" for peer, ms in sorted(q.link_round_trip_ms.items()))
     rows = (
-        ("share of wall time, coordination with all in it", f"{q.share:.1%}"),
+        ("share of wall time, coordination including nested spans", f"{q.share:.1%}"),
         ("rounds a cycle", f"{q.rounds:.2f}"),
         ("decisions a round", f"{q.decisions_per_round:.2f}"),
         ("rounds a decision", f"{1 / q.decisions_per_round:.3f}" if q.decisions_per_round else "-"),
         ("a round, p50 / p99", f"{q.round_ms_p50:.2f} / {q.round_ms_p99:.2f} ms"),
         ("link round trips, last seen by the leader", links or "not known"),
-        ("messages / datagrams a cycle, leader", f"{q.messages:.1f} / {q.datagrams:.1f}"),
+        ("leader's messages / datagrams per cycle", f"{q.messages:.1f} / {q.datagrams:.1f}"),
         ("bytes a cycle / a decision", f"{q.bytes_on_wire:,.0f} / {q.bytes_per_decision:,.0f}"),
         ("serialization a cycle", f"{q.serialization_ms:.3f} ms in {q.serializations:.1f} calls"),
         ("send a cycle", f"{q.send_ms:.3f} ms"),
@@ -173,7 +177,7 @@ def _quic(report: Report) -> Section:
         "QUIC",
         (
             ReportTable(
-                ("per cycle", ""), rows, f"Own time where not said otherwise; {_footing(report)}.", wrapped=(1,)
+                ("per cycle", ""), rows, f"Exclusive time unless stated otherwise; {_footing(report)}.", wrapped=(1,)
             ),
         ),
     )
@@ -187,25 +191,25 @@ def _dtw(report: Report) -> Section:
     )
     blocks: list[Block] = [
         ReportTable(
-            ("kernel", "cycles", "pairs a cycle", "ns a pair", "ms a cycle"),
+            ("kernel", "cycles", "pairs per cycle", "ns per pair", "ms per cycle"),
             rows,
             "Medians over the cycles that ran each kernel, whatever the other toggles were.",
         )
     ]
     if not kernels:
-        blocks = [Paragraph("No pattern was matched: only the built-in agents ask for it.")]
+        blocks = [Paragraph("No pattern matching ran: only the built-in agents use it.")]
     elif len(kernels) == 1:
         blocks.append(
             Paragraph(
-                f"Only {kernels[0].kernel} ran here, so there is no before and after: `tradetui experiment d --attach`"
-                " measures the kernels in turn, `tradetui bench kernels` beside other libraries."
+                f"Only {kernels[0].kernel} ran here, so there is nothing to compare. `tradetui experiment d --attach`"
+                " compares the kernels with each other, and `tradetui bench kernels` with other libraries."
             )
         )
     else:
         slow, fast = max(kernels, key=lambda k: k.ns_per_pair), min(kernels, key=lambda k: k.ns_per_pair)
         blocks.append(
             Paragraph(
-                f"From {slow.kernel} to {fast.kernel} a pair takes {slow.ns_per_pair / fast.ns_per_pair:.1f} times less"
+                f"Per pair, {fast.kernel} is {slow.ns_per_pair / fast.ns_per_pair:.1f} times as fast as {slow.kernel}"
                 " (not interleaved unless an experiment switched them)."
             )
         )
@@ -229,19 +233,27 @@ def _projections(report: Report) -> Section:
         ReportTable(
             columns,
             rows,
-            "Ratio of cycle times, above 1: faster. At most: Amdahl's law on exclusive time. Measured: interleaved,"
-            " from the settings of this profile, under the captions beside it.",
+            "Ratios of cycle times; above 1 is faster. 'At most' applies Amdahl's law to exclusive time. 'Measured'"
+            " comes from an interleaved experiment that started from this profile's settings, under the captions"
+            " shown.",
             text_columns=2,
             wrapped=(9,),
         ),
     ]
     if reasons:
-        blocks.append(Paragraph("Where they differ by over 20 %, the time is here (own time, medians):"))
+        blocks.append(
+            Paragraph(
+                "Where projection and measurement differ by over 20 %, these spans explain it (median exclusive time):"
+            )
+        )
         blocks.append(Items(reasons))
     if missing:
         keys = " ".join(key if len(key) == 1 else "9" for key in missing)
         blocks.append(
-            Paragraph(f"Not measured from these settings: `tradetui experiment {keys} --attach` while the swarm runs.")
+            Paragraph(
+                f"Not measured from these settings: run `tradetui experiment {keys} --attach` while the swarm is"
+                " running."
+            )
         )
     if not rows:
         blocks = [Paragraph("Every toggle is on in this profile: profile the baseline to see what each could do.")]
@@ -307,14 +319,14 @@ def _return_on_work(report: Report) -> Section:
         for each in ranked
     )
     if not rows:
-        measured = ' What each one brings, measured, is under "Projected and measured".' if report.experiments else ""
+        measured = " See 'Projected and measured' for the measured gain of each." if report.experiments else ""
         return Section("Return on work", (Paragraph(f"Every toggle is on in this profile.{measured}"),))
     caption = (
-        "Cost: working days and risk as estimated for a system like this, or yours by --days; benefit:"
-        " time off a mean cycle. Ranked by wall time saved a day. ROI is share in % × speed-up of that share ÷ days,"
-        " which knows nothing of Amdahl's law: a small part made much faster ranks high and saves nothing."
+        "Days and risk are estimates for a similar system; set your own days with --days. The benefit is the time"
+        " saved in a mean cycle. Rows are ranked by time saved per day of work. ROI is share in % × speed-up of that"
+        " share ÷ days. It ignores Amdahl's law, so a small part made much faster scores high but saves little."
     )
-    columns = ("optimisation", "days", "risk", "ms saved", "cycles/s", "from", "ms saved a day", "ROI")
+    columns = ("optimisation", "days", "risk", "ms saved", "cycles/s", "from", "ms saved per day", "ROI")
     return Section("Return on work: cost and benefit", (ReportTable(columns, rows, caption, wrapped=(5,)),))
 
 
@@ -333,7 +345,7 @@ def _roi(each: Optimisation) -> str:
 
 def _recommended(report: Report) -> Section:
     rows = tuple((each.text, each.rule, each.evidence) for each in report.recommendations)
-    columns = ("do", "because of the rule", "figures")
+    columns = ("recommendation", "rule", "figures")
     return Section(
         "Recommendations",
         (ReportTable(columns, rows, text_columns=3, wrapped=(0, 1, 2)), Paragraph(f"GPU. {report.gpu.text}")),
@@ -344,17 +356,17 @@ def _earned(earned: EquityCurve) -> Section:
     found = earned_figures(earned)
     rows = (
         ("profit", f"{found['profit']:,.2f} ({found['return']:+.2%})"),
-        ("Sharpe ratio, a year", earned.sharpe_ratio_told),
+        ("Sharpe ratio, annualised", earned.sharpe_ratio_told),
         ("largest drawdown", f"{found['drawdown_max']:.2%}"),
-        ("exposure, mean / most", f"{found['exposure_mean']:.1%} / {found['exposure_max']:.1%} of equity"),
+        ("exposure, mean / maximum", f"{found['exposure_mean']:.1%} / {found['exposure_max']:.1%} of equity"),
         ("steps with a position", f"{found['time_in_market']:.1%}"),
         ("turnover / fees", f"{found['turnover']:,.2f} / {found['fees']:,.2f}"),
     )
     text = (
-        f"Over {found['steps']:,.0f} market steps of {earned.market}, at their closes, after fees and slippage. What is"
-        f" still held is valued at the close of step {earned.steps[-1]:,}, which shows what the last decisions brought;"
-        " `tradetui pnl` values it at the last step with an order, so its profit differs."
-        " Whether another strategy or setting earns more: `tradetui compare A B --by profit`."
+        f"Over {found['steps']:,.0f} market steps of {earned.market}, at closing prices, after fees and slippage. Open"
+        f" positions are valued at the close of step {earned.steps[-1]:,}, to include the result of the last"
+        " decisions. `tradetui pnl` values them at the last step with an order, so its profit differs. To compare"
+        " with another strategy or setting, run `tradetui compare A B --by profit`."
     )
     return Section(
         "What it earned",
@@ -362,12 +374,13 @@ def _earned(earned: EquityCurve) -> Section:
             Paragraph(text),
             Figure(
                 "earned",
-                "Equity in the quote currency; how far it is below its highest; the value of all positions.",
+                "Equity in the quote currency, drawdown from its peak, and the value of all positions.",
             ),
             ReportTable(
                 ("", ""),
                 rows,
-                "Sharpe ratio: mean return of a step over its deviation, without a riskless rate; of a month or more.",
+                "Sharpe ratio: mean return per step divided by its standard deviation, with no risk-free rate. Shown"
+                " only for a month of data or more.",
             ),
         ),
     )
@@ -389,18 +402,23 @@ def _reference(report: Report) -> Section:
         for row in report.compared
     )
     columns = (
-        "operation", "its ms a cycle", "ms a cycle", "its incl. share", "incl. share", "its excl. share", "excl. share",
-        "its verdict", "verdict",
+        "operation", "ref. ms per cycle", "ms per cycle", "ref. incl. share", "incl. share", "ref. excl. share",
+        "excl. share", "ref. verdict", "verdict",
     )  # fmt: skip
     return Section(
-        "Beside the reference profile",
+        "Comparison with the reference profile",
         (
             Paragraph(
                 "The reference profile was measured on the trading system that tradetui was modelled on, over 100"
                 " cycles of the same operations: it shows where the time went there."
             ),
-            ReportTable(columns, rows, "Its: the reference profile, by the same accounting.", wrapped=(7, 8)),
-            Paragraph("What in the reference profile does not add up:"),
+            ReportTable(
+                columns,
+                rows,
+                "Columns marked 'ref.' show the reference profile, with time counted the same way.",
+                wrapped=(7, 8),
+            ),
+            Paragraph("Caveats about the reference profile's own figures:"),
             Items(report.flaws),
         ),
     )

@@ -67,13 +67,13 @@ class Evidence:
     cycles_read: int
     cycles_recorded: int
     experiments: tuple[dict[str, Any], ...]
-    """As `core.analysis.experiment_log.to_dict` writes them, oldest first."""
+    """The session's experiments, oldest first, in the format of `core.analysis.experiment_log.to_dict`."""
     orders_ended: dict[str, int]
-    """Of the orders that `cycles` decided, by their last state."""
+    """Number of orders decided in `cycles`, keyed by their last state."""
     experiments_damaged: int = 0
     """Lines of their file that a full disk or a killed process cut short."""
     all_orders_ended: dict[str, int] = field(default_factory=dict)
-    """As `orders_ended`, of every cycle that was read."""
+    """The same counts as `orders_ended`, for every cycle that was read."""
 
     def in_words(self, toggles: Toggles) -> str:
         """`toggles`, with the switches of the user's own strategy by the names that it gives them."""
@@ -182,7 +182,7 @@ class CaptionHistory:
         return found
 
     def told(self, cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
-        """As `during`; what did not stand all the time says for how many cycles it did."""
+        """Return the captions active during `cycles`; one that covered only some of them states how many."""
         whole = len(cycles)
         return tuple(
             caption if count == whole else f"{caption} (in {count:,} of {whole:,} cycles)"

@@ -1,4 +1,4 @@
-"""A running experiment in words and as a picture: the same in the monitor and in the terminal."""
+"""Text and interval chart for a running experiment, shared by the monitor and the command line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The first lines of a report: what all optimisations bring together, and what each experiment found, in sentences."""
+"""The opening sentences of a report: the combined gain of all optimisations, and the result of each experiment."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ from core.model.toggles import (
 from core.report.evidence import CYCLES_MIN, Evidence
 
 ALL_NOT_MEASURED = (
-    "What all optimisations bring together was not measured in this session: `tradetui experiment 9 --attach` does"
-    " it while the swarm runs with all off (key 0 in the monitor)."
+    "The combined gain of all optimisations was not measured in this session. To measure it, run `tradetui experiment"
+    " 9 --attach` while the swarm runs with all off (key 0 in the monitor)."
 )
 CYCLES_TOLD_MIN = 5
 """A first sitting has few cycles with all off: they are slow, and the key that ends them is tried early."""
 
 
 def headline(evidence: Evidence) -> str:
-    """`All on: 42.1 → 3.8 ms a cycle, 11.2 times as fast`, as the last such experiment measured it."""
+    """`All on: 42.1 → 3.8 ms per cycle, 11.2 times as fast`, as the last such experiment measured it."""
     for values in reversed(evidence.experiments):
         if values["failure"] or len(values.get("cells", ())) != 2 or not values["contrasts"]:
             continue
@@ -53,7 +53,7 @@ def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], t
 
 
 def _one_after_another(evidence: Evidence) -> str:
-    """Of a session that ran both and compared nothing."""
+    """Return the headline for a session that ran all off and all on without an experiment that compared them."""
     ran = evidence.by_toggles
     for off, before in ran.items():
         on = with_preset(off, OPTIMISED)
@@ -64,8 +64,8 @@ def _one_after_another(evidence: Evidence) -> str:
             told = dict.fromkeys(each for cycles in (before, after) for each in evidence.caption_history.told(cycles))
             few = f", one of them for {fewest} cycles only" if fewest < CYCLES_MIN else ""
             return (
-                f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. One ran after the other{few}: how sure"
-                " that is, `tradetui experiment 9 --attach` says."
+                f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. One ran after the other{few}; for a"
+                " confidence interval, run `tradetui experiment 9 --attach`."
             )
     return ALL_NOT_MEASURED
 
@@ -80,7 +80,7 @@ def _experiment(values: Mapping[str, Any], evidence: Evidence) -> str:
     cells = values.get("cells", ())
     end = f", but it ended early: {values['failure']}" if values["failure"] else ""
     if values.get("accepted"):
-        end = "; it ended early, once that was certain"
+        end = "; it ended early, once the result was certain"
     end = f"{_under(values['captions'])}{end}."
     if not values["contrasts"] or not cells:
         return f"{values['label']}: nothing was found{end}"
@@ -110,13 +110,13 @@ def _found(contrast: Mapping[str, Any]) -> str:
     if contrast["verdict"] == SpeedVerdict.NO_DIFFERENCE:
         return "no difference"
     if contrast["verdict"] == SpeedVerdict.CANNOT_TELL:
-        return "no difference that could be told from chance"
+        return "no statistically significant difference"
     return _speed(contrast["ratio"], contrast["ratio_lo"], contrast["ratio_hi"])
 
 
 def _took(was_ms: float, now_ms: float) -> str:
     was, now = (f"{ms:,.{2 if ms < 10.0 else 1 if ms < 100.0 else 0}f}" for ms in (was_ms, now_ms))
-    return f"{was} → {now} ms a cycle"
+    return f"{was} → {now} ms per cycle"
 
 
 def _speed(ratio: float, low: float | None = None, high: float | None = None) -> str:

@@ -68,7 +68,7 @@ class MeasuredContrast:
     change: str
     """`b batching on→off`, or of a factorial design `b × p: b`."""
     toggles: str
-    """Those that it began from, by their keys."""
+    """The toggles that the experiment started from, written as their keys."""
     began_with: str
     """The same in words."""
     ratio: float

@@ -25,7 +25,7 @@ class InstrumentPerformance:
 
     position_lots: int
     average_cost_ticks: float
-    """Of the open position; 0.0 when flat."""
+    """Average cost of the open position; 0.0 when flat."""
     realised_fifo: int
     """After the fees of both ends."""
     realised_average_cost: Fraction
@@ -50,7 +50,7 @@ class Commission:
     quanta: int
     """What that was worth."""
     turnover: int
-    """Of the trades that it was paid for, in quanta."""
+    """Value of the trades on which this fee was paid, in quanta."""
 
 
 Quote = Callable[[int, int, int], float]
@@ -92,14 +92,15 @@ class Performance:
     drawdown: int
     """Largest fall of equity from an earlier high, at the closes of steps."""
     drawdown_fraction: float
-    """Of that high."""
+    """`drawdown` as a fraction of the high from which equity fell."""
     closed_trades: int
     winning_trades: int
     """Closed trades with a profit after fees."""
     paid: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))
     """Fees and the turnover that they were paid for, in quanta: as taker, as maker."""
     closes: tuple[MarketClose, ...] = ()
-    """Of every step up to the one after the last that was traded, where `performance` was given `EveryStep`."""
+    """Closes of all steps up to the one after the last traded step; filled only if `performance` was given `EveryStep`.
+    """
     step: int = 0
     """Whose close is the last one: the last step that the events name."""
 
@@ -114,7 +115,7 @@ class Performance:
 
     @property
     def slippage_bps(self) -> float:
-        """Of the traded value; 0.0 where nothing traded."""
+        """Slippage in basis points of the traded value; 0.0 if nothing traded."""
         return sum(row.slippage for row in self.instruments) / self.turnover * 1e4 if self.turnover else 0.0
 
 
@@ -159,7 +160,7 @@ def performance(
         elif replay is not None:
             replay.take(event, owner)
         elif isinstance(event, StepAdvanced):
-            raise ValueError("the market moved before the account was opened")
+            raise ValueError("a market event came before the account was opened")
     if replay is None:
         raise ValueError(f"account {owner} was never opened")
     return replay.result()

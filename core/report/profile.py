@@ -29,7 +29,7 @@ STEPS = tuple(name for name in NAMES if name != ROOT and PARENT[name] == ROOT)
 
 
 class Verdict(StrEnum):
-    """Of a share of wall time; the reference profile's words with fixed limits."""
+    """Rating of a span's share of wall time: the reference profile's labels, with fixed thresholds."""
 
     CRITICAL = "CRITICAL"
     HIGH = "HIGH"
@@ -86,7 +86,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Of all profiled cycles. The interval is of the median cycle time, 95 %."""
+    """Totals over all profiled cycles, with a 95 % interval for the median cycle time."""
 
     cycles: int
     wall_s: float
@@ -99,12 +99,12 @@ class Summary:
     cycles_per_s: float
     decisions: int
     denied: int
-    """Of the decisions: a vetoed proposal commits as a denial."""
+    """Number of decisions that were denials: a vetoed proposal commits as a denial."""
     orders_sent: int
     orders_filled: int
-    """Of those sent in these cycles, whenever the fill came."""
+    """Orders sent in these cycles that were filled, even if the fill came later."""
     orders_rejected: int
-    """Of those sent in these cycles: ended without being filled whole."""
+    """Orders sent in these cycles that ended without a complete fill."""
     orders_denied: int = 0
     """By the gateway, and never sent."""
 
@@ -164,7 +164,7 @@ class Profile:
     table: SpanTable
 
     def share(self, name: str) -> float:
-        """Of wall time, `name` with all that is nested in it, on the critical path."""
+        """Return the share of wall time that `name` and its nested spans take on the critical path."""
         own = {row.name: row.exclusive_share for row in self.table.rows}
         return sum(own[each] for each in (family(name) if name in INDEX else (name,)))
 
@@ -185,7 +185,7 @@ def make_profile(evidence: Evidence) -> Profile:
 
 
 def summary_of_all(evidence: Evidence) -> Summary:
-    """Of every cycle that was read, under whatever toggles, warm-up too."""
+    """Summarise every cycle that was read, across all toggle settings and including warm-up."""
     return _summary(evidence.end.cycles, evidence.all_orders_ended)
 
 

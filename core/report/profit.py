@@ -59,7 +59,7 @@ class EquityCurve:
 
     @property
     def sharpe_ratio_told(self) -> str:
-        """As people are told it: a dash where less than a month would stand for a year."""
+        """The Sharpe ratio for display; a dash if there is less than a month of data to annualise."""
         return f"{self.sharpe_ratio:.2f}" if len(self.steps) >= self.steps_per_year / 12 else "–"
 
     def at(self, steps: NDArray[np.int64]) -> EquityCurve:
@@ -142,11 +142,12 @@ def profit_difference(first: EquityCurve, second: EquityCurve) -> ProfitDifferen
     """Raises SessionError for different markets, or fewer than 30 steps in common."""
     if first.market != second.market:
         raise SessionError(
-            f"{first.name} traded {first.market}, {second.name} {second.market}: nothing is to be paired"
+            f"{first.name} traded {first.market} and {second.name} traded {second.market}: profits can only be"
+            " compared on the same market"
         )
     common, mine, theirs = np.intersect1d(first.steps, second.steps, return_indices=True)
     if len(common) <= STEPS_MIN:
-        raise SessionError(f"{len(common)} steps were traded by both; {STEPS_MIN + 1} or more can be compared")
+        raise SessionError(f"{len(common)} steps were traded by both; a comparison needs at least {STEPS_MIN + 1}")
     profits = np.diff(first.equity[mine]), np.diff(second.equity[theirs])
     difference = profits[1] - profits[0]
     n = len(difference)

@@ -16,7 +16,7 @@ LEAVE_BELOW = 0.10
 WORTH_TRYING = 1.05
 """A projected ratio from which on an experiment is worth its time."""
 GPU_SPEEDUP = 10.0
-"""Of the candidates on a GPU: the lower end of the reference profile's range, 10 to 50."""
+"""Assumed GPU speed-up of the spans that could use one: the low end of the reference profile's range of 10 to 50."""
 GPU_CANDIDATES = ("pattern_matching_dtw", "risk_calculations")
 TAIL_MAX = 3.0
 UNTIMED_MAX = 0.10
@@ -143,12 +143,12 @@ def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendatio
         )
     if profile.quic.decisions_per_round <= 1.0 and evidence.toggles.batching:
         yield Recommendation(
-            "Batching is on and gathers nothing: look at the batch policy.",
-            "batching on, one decision a round or fewer",
+            "Batching is on but does not combine decisions: check the batch policy.",
+            "batching on, at most one decision per round",
             f"{profile.quic.decisions_per_round:.2f} decisions a round",
         )
     orders = profile.summary.orders_sent / profile.summary.cycles
     if orders <= 1.0:
         yield Recommendation(
-            "Do not expect anything of parallel orders.", "at most one order a cycle", f"{orders:.2f} orders a cycle"
+            "Parallel orders will not help.", "at most one order per cycle", f"{orders:.2f} orders a cycle"
         )

@@ -22,7 +22,7 @@ class ReferenceProfile:
     total_ms: dict[str, float]
 
     def inclusive_share(self, name: str) -> float:
-        """Of wall time, 0 to 1."""
+        """Return the span's inclusive share of wall time, 0 to 1."""
         return self.total_ms[name] / self.wall_ms
 
     def exclusive_ms(self, name: str) -> float:
@@ -61,19 +61,19 @@ def known_flaws(reference: ReferenceProfile) -> tuple[str, ...]:
     thrice = coordination + consensus + send
     return (
         f"Its {reference.flat_sum_ms:,.2f} ms is a flat sum of nested timers; wall time is {wall:,.2f} ms.",
-        f"Coordination ({coordination:,.2f} ms) already holds send, consensus and serialization: QUIC is"
+        f"Coordination ({coordination:,.2f} ms) already includes send, consensus and serialization: QUIC is"
         f" {coordination / wall:.1%} of wall time, neither {twice / reference.flat_sum_ms:.1%} ({twice:,.2f} ms) nor"
         f" {thrice / reference.flat_sum_ms:.1%} ({thrice:,.2f} ms), which count consensus twice.",
-        f"Order execution holds confirmation: {orders:,.2f} ms, {orders / wall:.1%} of wall time, not"
-        f" {orders + confirmation:,.2f} ms. Confirmation is {each:.2f} ms"
-        f" an order and {confirmation / cycles:.2f} ms a cycle.",
+        f"Order execution includes confirmation: {orders:,.2f} ms, {orders / wall:.1%} of wall time, not"
+        f" {orders + confirmation:,.2f} ms. Confirmation is {each:.2f} ms per order and {confirmation / cycles:.2f} ms"
+        " per cycle.",
         f"{reference.exclusive_ms('untimed') / wall:.1%} of its wall time"
-        f" ({reference.exclusive_ms('untimed') / cycles:.2f} ms a cycle) is in no span.",
+        f" ({reference.exclusive_ms('untimed') / cycles:.2f} ms per cycle) is in no span.",
         f"Serialization is {serialization:.2f} ms for all {cycles} calls, {serialization / cycles:.4f} ms each: a"
         " faster codec alone could save nothing there.",
         f"{reference.orders} orders in {cycles} cycles: nothing to batch or to run in parallel.",
-        "Its sends, votes and confirmations were timed waits with no votes counted; here they are real, so that its"
-        " absolute times are no yardstick. Compare shares.",
+        "Its sends, votes and confirmations were timed waits with no votes counted; here they are real, so absolute"
+        " times are not comparable. Compare shares.",
         "Its cycle made at most one proposal and compared one window with its patterns; a cycle here makes one proposal"
         " and compares one window per instrument.",
     )

@@ -131,21 +131,22 @@ def under_what(evidence: Evidence) -> dict[str, str]:
     }
     cut = "" if evidence.cycles_read == evidence.cycles_recorded else f", of {evidence.cycles_recorded:,} recorded"
     damaged = evidence.experiments_damaged
-    skipped = {"experiments": f"{damaged} cut short in experiments.jsonl and left out"} if damaged else {}
+    skipped = {"experiments": f"{damaged} truncated in experiments.jsonl and skipped"} if damaged else {}
     return {
         "session": evidence.session,
         "market": evidence.market,
         "toggles": evidence.in_words(evidence.toggles),
-        "cycles": f"{len(evidence.cycles):,} under these toggles, of {evidence.cycles_read:,} read{cut};"
-        " the first 3 after each switch left out, and those that ran before all kernels were compiled",
+        "cycles": f"{len(evidence.cycles):,} under these toggles, of {evidence.cycles_read:,} read{cut}; excludes the first"
+        " 3 after each switch and any that ran before all kernels were compiled",
         "captions": ", ".join(evidence.caption_history.told(evidence.cycles)) or "none",
         "settings": ", ".join(f"{name} = {value}" for name, value in changed.items()) or "all defaults",
         "machine": (
             f"{machine['processor']}, {machine['cores']} cores, Python {machine['python']}, {machine['system']}"
             if machine
-            else "not noted by this session"
+            else "not recorded by this session"
         ),
-        "intervals": "95 %; of shares and medians by circular block bootstrap over cycles, of experiments as measured",
+        "intervals": "95 %; shares and medians use a circular block bootstrap over cycles, experiments keep their own"
+        " intervals",
         **skipped,
     }
 

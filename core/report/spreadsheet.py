@@ -1,4 +1,4 @@
-"""Tables for spreadsheets, in which text stays text: a cell that begins as a formula would be carried out there."""
+"""Tables for spreadsheets, with text cells escaped so that a spreadsheet does not run them as formulas."""
 
 from __future__ import annotations
 

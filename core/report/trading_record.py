@@ -1,5 +1,5 @@
-"""What a session traded, as events that `core.report.performance` replays: of its own venue, or from its gateway's
-journal where it traded at another.
+"""A session's trades as events for `core.report.performance` to replay. They come from the session's own venue, or from
+the gateway's journal if it traded at an external venue.
 """
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ class Verification:
     counts: dict[str, int] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
     parameters: dict[str, float] = field(default_factory=dict)
-    """Of the user's own strategy, as the log leaves them; those that nobody set are left out."""
+    """Parameters of the user's strategy at the end of the log; those that were never set are omitted."""
 
     @property
     def is_clean(self) -> bool:
@@ -213,7 +213,7 @@ class _Comparison:
                 ours = (epoch, entry.kind, entry.payload)
                 node, theirs = chosen.setdefault(index, (book.node, ours))
                 if theirs != ours:
-                    self._found("logs agree", f"entry {index}", f"nodes {node} and {book.node} hold different ones")
+                    self._found("logs agree", f"entry {index}", f"nodes {node} and {book.node} hold different entries")
         self._states_agree()
         self._count(nodes=len(self._books), entries=self._longest.state.applied_index, entries_replayed=len(chosen))
 
@@ -224,7 +224,7 @@ class _Comparison:
             for index, ours in sorted(book.hashes.items()):
                 node, theirs = held.setdefault(index, (book.node, ours))
                 if theirs != ours:
-                    text = f"another state after entry {index} than node {node}"
+                    text = f"its state after entry {index} differs from that of node {node}"
                     self._found("states agree", f"node {book.node}", text)
                     break
 
@@ -272,7 +272,7 @@ class _Comparison:
                 if holders >= majority(len(self._longest.state.membership.voters)):
                     unmarked += 1
                 else:
-                    text = f"no node's log decided it, {holders} hold its entry"
+                    text = f"no node's log marks it as decided; {holders} hold its entry"
                     self._found("order has a decision", order.request.client_order_id, text)
         self._count(orders_sent=len(sent), orders_of_entries_behind_the_checkpoint=behind)
         self._count(orders_of_entries_not_noted_as_decided=unmarked)
@@ -291,7 +291,7 @@ class _Comparison:
             if ours is None and not name.startswith(PREFIX):
                 foreign += 1
             elif ours is None:
-                self._found("order is in the journal", name, "the venue took it, the journal does not hold it")
+                self._found("order is in the journal", name, "the venue accepted it, but it is not in the journal")
             elif not (self._running and ours.state not in FINAL) and not self._is_in_doubt(ours):
                 self._compare(ours, theirs)
         for name, order in self._orders.items():
@@ -299,9 +299,11 @@ class _Comparison:
                 continue
             never_there = order.state is S.EXPIRED and order.reason.startswith(NEVER_REACHED)
             if not never_there and not self._running:
-                self._found("order is at the venue", name, f"it is {order.state}, and the venue never took it")
+                self._found("order is at the venue", name, f"it is {order.state}, but the venue never accepted it")
             if order.cumulative_quantity and not self._running:
-                self._found("fills", name, f"{order.cumulative_quantity} lots filled, and the venue never took it")
+                self._found(
+                    "fills", name, f"{order.cumulative_quantity} lots filled, but the venue never accepted the order"
+                )
         in_doubt = [order for order in self._orders.values() if self._is_in_doubt(order)]
         self._count(orders_at_the_venue=len(self._at_venue), orders_in_doubt=len(in_doubt), foreign_orders=foreign)
         if not self._running:
@@ -319,15 +321,18 @@ class _Comparison:
         """A stopped session whose gateway was killed, or stopped without a venue: nobody has taken the venue's word."""
         name = order.request.client_order_id
         theirs = self._at_venue.get(name)
-        there = "never came" if theirs is None else f"{theirs.status}, {theirs.executed_lots} lots filled"
-        text = f"{order.state} here, {there} at the venue; start the session again, its gateway then asks the venue"
+        there = "never received" if theirs is None else f"{theirs.status}, {theirs.executed_lots} lots filled"
+        text = (
+            f"{order.state} in the journal, {there} at the venue; start the session again so that its gateway queries"
+            " the venue"
+        )
         self._found("order is known", name, text)
 
     def _compare(self, ours: Order, theirs: VenueOrder) -> None:
         name, request = theirs.client_order_id, ours.request
         terms = (request.instrument, request.side, request.quantity_lots, request.limit_ticks)
         if terms != (theirs.instrument, theirs.side, theirs.quantity_lots, theirs.price_ticks):
-            self._found("order is at the venue", name, "on other terms")
+            self._found("order is at the venue", name, "the venue has it with different terms")
         if ours.state is not STATE_OF[theirs.status]:
             self._found("order is at the venue", name, f"{ours.state} here, {theirs.status} there")
         there = frozenset(trade.trade_id for trade in self._exchange.trades_of(theirs))
@@ -344,11 +349,11 @@ class _Comparison:
         """Reports are numbered without gaps, no trade twice; what the log counts is what they add up to."""
         numbers = [report.sequence for report in self._reports]
         if numbers != list(range(1, len(numbers) + 1)):
-            self._found("reports", "sequence", "numbers are missing or doubled")
+            self._found("reports", "sequence", "sequence numbers are missing or duplicated")
         trades = Counter((report.instrument, report.trade_id) for report in self._reports if report.trade_id)
         for (instrument, trade_id), times in trades.items():
             if times > 1:
-                self._found("fills", f"trade {trade_id}", f"reported {times} times of instrument {instrument}")
+                self._found("fills", f"trade {trade_id}", f"reported {times} times for instrument {instrument}")
         for book in self._books:
             self._book_holds(book)
         late = sum(1 for report in self._reports[self._longest.state.last_report :] if report.trade_id)
@@ -358,7 +363,9 @@ class _Comparison:
     def _book_holds(self, book: NodeBook) -> None:
         state, last = book.state, book.state.last_report
         if last > len(self._reports):
-            self._found("reports", f"node {book.node}", f"counts {last}, the journal holds {len(self._reports)}")
+            self._found(
+                "reports", f"node {book.node}", f"its log counts {last} reports, the journal holds {len(self._reports)}"
+            )
         positions, cash = self._start.positions.tolist(), self._start.cash
         for report in self._reports[:last]:
             if report.client_order_id == TRANSFER:
@@ -393,7 +400,7 @@ class _Comparison:
                 self._found("cash", "baseline", "the journal was never reconciled with the venue")
             return
         if account is None:
-            self._found("cash", "the venue's account", "its journal does not open it")
+            self._found("cash", "the venue's account", "the venue's journal never opens this account")
             return
         cash, lots = self._unheard(count)
         if baseline.cash_quanta + traded.cash_quanta + cash != account.cash:
