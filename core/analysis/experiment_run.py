@@ -32,7 +32,7 @@ class ToggledSwarm(Protocol):
 
 async def put_back(swarm: ToggledSwarm, toggles: Toggles, tell: Callable[[str], None]) -> None:
     """Have the swarm run under `toggles` again. Where it does not say so within `PUT_BACK_S` after its first answer,
-    although it was asked again and again meanwhile, `tell` gets a sentence with its last answer.
+    although it was asked again and again meanwhile, `tell` gets a sentence with its last response.
 
     Cancelled, it goes to its end all the same, however often, and raises the cancellation then.
     """

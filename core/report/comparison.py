@@ -212,14 +212,14 @@ def own_times(cycles: Sequence[CycleRecord]) -> NDArray[np.float64]:
 
 
 def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
-    """What `path` holds, by toggles: a session's directory, or a kept profile. The setting with most cycles first.
+    """What `path` holds, by toggles: a session's directory, or a saved profile. The setting with most cycles first.
 
     Raises SessionError for what is neither, RecordingError for a recording that cannot be opened.
     """
     if path.is_dir():
         return _of_session(Session(path.absolute()))
     try:
-        values = parse_json(read_bytes(path, FILE_BYTES_MAX, "a kept profile"), path)
+        values = parse_json(read_bytes(path, FILE_BYTES_MAX, "a saved profile"), path)
         series = _of_file(values, path.name)
     except OSError as error:
         raise SessionError(f"{path}: {error.strerror}; expected a session directory or a saved profile") from None

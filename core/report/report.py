@@ -136,8 +136,8 @@ def under_what(evidence: Evidence) -> dict[str, str]:
         "session": evidence.session,
         "market": evidence.market,
         "toggles": evidence.in_words(evidence.toggles),
-        "cycles": f"{len(evidence.cycles):,} under these toggles, of {evidence.cycles_read:,} read{cut}; excludes the first"
-        " 3 after each switch and any that ran before all kernels were compiled",
+        "cycles": f"{len(evidence.cycles):,} under these toggles, of {evidence.cycles_read:,} read{cut};"
+        " excludes the first 3 after each switch and any that ran before all kernels were compiled",
         "captions": ", ".join(evidence.caption_history.told(evidence.cycles)) or "none",
         "settings": ", ".join(f"{name} = {value}" for name, value in changed.items()) or "all defaults",
         "machine": (

@@ -117,7 +117,7 @@ def test_a_swarm_that_does_not_go_back_is_told_of_with_its_last_answer(impatient
         return told
 
     (sentence,) = asyncio.run(work())
-    assert f"does not say that it went back to {OPTIMISED.label()}" in sentence
+    assert f"did not confirm that it restored {OPTIMISED.label()}" in sentence
     assert "no node leads at present" in sentence
 
 

@@ -161,7 +161,7 @@ def test_one_task_can_be_run_alone_and_another_form_is_not_mixed_in(tmp_path):
     path, done = tmp_path / "all.json", []
     asyncio.run(bench_all(True, path, "thr", QUIET, works(done, set())))
     assert done == ["three"]
-    with pytest.raises(SessionError, match="of another form, machine or packages"):
+    with pytest.raises(SessionError, match="different options, packages or hardware"):
         asyncio.run(bench_all(False, path, "", QUIET, works(done, set())))
     with pytest.raises(SessionError, match="there are one, two, three"):
         asyncio.run(bench_all(True, path, "four", QUIET, works(done, set())))
@@ -190,20 +190,37 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
     text = readme.read_text(encoding="utf-8")
     assert text == f"# before\n{to_readme(document)}\nafter\n"
     assert "**13.5 times (13.0–20.0)**" in text
-    assert "batching 2.9 times (2.3–20.0)." in text
-    assert "No clear gain by itself: zero RTT." in text
+    assert "batching 2.9 times (2.3–20.0) as fast." in text
+    assert "No clear difference when switched on alone: 0-RTT." in text
     assert document["machine"]["processor"] in text
     assert document["settings"]["taken"][:10] in text
     write_readme(readme, document)
     assert readme.read_text(encoding="utf-8") == text
     readme.write_text("no marks", encoding="utf-8")
-    with pytest.raises(PublishError, match="needs the two marks"):
+    with pytest.raises(PublishError, match="must contain these two markers"):
         write_readme(readme, document)
+
+
+def test_a_loss_is_reported_as_a_loss(tmp_path):
+    document = read_document(document_of(tmp_path))
+    document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
+    assert "- Slower when switched on alone: stream multiplexing 0.89 times (0.85–0.92) as fast." in to_readme(document)
+    assert "No clear" not in to_readme(document)
+    row = "| stream multiplexing on | ms per cycle | 393.2 | off | 349.7 | 0.89 | 0.85–0.92 | **loss** | 72 |"
+    assert row in to_markdown(document)
+
+
+def test_the_benchmark_page_is_generated_from_the_stored_results_with_a_title_for_each_row():
+    document = read_document(REPOSITORY / "docs" / "bench.json")
+    page = (REPOSITORY / "docs" / "bench.md").read_text(encoding="utf-8")
+    assert page == to_markdown(document)
+    assert "## Other results" not in page
+    assert page.count("\n| ") - page.count("\n| case |") == len(document["rows"])
 
 
 def test_the_whole_table_has_every_row(tmp_path):
     text = to_markdown(read_document(document_of(tmp_path)))
-    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.00 | 1.50–2.50 |" in text
+    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.00 | 1.50–2.50 | gain |  |" in text
 
 
 def test_what_was_not_measured_is_said(tmp_path):

@@ -15,7 +15,7 @@ def test_interval_of_the_median_has_the_published_ranks() -> None:
     # Conover's tables: the ranks of the shortest symmetric interval that covers 95 %
     for n, ranks in ((6, (1, 6)), (9, (2, 8)), (10, (2, 9)), (15, (4, 12)), (20, (6, 15)), (50, (18, 33))):
         assert median_interval([float(i) for i in range(n, 0, -1)]) == ranks
-    with pytest.raises(ValueError, match="5 values"):
+    with pytest.raises(ValueError, match="at least 6 values, got 5"):
         median_interval([1.0] * 5)
 
 

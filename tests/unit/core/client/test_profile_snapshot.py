@@ -172,7 +172,7 @@ def test_a_pair_whose_way_back_is_refused_is_whole_and_says_so(monkeypatch: pyte
     swarm.session.toggles = pressed(BASELINE, "b")
     _, second = asyncio.run(take_pair(swarm, OPTIMISED, BASELINE, 1.0, told.append))
     assert second.decisions == 5
-    assert "its last answer: refused: another epoch" in told[0]
+    assert "its last response: refused: another epoch" in told[0]
 
 
 def test_spans_are_those_of_compiled_kernels_unless_there_are_no_others(tmp_path: Path) -> None:

@@ -45,7 +45,7 @@ def test_only_steps_that_both_traded_count() -> None:
     assert found.verdict is ProfitVerdict.SECOND
     with pytest.raises(SessionError, match="10 steps were traded by both"):
         profit_difference(curve(profits), curve(profits, first_step=71))
-    with pytest.raises(SessionError, match="nothing is to be paired"):
+    with pytest.raises(SessionError, match="only be compared on the same market"):
         profit_difference(curve(profits), curve(profits, market="futures-ticks"))
 
 

@@ -227,16 +227,18 @@ def test_it_opens_with_what_all_optimisations_bring(session):
     )
     for measured in (there, back):
         text = headline(replace(evidence, experiments=(measured, experiment(BASELINE, BASELINE, 1.0, own))))
-        assert text.startswith("All on: 40.0 → 4.00 ms a cycle, 10.0 times as fast (95 %: 9.0"), text
+        assert text.startswith("All on: 40.0 → 4.00 ms per cycle, 10.0 times as fast (95 %: 9.0"), text
         assert text.endswith("with venue latency 3 ms (injected).")
     ran = headline(replace(evidence, experiments=(there | {"failure": "stopped by hand"},)))
-    assert "One ran after the other: how sure" in ran
+    assert "One ran after the other; for a confidence interval" in ran
     few = {toggles: cycles[:7] if toggles == BASELINE else cycles for toggles, cycles in evidence.by_toggles.items()}
-    assert "one of them for 7 cycles only: how sure" in headline(replace(evidence, experiments=(), by_toggles=few))
+    assert "one of them for 7 cycles only; for a confidence interval" in headline(
+        replace(evidence, experiments=(), by_toggles=few)
+    )
     assert "not measured in this session" in headline(replace(evidence, experiments=(), by_toggles={}))
     first = document_of(make_report(evidence, {})).sections[0]
     assert first.blocks[0].text == headline(evidence)
-    assert document_of(make_report(evidence, {})).sections[-1].title == "Beside the reference profile"
+    assert document_of(make_report(evidence, {})).sections[-1].title == "Comparison with the reference profile"
 
 
 def test_each_experiment_is_a_sentence_without_a_key(session):
@@ -248,13 +250,13 @@ def test_each_experiment_is_a_sentence_without_a_key(session):
     said = experiments(replace(evidence, experiments=(slower, unclear | {"failure": "the lead keeps changing"})))
     under = ", with venue latency 3 ms (injected)"
     assert said == (
-        "Serialization Cap'n Proto, from all off: 10.0 → 20.0 ms a cycle, 2.00 times as long (95 %: 1.82 to 2.22)"
+        "Serialization Cap'n Proto, from all off: 10.0 → 20.0 ms per cycle, 2.00 times as long (95 %: 1.82 to 2.22)"
         f"{under}.",
-        "Batching on, from all on but batching off: 9.90 → 10.0 ms a cycle, no difference that could be told from"
-        f" chance{under}, but it ended early: the lead keeps changing.",
+        "Batching on, from all on but batching off: 9.90 → 10.0 ms per cycle, no statistically significant"
+        f" difference{under}, but it ended early: the lead keeps changing.",
     )
     (said,) = experiments(replace(evidence, experiments=(slower | {"accepted": BASELINE.as_dict()},)))
-    assert said.endswith(f"{under}; it ended early, once that was certain.")
+    assert said.endswith(f"{under}; it ended early, once the result was certain.")
     page = to_html(document_of(make_report(evidence, {})), {})
     assert "b- s=msgpack" not in page
 
@@ -285,10 +287,10 @@ def test_an_order_that_the_gateway_denied_was_never_sent(session):
 def test_the_first_page_needs_no_explanation(report):
     """It goes to people who never saw tradetui: what is compared with another system comes last, with a word on it."""
     text = to_markdown(document_of(report))
-    first, _, last = text.partition("## Beside the reference profile")
+    first, _, last = text.partition("## Comparison with the reference profile")
     assert "reference profile" not in first
     assert last.strip().startswith("The reference profile was measured on the trading system that tradetui")
-    assert text.index("## Summary") < text.index("## Ranking") < text.index("working days")
+    assert text.index("## Summary") < text.index("## Ranking") < text.index("Days and risk")
 
 
 def test_a_line_that_was_cut_short_costs_that_experiment_alone(tmp_path):
@@ -301,7 +303,7 @@ def test_a_line_that_was_cut_short_costs_that_experiment_alone(tmp_path):
     evidence = read_evidence(session, BASELINE)
     assert [each["contrasts"][0]["ratio"] for each in evidence.experiments] == [2.0, 1.5]
     assert evidence.experiments_damaged == 1
-    assert under_what(evidence)["experiments"] == "1 cut short in experiments.jsonl and left out"
+    assert under_what(evidence)["experiments"] == "1 truncated in experiments.jsonl and skipped"
     assert "experiments" not in under_what(replace(evidence, experiments_damaged=0))
 
 
@@ -514,5 +516,5 @@ def test_intervals_cover_what_they_should():
         low, high = quotient_intervals(part[:, None], whole, seed, resamples=300)
         held += low[0] <= truth <= high[0]
     assert 170 <= held <= 200
-    with pytest.raises(ValueError, match="2 or more"):
+    with pytest.raises(ValueError, match="at least 2 cycles"):
         median_interval(np.array([1.0]), 0)

@@ -52,7 +52,7 @@ def test_a_report_begins_with_what_was_measured(tmp_path):
     batching = experiment(BASELINE, pressed(BASELINE, "b"), 4.0, {"quic_consensus": (80.0, 20.0)})
     evidence = read_evidence(recorded_session(tmp_path / "session", cycles, [batching]))
     text = to_markdown(document_of(make_report(evidence, {})))
-    assert text.index("**Batching on") < text.index("together was not measured")
+    assert text.index("**Batching on") < text.index("all optimisations was not measured")
 
 
 def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):

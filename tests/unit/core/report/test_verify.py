@@ -67,7 +67,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     with closing(OrderJournal(journal.parent)) as orders:
         orders.write(baseline=Balances(1, (0,) * 20))
     (finding,) = verify.verify(session).findings
-    assert str(finding) == "cash: the venue's account: its journal does not open it"
+    assert str(finding) == "cash: the venue's account: the venue's journal never opens this account"
     for path in (venue, journal):
         sound = path.read_bytes()
         path.write_bytes(b"no journal at all" * 100)
