@@ -34,7 +34,7 @@ def checked(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArra
 
 
 def shaped(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray[Any]:
-    """As `checked`, without looking at the values: for arrays that a checked function made."""
+    """Check like `checked`, but skip the values: for arrays that a checked function produced."""
     if not isinstance(array, np.ndarray):
         raise ValueError(f"{name} must be a numpy array of {dtype.__name__}, got {type(array).__name__}")  # noqa: TRY004
     if array.dtype != dtype:

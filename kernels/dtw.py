@@ -82,7 +82,7 @@ def library_distances_python(window: NDArray[np.float32], patterns: NDArray[np.f
 def library_distances_python_range(
     window: NDArray[np.float32], patterns: NDArray[np.float32], band: int, start: int, stop: int
 ) -> NDArray[Any]:
-    """As `library_distances_python` for patterns start..stop-1 only, so that a caller can yield between chunks.
+    """Run `library_distances_python` on patterns start..stop-1 only, so that a caller can yield between chunks.
 
     Returns float32 [stop - start]. Raises ValueError as `dtw_distance_python`, and when the range leaves the library.
     """

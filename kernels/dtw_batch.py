@@ -1,4 +1,4 @@
-"""Dynamic time warping of windows against a whole library: LANES patterns a vector, TILE window steps a tile.
+"""Dynamic time warping of windows against a whole library: LANES patterns per vector, TILE window steps per tile.
 
 Same convention as `kernels.dtw`. The library is kept as structure of arrays, `blocks[block, step, lane]`, so that one
 load takes one step of LANES patterns. The recurrence runs over tiles of a few window steps whose cells stay in

@@ -1,4 +1,4 @@
-"""Dynamic time warping of one pair inside compiled code: four rows a tile, their cells in registers, float64.
+"""Dynamic time warping of one pair inside compiled code: four rows per tile, their cells in registers, float64.
 
 Same convention as `kernels.dtw`. One row after another waits for each cell's left neighbour, a minimum and a sum; four
 rows at once run as a wave front, so four such chains overlap. The operations of every cell are those of the plain form,

@@ -138,7 +138,7 @@ def _prepare(
     scale: Any,
     slack: Any,
 ) -> None:
-    """Of windows first..first+size-1: the numbers less the first one, their envelopes, and each window's statistics."""
+    """Prepare windows first..first+size-1: values minus the first value, their envelopes, and window statistics."""
     origin = series[first]
     steps = size + m - 1
     span = 0.0

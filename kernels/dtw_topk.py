@@ -51,7 +51,7 @@ class PackedLibrary(NamedTuple):
     patterns: NDArray[np.float32]
     """float32 [n, m]"""
     blocks: NDArray[np.float32]
-    """As `pack_patterns` makes them, fit for `library_distances_batch` too."""
+    """The patterns in the layout of `pack_patterns`; also valid input for `library_distances_batch`."""
     lower: NDArray[np.float32]
     """Lower envelopes in the layout of `blocks`."""
     upper: NDArray[np.float32]
@@ -255,7 +255,7 @@ def _hulls(windows: Any, band: int) -> Any:
 
 
 def pattern_envelopes(patterns: NDArray[Any], band: int) -> tuple[NDArray[Any], NDArray[Any]]:
-    """As `envelope`, of every pattern: extremes over 1, 2, 4, ... steps, then two that overlap over the whole width."""
+    """Compute `envelope` for every pattern: extremes over 1, 2, 4, ... steps, then two overlapping spans of those."""
     m = patterns.shape[1]
     band = min(band, m - 1)
     width = 2 * band + 1

@@ -1,4 +1,4 @@
-"""Batch DTW and Monte Carlo losses on a CUDA device, by the arguments and to the figures of the processor's functions.
+"""Batch DTW and Monte Carlo losses on a CUDA device, with the same arguments and results as the CPU functions.
 
 Used where the setting `gpu` or `tradetui risk --gpu` asks for it and there is a device; none was at hand to measure
 where one pays. Without a device `available` is False and both raise; NUMBA_ENABLE_CUDASIM=1 runs them in numba's

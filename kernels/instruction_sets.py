@@ -13,7 +13,7 @@ class InstructionSet(NamedTuple):
 
     name: str
     feature: str
-    """As LLVM calls it; empty where every processor has them."""
+    """LLVM's name for the feature; empty if every processor has these instructions."""
     processor: str
     """LLVM's name for one that has these and no wider ones."""
     lanes: int

@@ -37,7 +37,7 @@ def loss_tail(losses: NDArray[np.float32], level: float) -> tuple[float, float]:
 
 @njit(cache=True, nogil=True, error_model="numpy")
 def tail(losses: Any, level: float) -> Any:
-    """As `loss_tail`, for other kernels; checks nothing.
+    """Compute `loss_tail` without argument checks, for use by other kernels.
 
     A sample says about where the tail begins, then only what lies beyond is looked at.
     """
@@ -70,7 +70,7 @@ def tail_threshold(sample: Any, n: int, level: float) -> Any:
 
 @njit(cache=True, error_model="numpy")
 def tail_of_worst(worst: Any, threshold: Any, n: int, level: float) -> Any:
-    """As `tail` of n losses, from all that are `threshold` or more: more than `whole_losses`."""
+    """Compute `tail` of n losses from those at or above `threshold`, which must outnumber `whole_losses`."""
     whole = whole_losses(n, level)
     fraction = max((1.0 - level) * n - whole, 0.0)
     value_at_risk = np.float64(_ranked(worst, whole, threshold, 1))

@@ -350,7 +350,8 @@ def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
 
 @njit(cache=True, fastmath={"contract"})
 def _weigh_worst(scenarios: Any, weights: Any, threshold: Any, latest: Any, worst: Any) -> int:
-    """As `_weigh`, but keeps only what is `threshold` or more, in worst [paths + PACKED]; latest: room for two vectors.
+    """Like `_weigh`, but keep only losses at or above `threshold`, in worst [paths + PACKED]. `latest` has room for two
+    vectors.
 
     Returns how many, or -1 where a path comes to NaN or infinity.
     """

@@ -1,4 +1,4 @@
-"""The k best of many, exact and in one pass: by distances that are given, or by dot products that are never stored.
+"""Exact top-k selection in one pass, from given distances or from dot products that are never stored.
 
 Nearly all candidates are worse than the k found so far, and a whole vector of them is passed over at once.
 """
@@ -47,8 +47,8 @@ class VectorStore:
         self[index][:] = vector
 
     def most_similar(self, queries: NDArray[np.float32], count: int, k: int) -> Found:
-        """Of the first `count` vectors, the k with the largest dot product with each query of float32 [n, dimensions],
-        the largest first: indices int64 [n, k] and products float32 [n, k].
+        """Find, for each query of float32 [n, dimensions], the k largest dot products among the first `count` vectors.
+        Returns indices int64 [n, k] and products float32 [n, k], largest first.
 
         Raises ValueError on wrong dtype or shape, and unless 1 <= k <= count <= capacity.
         """

@@ -80,7 +80,7 @@ def aligned_zeros(*shape: int) -> NDArray[np.float32]:
 
 
 def __getattr__(name: str) -> object:
-    """Of the vectors' own names, those of numba's machinery too: they stood here in release 0.1."""
+    """Forward other names to the vector implementation, including numba internals that release 0.1 exposed here."""
     from kernels import simd_vectors
 
     return getattr(simd_vectors, name)

@@ -1,4 +1,4 @@
-"""The vectors of `kernels.simd` by numba's and LLVM's internals.
+"""The vectors of `kernels.simd`, implemented with numba and LLVM internals.
 
 numba's own loops over so few lanes do not become vector code, so these intrinsics emit it: each is one LLVM operation
 on `<LANES x float>`. LLVM splits what the processor's registers cannot hold, with the same results. Memory is a flat

@@ -1,4 +1,4 @@
-"""Sobol points as normal shocks: even where random draws leave gaps and clusters.
+"""Sobol points as normal shocks: evenly spread, whereas random draws leave gaps and clusters.
 
 Points in the order of the Gray code (Antonov and Saleev 1979) by the direction numbers of Joe and Kuo (2008), shifted
 digit by digit by random bits of the seed and the dimension, so that seeds give independent, unbiased estimates (Owen
@@ -22,7 +22,7 @@ from kernels.sobol_directions import DIRECTIONS
 DIMENSIONS_MAX: Final = len(DIRECTIONS) + 1
 _BITS: Final = 32
 _STREAM: Final = np.uint64(3)
-"""Of the generator's counter: 0 to 2 are the random draws' (`kernels.monte_carlo`)."""
+"""Stream number in the generator's counter; `kernels.monte_carlo` uses 0 to 2 for its random draws."""
 _LOW: Final = np.uint64(0xFFFFFFFF)
 _HALF: Final = np.uint64(32)
 _NEWTON_MAX: Final = 100
@@ -122,7 +122,7 @@ def _stretches(freedom: int, directions: Any, shift: Any, first: int, out: Any) 
 
 @njit(cache=True)
 def normal_quantile(p: float) -> float:
-    """Of the standard normal, 0 < p < 1; relative error about 1e-16 (Wichura 1988, AS 241, PPND16)."""
+    """Return the standard normal quantile, 0 < p < 1; relative error about 1e-16 (Wichura 1988, AS 241, PPND16)."""
     q = p - 0.5
     if abs(q) <= 0.425:
         r = 0.180625 - q * q
@@ -180,7 +180,7 @@ def _chi_squared_upper(x: float, freedom: int) -> Any:
 
 @njit(cache=True)
 def chi_squared_quantile(p: float, freedom: int) -> float:
-    """Of chi-squared with whole degrees of freedom from 2 to 1,000, 0 < p < 1; relative error below 1e-6."""
+    """Return the chi-squared quantile, 0 < p < 1, for 2 to 1,000 whole degrees of freedom; relative error < 1e-6."""
     spread = 2.0 / (9.0 * freedom)
     x = freedom * max(1.0 - spread + normal_quantile(p) * math.sqrt(spread), 1e-3) ** 3
     low, high = 0.0, 10.0 * freedom + 100.0
