@@ -115,8 +115,8 @@ async def _side(swarm: ProfiledSwarm, toggles: Toggles, seconds: float) -> Leade
     while not _settled(swarm.cycles, toggles):
         if time.monotonic() > deadline:
             raise TimeoutError(
-                f"no {SETTLED_CYCLES} cycles under {toggles.label()} within {SETTLE_TIMEOUT_S:g} s; the swarm's response "
-                f"to the switch: {answer}"
+                f"no {SETTLED_CYCLES} cycles under {toggles.label()} within {SETTLE_TIMEOUT_S:g} s; the swarm's "
+                f"response to the switch: {answer}"
             )
         await asyncio.sleep(0.05)
     reply = await swarm.profile(seconds)
