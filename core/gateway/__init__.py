@@ -1,1 +1,1 @@
-"""The only process with the venue's keys: it journals an order, sends it once, and finds out what became of it."""
+"""The only process with the venue's keys: it journals each order, sends it once, and tracks the outcome."""

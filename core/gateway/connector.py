@@ -22,7 +22,7 @@ from net.bounded import shorten
 from net.frozen import dataclass
 
 SKEW_MS_MAX: Final = 500
-"""Of the venue's clock from ours; beyond it orders would be refused at random (Binance allows 1,000 ms ahead)."""
+"""Largest clock skew to the venue; beyond it orders would fail at random (Binance allows 1,000 ms ahead)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class VenueUpdate:
     """ACCEPTED, PARTIALLY_FILLED, FILLED, CANCELLED, EXPIRED or REJECTED."""
     cumulative_quantity: int
     trades: tuple[VenueTrade, ...]
-    """Those that this message tells; where they do not add up to `cumulative_quantity`, the rest must be asked for."""
+    """The trades in this message. If they do not add up to `cumulative_quantity`, the rest must be requested."""
     reason: str
     ts_ns: int
     value_quanta: int | None = None
@@ -139,7 +139,7 @@ def reading(method: str) -> Iterator[None]:
         yield
     except MALFORMED as error:
         raise ConnectorError(
-            f"{method}: the venue answered something that is not a message of this market: {shorten(repr(error), 150)}"
+            f"{method}: the venue's response is not valid for this market: {shorten(repr(error), 150)}"
         ) from error
 
 

@@ -167,7 +167,7 @@ class Gateway(Generic[CertificateT]):
         """
         self._refuse_unavailable()
         if len(requests) > self.settings.prepared_max:
-            raise GatewayFull(f"{len(requests)} orders to prepare at once, {self.settings.prepared_max} at most")
+            raise GatewayFull(f"{len(requests)} orders to prepare at once; the limit is {self.settings.prepared_max}")
         encoded: list[EncodedOrder] = []
         prepared = []
         for order in self._orders(requests):
@@ -348,7 +348,7 @@ class Gateway(Generic[CertificateT]):
             name = request.client_order_id
             known = found.get(name) or self._ledger.get(name)
             if known is not None and known.request != request:
-                raise OtherTerms(f"order {name} is known with other terms: {known.request}")
+                raise OtherTerms(f"order {name} already exists with different terms: {known.request}")
             if known is None:
                 self._refuse_bad(request)
             found[name] = known or initialise(request)
@@ -398,7 +398,7 @@ class Gateway(Generic[CertificateT]):
 
     def _refuse_bad(self, request: OrderRequest) -> None:
         if not is_client_order_id(request.client_order_id):
-            raise InvalidOrder(f"client order id {request.client_order_id!r} has characters that no venue takes")
+            raise InvalidOrder(f"client order id {request.client_order_id!r} has characters that venues do not accept")
         if not 0 <= request.instrument < len(self._scale.instruments):
             raise InvalidOrder(
                 f"order {request.client_order_id}: instrument {request.instrument} of {len(self._scale.instruments)}"

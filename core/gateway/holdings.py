@@ -1,8 +1,8 @@
-"""Books what trades did to the account in whole lots and quanta, though an exchange counts finer.
+"""Books trades in whole lots and quanta, although an exchange counts in finer units.
 
-An exchange takes its commission out of what was bought: buy 1,000, own 999. The swarm is told of 999 lots, and of a fee
-that is worth the missing one, so its position is what can be sold. Parts of a lot and of a quantum are kept until they
-add up to a whole one. So the positions are always the account's balances, rounded down.
+An exchange deducts its commission from the asset bought: buy 1,000, own 999. The swarm receives a fill of 999 lots and
+a fee worth the missing lot, so its position is what can be sold. Fractions of a lot or quantum accumulate until they
+make a whole one. Positions therefore always equal the account's balances, rounded down.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from core.gateway.connector import VenueTrade
 from core.model.scale import DecimalScale
 
 _PLACES: Final = 12
-"""Of a part of a lot: amounts of an exchange have 8 at most, and a division must not leave a hair of one."""
+"""Decimal places kept for a fraction of a lot: exchanges use at most 8, and division residue must round away."""
 
 
 def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
@@ -40,7 +40,7 @@ class Holdings:
 
     @property
     def rests(self) -> tuple[str, ...]:
-        """As text, to be journalled."""
+        """Return each instrument's fraction of a lot as text, for the journal."""
         return tuple(str(self._rests.get(at, 0)) for at in range(len(self)))
 
     @property

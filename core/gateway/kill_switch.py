@@ -82,7 +82,7 @@ class KillSwitch:
         try:
             change = decode_trading(bytes(unpack(message.body)["change"]))
             if change.signer != sender:
-                raise ValueError(f"operator {sender} brought the word of {change.signer}")
+                raise ValueError(f"operator {sender} sent a command signed by {change.signer}")
             self._take(lambda: self._gate.hear(change))
             waits = "" if self._gate.state is change.state else ", until the swarm has committed this"
             text = f"the gateway is {self._gate.state}{waits}"
@@ -99,7 +99,7 @@ class KillSwitch:
             entry = self._proven(proof)
             values = [decode_payload(payload) for payload in payloads_of(entry.entry)]
             if not any(isinstance(value, TradingChange | LimitsChange) for value in values):
-                raise GuardError(f"entry {entry.entry.index} holds no operator's word")
+                raise GuardError(f"entry {entry.entry.index} holds no operator command")
         except ValueError as error:
             self._refused(sender, error)
             return
@@ -120,7 +120,7 @@ class KillSwitch:
         try:
             change = decode_payload(payload)
             if not isinstance(change, TradingChange | LimitsChange):
-                raise GuardError("what was applied is no operator's word")
+                raise GuardError("the applied payload is not an operator command")
             if sender not in self._voters():
                 return
             kind = type(change)
@@ -157,12 +157,12 @@ class KillSwitch:
         try:
             if self._limits.committed(change):
                 self._guard.set_limits(change.limits)
-                self._feed.event(Severity.WARNING, f"obeys the limits of {whose}")
+                self._feed.event(Severity.WARNING, f"applied the limits of {whose}")
         except (ValueError, OSError) as error:
             self._refused(sender, error)
 
     def _refused(self, sender: int, error: Exception) -> None:
-        self._feed.event(Severity.ERROR, f"refused an operator's word from node {sender}: {error}")
+        self._feed.event(Severity.ERROR, f"refused an operator command from node {sender}: {error}")
 
     def _take(self, word: Callable[[], bool]) -> None:
         """Let the gate take a word, and obey the gate, whatever became of its file. Raises ValueError (refused)."""
@@ -170,7 +170,7 @@ class KillSwitch:
         try:
             word()
         except OSError as error:
-            text = f"the trading state is {self._gate.state} and could not be kept for a restart: {error}"
+            text = f"the trading state is {self._gate.state} and could not be saved for a restart: {error}"
             self._feed.event(Severity.ERROR, text)
         finally:
             # Also where nothing changed: an earlier change may have been obeyed by half only.
@@ -196,7 +196,10 @@ class KillSwitch:
             self._gateway.halt(f"kill switch: {reason}")
         except Exception as error:
             # Nothing leaves any more: that comes first in `halt`. What failed is the journal, or the cancels.
-            self._feed.event(Severity.ERROR, f"trading is halted, but not all was done: {error!r}")
+            self._feed.event(
+                Severity.ERROR,
+                f"trading halted, but cancelling or journalling failed; check the venue for open orders: {error!r}",
+            )
 
     # What the gateway halts by itself
 

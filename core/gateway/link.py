@@ -106,7 +106,7 @@ class VenueLink:
         """Whatever it was: a venue that is not connected is DOWN, and is tried again."""
         is_usual = isinstance(error, ConnectorError | OSError)
         if not is_usual:
-            self._on_error(f"the connection to the venue failed and is opened again: {error!r}")
+            self._on_error(f"the connection to the venue failed; reconnecting: {error!r}")
         await self._close()
         if not self._is_lost:
             self.lost(str(error) if is_usual else repr(error))
@@ -146,7 +146,7 @@ class VenueLink:
         try:
             self._placement.commit()
         except Exception as error:
-            self._on_error(f"the venue's news could not be journalled: {error!r}")
+            self._on_error(f"an update from the venue could not be journalled: {error!r}")
 
     def lost(self, reason: str) -> None:
         """The link is gone: DOWN at once; what was never sent expires, what was sent is unknown."""

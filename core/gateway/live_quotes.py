@@ -1,7 +1,8 @@
-"""What a decision on live prices must pass beside `core.gateway.guard`: it is not old, and near the venue's quote.
+"""Checks for decisions on live prices, in addition to `core.gateway.guard`: a decision must be recent, and its price
+near the venue's quote.
 
-Prices that jump end the trading until somebody has looked: a split, another recording behind the same address, or a
-crash. Nodes cannot tell, as all of them hear the same new prices.
+A price jump stops trading until an operator has checked it: it may be a split, a different recording at the same
+address, or a crash. Nodes cannot detect this, because they all receive the same new prices.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ JUMP: Final = 4.0
 
 
 class LiveQuotes:
-    """Of the venue that the orders go to."""
+    """Checks decisions against the current quotes of the venue that receives the orders."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""What the gateway pushes to monitors: totals, changed orders, events; and its answers to their questions."""
+"""Pushes totals, changed orders and events to monitors, and responds to their requests."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ class MonitorFeed:
 
     def _push(self, operator: int) -> None:
         if lost := self._untold.pop(operator, 0):
-            self.event(Severity.WARNING, f"{lost:,} orders changed faster than they can be told: a monitor lacks them")
+            self.event(Severity.WARNING, f"{lost:,} order updates were dropped because a monitor could not keep up")
         had = self._had[operator]
         report = GatewayReport(
             pid=os.getpid(),
@@ -144,7 +144,7 @@ class MonitorFeed:
 
 
 def _newer(numbered: Reversible[tuple[int, Item]], had: int) -> tuple[Item, ...]:
-    """Those with a number above `had`, of items in the order of their numbers."""
+    """Return the items numbered above `had`. `numbered` must be in ascending order."""
     found = [item for _, item in takewhile(lambda each: each[0] > had, reversed(numbered))]
     return tuple(found[::-1])
 
@@ -203,7 +203,7 @@ class Ladders(MonitorAnswers):
         if not 1 <= levels <= LEVELS_MAX:
             raise ValueError(f"{levels} levels: must be 1 to {LEVELS_MAX}")
         if not isinstance(self._connector, BookSource):
-            raise ConnectorError("the gateway's protocol shows none")
+            raise ConnectorError("the gateway's protocol does not provide order books")
         instrument = self._scale.instruments.index(symbol)
         bids, asks = await self._connector.depth(instrument, levels)
         return ladder(self._scale, instrument, bids, asks, self._open_orders()).to_dict()

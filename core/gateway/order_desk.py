@@ -27,7 +27,7 @@ from net.wire.codec import decode
 
 ORDERS_REMEMBERED = 10_000
 HELD_MAX = 256
-"""Of each node: one that makes orders up takes no room from the leader."""
+"""Limit per node, so that a node that invents orders cannot crowd out the leader."""
 HOLD_S = 2.0
 """How long orders wait for f + 1 nodes to tell of the epoch that they were decided in."""
 

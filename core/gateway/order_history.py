@@ -1,4 +1,4 @@
-"""Tells monitors what became of an order, from the decision that reached the gateway to its last fill."""
+"""Reports an order's history to monitors, from the decision that reached the gateway to the last fill."""
 
 from __future__ import annotations
 

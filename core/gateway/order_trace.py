@@ -1,4 +1,4 @@
-"""When the gateway worked on which orders: its part of a cycle's trace (`core.tracing.cycle_trace`)."""
+"""Records when the gateway handled each order, for a cycle's trace (`core.tracing.cycle_trace`)."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ class VenueTimes:
                 answer = await self._get(f"after={after_ns}&timestamp={time.time_ns() // 1_000_000}")
             return [(str(name), int(start), int(end)) for name, start, end in answer["orders"]]
         except UNREADABLE as error:
-            raise ConnectorError(f"the venue tells no times: {str(error) or repr(error)}") from error
+            raise ConnectorError(f"the venue's timings are unavailable: {str(error) or repr(error)}") from error
 
     async def _get(self, query: str) -> Any:
         keys = self._credentials()

@@ -221,7 +221,7 @@ class Placement:
             await self._give_up_link(str(error))
         except Exception as error:
             name = order.request.client_order_id
-            self._on_error(f"order {name} could not be asked after: {error!r}")
+            self._on_error(f"order {name} could not be queried: {error!r}")
             # Else its place before the wire would never be free again.
             await self._give_up_link(repr(error))
 

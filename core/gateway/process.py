@@ -130,7 +130,7 @@ class GatewayProcess:
         self._following: asyncio.Task[None] | None = None
 
     def _live_quotes(self, session: Session, settings: Settings, limits: LimitsGate) -> LiveQuotes:
-        """Of the session's own venue, or of the exchange that the orders go to."""
+        """Create the quote check for the session's own venue, or for the exchange that receives the orders."""
         market = live_market(session)
 
         def own_venue() -> str:
@@ -173,7 +173,7 @@ class GatewayProcess:
             await asyncio.gather(self._following, return_exceptions=True)
         for order in await self._gateway.drain(self._drain_s):
             text = f"order {order.request.client_order_id} is {order.state}: the venue did not answer in time"
-            print(f"{text}; the next start asks for it", file=sys.stderr)
+            print(f"{text}; it will be queried at the next start", file=sys.stderr)
         await self._feed.close()
         await self._ladders.close()
         await self._traces.close()
@@ -247,14 +247,14 @@ class GatewayProcess:
             if not self._members.heard(sender, epoch, mode, membership, rules):
                 return
         except (MembershipError, OSError) as error:
-            self._feed.event(Severity.WARNING, f"node {sender} names members that cannot be kept: {error}")
+            self._feed.event(Severity.WARNING, f"node {sender} reported a membership that cannot be stored: {error}")
             return
         self._guard.set_members(self._members.membership, self._members.modes, self._members.rules)
         self._desk.epoch_known()
         voters = ", ".join(map(str, self._members.membership.voters))
         self._feed.event(
             Severity.INFO,
-            f"counts signatures of nodes {voters} from epoch {epoch} on, {mode.name.lower()}, rules {rules}",
+            f"accepts signatures of nodes {voters} from epoch {epoch} on, {mode.name.lower()}, rules {rules}",
         )
 
     def _answer_reports(self, sender: int, sequence: int) -> None:

@@ -71,7 +71,7 @@ def repeated_trade(order: Order, trade: VenueTrade, owner: str) -> Difference:
     """A trade that the venue tells of `order`, and that was counted under `owner` before."""
     subject = f"{trade.trade_id} of instrument {order.request.instrument}"
     venue = f"{trade.quantity_lots} lots of {order.request.client_order_id}"
-    return Difference("repeated trade", subject, f"a fill of {owner}", venue, "left with the first")
+    return Difference("repeated trade", subject, f"a fill of {owner}", venue, "kept with the first order")
 
 
 class Reconciler:
@@ -162,7 +162,7 @@ class Reconciler:
             if lag_s is None:
                 raise ConnectorError(
                     f"venue says {update.cumulative_quantity} lots of {request.client_order_id} are filled"
-                    f" and tells trades of {missing.cumulative_quantity}"
+                    f" but its trades add up to {missing.cumulative_quantity}"
                 )
             await asyncio.sleep(lag_s)
 
@@ -190,7 +190,7 @@ class Reconciler:
             and (after.state, after.cumulative_quantity) != (before.state, before.cumulative_quantity)
         ):
             fills = len(after.trade_ids) - len(before.trade_ids)
-            self._tell(_difference(before, f"{update.state}", f"venue's word taken, {fills} fills reported"))
+            self._tell(_difference(before, f"{update.state}", f"venue's state applied, {fills} fills reported"))
         return missing
 
     async def _foreign_orders(self, updates: Sequence[VenueUpdate]) -> None:
@@ -201,7 +201,7 @@ class Reconciler:
                 self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, "left alone"))
                 continue
             answer = await self._cancel(update)
-            what = "cancelled" if isinstance(answer, VenueUpdate) else f"cancel was not taken: {answer}"
+            what = "cancelled" if isinstance(answer, VenueUpdate) else f"cancel was not accepted: {answer}"
             self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, what))
 
     async def _cancel(self, update: VenueUpdate) -> Answer:
@@ -314,7 +314,7 @@ class Reconciler:
         ]
         for subject, ours, theirs in rows:
             if ours != theirs:
-                what = "venue's word taken, the difference goes into the baseline"
+                what = "venue's balance applied, the difference is added to the baseline"
                 self._tell(Difference("balance", subject, str(ours), str(theirs), what))
         self._ledger.adopt(venue)
         cash = venue.cash_quanta - expected.cash_quanta

@@ -1,4 +1,4 @@
-"""What a leader gives the gateway to send orders, and what it gets back: outcomes, or the reason for a refusal."""
+"""A leader's request to send orders, and the gateway's response: outcomes, or the reason for a refusal."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class GatewayStopping(GatewayError):
     """The gateway takes no new order: it waits for what is on the wire, and ends."""
 
     def __init__(self) -> None:
-        super().__init__("the gateway is stopping; ask again once it is started")
+        super().__init__("the gateway is stopping; retry after it has restarted")
 
 
 class FencedError(GatewayError):
@@ -106,7 +106,7 @@ class UnknownOrder(GatewayError):
 
 
 class OtherTerms(GatewayError):
-    """The client order id is known with other terms."""
+    """The client order id already exists with different terms."""
 
 
 class GatewayFull(GatewayError):

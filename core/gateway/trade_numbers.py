@@ -1,6 +1,6 @@
-"""Numbers for the trades and orders of venues that name them by any text.
+"""Assigns numbers to trades and orders at venues whose ids are arbitrary text.
 
-Everybody who counts a trade once relies on numbers that rise, within an instrument, in the order of execution.
+Trade deduplication relies on numbers that increase in execution order within an instrument.
 """
 
 from __future__ import annotations

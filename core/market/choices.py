@@ -1,4 +1,4 @@
-"""What a person decides about a recording: how it is read, by the setting `data_reading`, and its ticks and lots."""
+"""The user's choices for a recording: how to read it (the `data_reading` setting), and its ticks and lots."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from core.market.spec import Instruments
 
 EXACT: Final = "exact"
-"""As release 0.1 read: its three forms alone, their columns by their exact names, every value taken at its word."""
+"""Read files like release 0.1: only its three formats, exact column names, and every value taken literally."""
 
 _CHOICES: Final = {
     "dates": ("day-first", "month-first"),
@@ -103,7 +103,7 @@ def _time(text: str) -> datetime | None:
 
 
 STARTING_CASH: Final = 1_000_000.0
-"""Of a recording that is read without a session."""
+"""Starting cash assumed when a recording is read without a session."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ class Wanted:
     lots: Mapping[str, float] | None = None
     """Smallest order by instrument; under an empty name that of all others."""
     traded: Instruments | None = None
-    """As a session has stored them."""
+    """The instruments and units that an existing session has stored."""
     together: bool = False
     """One tick and one lot for all, as release 0.1 had them."""
 

@@ -1,4 +1,4 @@
-"""What is wrong with a recording, where, and what to do."""
+"""Errors that state what is wrong with a recording, where, and how to fix it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A loaded recording: its events in columns, cut into rows (steps) by where each row ends."""
+"""A loaded recording: its events in columns, with the offset at which each row (step) ends."""
 
 from __future__ import annotations
 

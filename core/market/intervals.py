@@ -23,7 +23,7 @@ def length_ms(text: str) -> int:
     """How long `15m`, `24h` or `1w` is. Raises ValueError."""
     found = re.fullmatch(r"(\d{1,9})(ms|[smhdw])", text)
     if found is None:
-        raise ValueError(f"{text!r} is no length of time; write for example 500ms, 10s, 5m, 24h or 1d")
+        raise ValueError(f"invalid duration {text!r}: expected a value such as 500ms, 10s, 5m, 24h or 1d")
     return int(found[1]) * (1 if found[2] == "ms" else _MS[found[2]])
 
 
@@ -59,9 +59,9 @@ def zone_offset_ms(text: str) -> int:
     """A time zone such as `0`, `-1:00` or `05:45`. Raises ValueError outside -12:00 to +14:00."""
     found = re.fullmatch(r"([+-]?)(\d{1,2})(?::(\d{2}))?", text)
     if found is None:
-        raise ValueError(f"{text!r} is no time zone")
+        raise ValueError(f"invalid time zone {text!r}")
     minutes = int(found[2]) * 60 + int(found[3] or 0)
     minutes = -minutes if found[1] == "-" else minutes
     if not -12 * 60 <= minutes <= 14 * 60 or int(found[3] or 0) > 59:
-        raise ValueError(f"{text!r} is no time zone")
+        raise ValueError(f"invalid time zone {text!r}")
     return minutes * _MS["m"]

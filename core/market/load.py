@@ -32,7 +32,7 @@ from core.market.sql import connect
 
 DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360
-"""Of memory, when a swarm starts: some six processes read the recording at once, each with 60 bytes a row."""
+"""Memory per row when a swarm starts: about six processes read the recording at once, each using 60 bytes."""
 _PACKAGE: Final = "package"
 _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
     "us-stocks": (
@@ -68,7 +68,7 @@ def load_market(
         raise MarketDataError(source, "there is not enough memory for its rows", SPAN_REMEDY) from error
     if traded is not None and data.spec.symbols != traded.symbols:
         problem = f"it holds {_named(data.spec.symbols)}, the session trades {_named(traded.symbols)}"
-        raise MarketDataError(source, problem, "Put back the data that the session was made with")
+        raise MarketDataError(source, problem, "Restore the data that the session was created with")
     return data
 
 
@@ -113,7 +113,7 @@ def _load_recognised(
         rows_most -= len(read[-1].table)
     for file, prices in zip(files, read, strict=True):
         if (prices.quantity is None) != (read[0].quantity is None):
-            problem = f"it holds a {prices.kind.value}, {files[0].name} beside it a {read[0].kind.value}"
+            problem = f"it holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
             raise MarketDataError(file, problem, "Give the path of one of them")
     said: tuple[str, ...] = ()
     if read[0].quantity is not None:
@@ -219,7 +219,7 @@ def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
         return load_ticks(connection, path, recording)
     if columns & {"instrument", "close"}:
         return load_panel(connection, path, recording, _time_column(columns))
-    problem = f"the columns {', '.join(sorted(columns))} are neither a panel's nor ticks"
+    problem = f"the columns {', '.join(sorted(columns))} match neither a panel nor ticks"
     remedy = "A panel has date (or ts_ns), instrument, close; ticks have ts_ns, price, quantity"
     raise MarketDataError(path, problem, remedy)
 

@@ -12,7 +12,7 @@ _RATE = re.compile(r"(\d+(?:\.\d+)?|\.\d+)\s*/\s*s")
 @dataclass(frozen=True, slots=True)
 class Pace:
     text: str
-    """As the user wrote it."""
+    """The pace as the user wrote it."""
     seconds_per_step: float
     """0 plays as fast as the swarm can."""
 
@@ -25,5 +25,7 @@ def parse_pace(text: str) -> Pace:
     match = _RATE.fullmatch(cleaned)
     steps_per_second = float(match.group(1)) if match else 0.0
     if steps_per_second <= 0.0 or not math.isfinite(1.0 / steps_per_second):
-        raise ValueError(f"pace {text!r} is neither `max` nor steps a second above 0 such as `1/s`, `20/s` or `0.5/s`")
+        raise ValueError(
+            f"pace {text!r} is invalid: expected `max` or steps per second above 0, such as `1/s`, `20/s` or `0.5/s`"
+        )
     return Pace(text=cleaned, seconds_per_step=1.0 / steps_per_second)

@@ -1,4 +1,4 @@
-"""The names of the markets that ship with the product; apart from `load`, as whoever asks for a name loads nothing."""
+"""Names of the shipped markets. Separate from `load`, so that importing the names is cheap."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class Instruments:
     symbols: tuple[str, ...]
     """Positions, orders and the log number them in this order."""
     tick_size: float
-    """As those of a `MarketSpec`, and all that follow."""
+    """This field and the following ones mean the same as in `MarketSpec`."""
     lot_size: float
     tick_sizes: tuple[float, ...] = ()
     lot_sizes: tuple[float, ...] = ()

@@ -1,6 +1,7 @@
-"""What an exchange demands of an order for one symbol: whether it trades, its steps, and its filters.
+"""An exchange's order rules for one symbol: trading status, step sizes and filters.
 
-Source: Binance Spot API documentation, "Filters". An order against them is an error, and many errors are a ban.
+Source: Binance Spot API documentation, "Filters". An order that violates them is rejected, and many rejections lead to
+a ban.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class SymbolRules:
     price: Range = Range()
     quantity: Range = Range()
     market_quantity: Range = Range()
-    """Of market orders, beside `quantity`."""
+    """Quantity range for market orders, which applies in addition to `quantity`."""
     notional: Range = Range()
     market_notional: Range = Range()
     buying: PriceBand = PriceBand()

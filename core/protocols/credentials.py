@@ -1,5 +1,5 @@
-"""API keys: those of a session, made once and kept in a 0600 file that only venue and gateway read, or an exchange's.
-Signed requests, with a shared secret (HMAC) or an Ed25519 key.
+"""API keys and request signing, with a shared secret (HMAC) or an Ed25519 key. A session's own keys are created once,
+in a 0600 file that only the venue and the gateway read.
 """
 
 from __future__ import annotations
@@ -122,11 +122,9 @@ def _private_key(text: str) -> Ed25519PrivateKey:
     try:
         key = load_pem_private_key(text.replace("\\n", "\n").encode(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise CredentialsError(
-            "the secret begins as a private key and cannot be read as one without password"
-        ) from None
+        raise CredentialsError("the secret looks like a private key but is damaged or needs a password") from None
     if not isinstance(key, Ed25519PrivateKey):
-        raise CredentialsError("the private key is of another kind; make an Ed25519 key at the exchange")
+        raise CredentialsError("the private key has an unsupported type; create an Ed25519 key at the exchange")
     return key
 
 

@@ -127,13 +127,13 @@ class FixConnection(asyncio.Protocol):
             return
         transport.write(data)
         if transport.get_write_buffer_size() > WRITE_BUFFER_BYTES_MAX:
-            self.abort("the other side does not read")
+            self.abort("the other side is not reading")
 
     def _receive(self, message: FixMessage) -> None:
         if self.session is None:
             self.session = self._handler.session_of(self, message)
             if self.session is None:
-                self.abort("no session of ours")
+                self.abort("unknown FIX session")
                 return
             self._perform(self.session.connected(self._clock_s()))
         self._perform(self.session.receive(message, self._clock_s()))

@@ -1,4 +1,4 @@
-"""FIX messages as the session sees them: bytes to fields and back.
+"""Parses and serialises FIX messages.
 
 Source: FIX 4.4 specification, volumes 1 (header, trailer) and 2 (session level).
 """
@@ -112,7 +112,7 @@ class FixParser:
             if pairs is not None:
                 yield FixMessage(pairs)
         if len(self._waiting) > MESSAGE_BYTES_MAX:
-            raise FixError(f"{len(self._waiting)} bytes and no end of a message")
+            raise FixError(f"{len(self._waiting)} bytes received without a complete message")
 
     def _next(self) -> bytes | None:
         """The bytes from a BeginString to the end of the next CheckSum that its BodyLength does not cover."""

@@ -1,4 +1,4 @@
-"""Who is on the other side of a FIX session, and what it wants and answers beyond the standard's core."""
+"""Describes a FIX counterparty: its identity, the extra fields it requires and the queries it supports."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def parse_questions(text: str) -> frozenset[str]:
     """`orders,trades` as some of `QUESTIONS`. Raises ValueError that names the bad part."""
     found = frozenset(part.strip() for part in text.split(",") if part.strip())
     for unknown in sorted(found.difference(QUESTIONS)):
-        raise ValueError(f"{unknown!r} is no such question; known are {', '.join(QUESTIONS)}")
+        raise ValueError(f"unknown FIX query {unknown!r}: expected one of {', '.join(QUESTIONS)}")
     return found
 
 

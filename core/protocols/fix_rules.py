@@ -1,7 +1,8 @@
-"""What every field of a FIX 4.4 message must keep to, whatever the message is for.
+"""Field validation that applies to every FIX 4.4 message type.
 
-Only the side that takes orders checks this. Whoever sends them takes what comes: an odd field must not cost a fill.
-Tags of application messages are not held against their message type, as that takes the whole data dictionary.
+Only the side that accepts orders validates. The side that sends them is lenient, so that an odd field never loses a
+fill. Tags of application messages are not checked against their message type, which would need the whole data
+dictionary.
 
 Source: FIX 4.4 specification, volume 2 ("Reject") and volume 6.
 """
@@ -18,7 +19,7 @@ NO_SUCH_TAG, NOT_OF_THIS_KIND, NO_SUCH_KIND, REPEATED, OUT_OF_ORDER, WRONG_COUNT
 """Values of SessionRejectReason (373)."""
 
 LAST_TAG: Final = 956
-"""Of the standard; higher ones are for two sides to agree on."""
+"""Highest tag in the FIX 4.4 standard; higher tags are agreed between the two parties."""
 
 _KINDS: Final = re.compile(r"[0-9A-HJ-NP-TV-Za-z]|A[A-Z]|B[A-H]|U.+")
 

@@ -1,4 +1,4 @@
-"""The FIX 4.4 session, sans-I/O: logon, heartbeats, gaps found and filled, duplicates told from news, goodbye.
+"""The FIX 4.4 session, sans-I/O: logon, heartbeats, gap recovery, duplicate detection and logout.
 
 Source: FIX 4.4 specification, volume 2, and the FIX session test cases. Messages and times go in, effects come out. An
 application message is delivered once and in order, however often the link breaks: what is missing is asked for

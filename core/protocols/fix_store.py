@@ -1,4 +1,4 @@
-"""What a FIX session must not forget: both sequence numbers, and the newest application messages that it sent."""
+"""Persistent state of a FIX session: both sequence numbers, and the latest application messages sent."""
 
 from __future__ import annotations
 

@@ -20,10 +20,10 @@ from websockets.protocol import State
 from websockets.server import ServerProtocol
 
 REQUEST_BYTES_MAX: Final = 1 << 20
-"""Of a message to a server."""
+"""Size limit for a message to a server."""
 
 ANSWER_BYTES_MAX: Final = 16 << 20
-"""Of a message to a client. The largest answer lists 10,000 open orders of about 500 bytes."""
+"""Size limit for a message to a client. The largest response lists 10,000 open orders of about 500 bytes."""
 
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
 """A peer that leaves more than this unread is cut off."""
@@ -204,7 +204,7 @@ class WebSocketConnection(asyncio.Protocol):
             self._reason = self._reason or (f"{cause}" if cause else "closed by the other side")
             transport.close()
         elif transport.get_write_buffer_size() > WRITE_BUFFER_BYTES_MAX:
-            self.abort("the other side does not read")
+            self.abort("the other side is not reading")
 
 
 PATH: Final = "/ws-api/v3"

@@ -1,4 +1,4 @@
-"""One account: lots per instrument and cash quanta, exact, and what its open orders could still do to them."""
+"""One account: exact lots per instrument and cash quanta, and the exposure of its open orders."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class Account:
         self.open_orders: dict[int, VenueOrder] = {}
         self._open_lots = {BUY: [0] * instruments, SELL: [0] * instruments}
         self._marks: Sequence[int] = ()
-        """Those that `_worth` and `_gross` were summed at."""
+        """The mark prices at which `_worth` and `_gross` were computed."""
         self._summed: dict[int, tuple[int, int]] = {}
         """What each instrument has in these two sums."""
         self._changed: set[int] = set()

@@ -1,9 +1,9 @@
-"""What the venue no longer needs in memory: ended orders, client ids and trades in SQLite, with the state beside them.
+"""SQLite archive of the venue's finished orders, client ids and trades, with a checkpoint of its state.
 
-Nothing here is a witness: all of it is made from the journal, and made again where it is missing, of another format or
-not of this journal. So it may lag behind the journal, never run ahead of it: a checkpoint is one transaction that holds
-what ended since the last one, the state, and the place in the journal that both are of. A killed venue comes back from
-its last checkpoint and the journal's events behind that.
+The journal is the source of truth. The archive is rebuilt from it if it is missing, has another format or belongs to
+another journal. It may lag behind the journal but is never ahead of it: a checkpoint is one transaction holding what
+finished since the last checkpoint, the state, and the matching journal offset. A killed venue recovers from its last
+checkpoint and the journal's later events.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from net.storage.files import SQLITE_FULL_SYNC
 
 ARCHIVE_NAME: Final = "archive.sqlite"
 FORMAT: Final = 1
-"""Of the tables, their rows and the state (`ExchangeState.checkpoint`). Another one is made anew from the journal."""
+"""Format version of the tables and of `ExchangeState.checkpoint`. Other versions are rebuilt from the journal."""
 EVENTS_BETWEEN: Final = 250
 """Events from one checkpoint to the next: about 3 ms of writing, during which no request is taken."""
 
@@ -118,10 +118,10 @@ class OrderArchive:
         try:
             yield
         except sqlite3.Error as error:
-            remedy = "make room, or stop the venue and delete this file: the venue makes it again from its journal"
+            remedy = "free disk space, or stop the venue and delete this file: it is rebuilt from the journal"
             if not isinstance(error, sqlite3.OperationalError):  # damaged
                 self.path.unlink(missing_ok=True)
-                remedy = "it is removed, and made again from the journal as the venue is started again"
+                remedy = "it was removed and will be rebuilt from the journal when the venue restarts"
             failure = JournalError(f"{self.path} cannot be used: {error}; {remedy}")
             self.on_failed(failure)
             raise failure from error

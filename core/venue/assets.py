@@ -1,4 +1,4 @@
-"""What accounts hold beside the currency: the base assets of the instruments, and BNB; and commissions paid in them."""
+"""Assets other than the quote currency (base assets and BNB), and commissions paid in them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from core.venue.settings import Commission, ExchangeSettings
 
 BNB: Final = "BNB"
 BNB_SHARE: Final = Decimal("0.75")
-"""Of a commission, where it is paid in BNB."""
+"""Fraction of the commission that is charged when it is paid in BNB."""
 
 
 class Assets:

@@ -1,4 +1,4 @@
-"""What happened at the exchange, numbered. State is these events applied in order, live and after a restart alike."""
+"""The exchange's numbered events. Applying them in order gives its state, both live and after a restart."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class Credited:
     time_ms: int
     owner: int
     asset: int
-    """As `Traded.commission_asset`."""
+    """The asset, encoded like `Traded.commission_asset`."""
     amount_e8: int
 
 
@@ -133,7 +133,7 @@ def unpack_events(data: bytes) -> list[VenueEvent]:
         rows = msgpack.unpackb(data, use_list=False)
         return [_KINDS[row[0]](*row[1:]) for row in rows]
     except (ValueError, TypeError, IndexError, msgpack.UnpackException) as error:
-        raise ValueError(f"no venue events: {data[:40]!r} ({error})") from error
+        raise ValueError(f"invalid venue events: {data[:40]!r} ({error})") from error
 
 
 def _fields(event: VenueEvent) -> tuple[Any, ...]:

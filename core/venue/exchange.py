@@ -242,7 +242,7 @@ class Exchange(ExchangeState):
     def open_account(self, owner: int, cash_quanta: int, now_ms: int) -> None:
         """Raises ValueError for the house's id or an account that is open already."""
         if owner == HOUSE or owner in self.accounts:
-            raise ValueError(f"account {owner} cannot be opened: it is the house's, or open already")
+            raise ValueError(f"account {owner} cannot be opened: it is the house account or already open")
         self._emit(AccountOpened(self.events_total + 1, now_ms, owner, cash_quanta))
 
     def advance(self, step: int, closes: Sequence[int], now_ms: int) -> bool:
@@ -254,7 +254,7 @@ class Exchange(ExchangeState):
         if step <= self.step:
             return False
         if len(closes) != len(self.scale.instruments) or any(close < 1 for close in closes):
-            raise ValueError(f"closes {closes!r} of step {step}: must be one positive number of ticks an instrument")
+            raise ValueError(f"closes {closes!r} of step {step}: must be one positive number of ticks per instrument")
         self._emit(StepAdvanced(self.events_total + 1, now_ms, step, tuple(closes)))
         self._price_number += 1
         for instrument in self.resting_instruments():
@@ -270,7 +270,7 @@ class Exchange(ExchangeState):
             self._quote(instrument, now_ms)
 
     def resting_instruments(self) -> list[int]:
-        """Those in whose books orders of accounts rest."""
+        """Return the instruments in which any account has a resting order."""
         return [instrument for instrument, resting in enumerate(self._resting) if resting]
 
     @property

@@ -1,4 +1,4 @@
-"""Faults and delays put into the venue's links on purpose, the same for every front end. See `settings.Injection`."""
+"""Injects faults and delays into the venue's connections, for every front end. See `settings.Injection`."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class DelayedWriter:
         due = max(loop.time() + delay_s, self._delayed[-1][0] if self._delayed else 0.0)
         self._delayed.append((due, data))
         if len(self._delayed) > DELAYED_MAX:
-            self._overflow("too many answers are waiting")
+            self._overflow("too many responses are queued")
         elif self._timer is None:
             self._timer = loop.call_at(due, self._release)
 

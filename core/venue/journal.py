@@ -1,4 +1,4 @@
-"""The venue's append-only event file: written before the answer leaves, so that a killed venue comes back whole.
+"""The venue's append-only event file, written before each response so that a killed venue recovers fully.
 
 Layout: an 8-byte magic, then frames of length (uint32), CRC-32 of the body (uint32), body. A frame holds all events of
 one request, so that half a request never comes back. A torn tail, as a crash during a write leaves it, is cut at the

@@ -1,4 +1,4 @@
-"""Paper trading: the session's own venue quotes what stands in the exchange's books at this moment."""
+"""Paper trading: the session's own venue quotes the exchange's current order books."""
 
 from __future__ import annotations
 

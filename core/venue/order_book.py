@@ -156,7 +156,9 @@ class OrderBook:
         Raises ValueError for an order id that rests already or a quantity below 1; the book is then unchanged.
         """
         if quantity < 1 or order_id in self._orders:
-            raise ValueError(f"order {order_id} of {quantity} lots: the id rests already, or there is nothing to do")
+            raise ValueError(
+                f"order {order_id} of {quantity} lots: the id is already in the book, or the quantity is not positive"
+            )
         opposite = self._sides[-side]
         crosses = bool(opposite.prices) and (price is None or (opposite.prices[opposite.best_at] - price) * side <= 0)
         if crosses and time_in_force is TimeInForce.POST_ONLY:

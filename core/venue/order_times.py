@@ -1,4 +1,4 @@
-"""When the venue had which order in hand: the far end of a cycle's trace."""
+"""Records when the venue handled each order, for the last part of a cycle's trace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the parameters of a request: text from REST, JSON values from the WebSocket API. Each refuses by code."""
+"""Parses request parameters: text from REST, JSON from the WebSocket API. Invalid ones raise Binance's error codes."""
 
 from __future__ import annotations
 

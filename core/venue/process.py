@@ -48,7 +48,7 @@ TRADER: Final = 1
 
 JOURNAL_NAME: Final = "venue.journal"
 BOOK_LEVELS: Final = 20
-"""Of a live market, on each side."""
+"""Levels per side of a live market's order book."""
 
 
 class PriceSource(Protocol):

@@ -34,7 +34,7 @@ class RateLimit:
         """From `6000/1m` or `6000/m`. Raises ValueError."""
         found = re.fullmatch(r"(\d{1,9})/(\d{0,5})([smhd])", text)
         if found is None or not int(found[1]) or found[2] == "0":
-            raise ValueError(f"{text!r} is no limit; write for example 6000/1m or 50/10s")
+            raise ValueError(f"invalid rate limit {text!r}: expected a value such as 6000/1m or 50/10s")
         return cls(int(found[1]), int(found[2] or 1), found[3])
 
     @property
@@ -43,11 +43,11 @@ class RateLimit:
 
     @property
     def suffix(self) -> str:
-        """As headers name it: `1M`."""
+        """Return the interval as HTTP headers spell it, such as `1M`."""
         return f"{self.number}{self.letter.upper()}"
 
     def row(self, kind: str) -> dict[str, Any]:
-        """As `rateLimits` lists it."""
+        """Return this limit as an entry of `rateLimits`."""
         interval = _UNITS[self.letter][0]
         return {"rateLimitType": kind, "interval": interval, "intervalNum": self.number, "limit": self.limit}
 
@@ -248,4 +248,4 @@ WEIGHTS: Final[Mapping[str, int | Callable[[Params], int]]] = {
     "userDataStream.subscribe.signature": 2,
     "userDataStream.unsubscribe": 2,
 }
-"""Of the requests that cost more than 1."""
+"""Weights of the requests that cost more than 1."""

@@ -1,4 +1,4 @@
-"""Refusals with Binance Spot's error codes and words.
+"""Rejections with Binance Spot's error codes and messages.
 
 Source: Binance Spot API documentation, "Error codes for Binance" (codes -1000 to -2015).
 """

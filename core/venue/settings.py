@@ -1,4 +1,4 @@
-"""Every setting of the venue. All that bends reality is 0 by default and shows itself as a caption."""
+"""The venue's settings. Injected faults and delays are off by default, and are shown in a caption when on."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Injection:
     disconnect_rate: float = 0.0
     """Share of requests upon which the venue cuts the connection: every other one before it acts, or after."""
     seed: int = 0
-    """Of jitter, rejects, drops and cuts."""
+    """Random seed for jitter, rejects, dropped responses and disconnects."""
     late_rate: float = 0.0
     """Share of orders over WebSocket that the matching engine takes only after `late_ms`, long after their receive
     window. A client that waits for 10 s is told that nobody knows (-1007)."""
@@ -127,7 +127,7 @@ class ExchangeSettings:
 
     account: AccountKind = AccountKind.MARGIN
     leverage_max: float = 4.0
-    """Of a margin account: gross position value over equity, checked when an order could add exposure."""
+    """Limit for a margin account: gross position value over equity, checked when an order could add exposure."""
     fees: FeeSchedule = field(default_factory=FeeSchedule)
     notional_min_quanta: int = 1
     """Smallest order value, in cash quanta."""
@@ -147,7 +147,7 @@ class ExchangeSettings:
     price_band: float = 0.0
     """An order's price may be so many times the last price, or its reciprocal (PERCENT_PRICE_BY_SIDE); 0: any."""
     market_lots_max: int = 0
-    """Of a market order (MARKET_LOT_SIZE); 0: as of any other."""
+    """Largest market order in lots (MARKET_LOT_SIZE); 0 uses the limit for other orders."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +168,7 @@ class ConnectionRules:
 
 
 DOCUMENTED_RULES: Final = ConnectionRules(connections_max=1_000, life_s=86_400.0, ping_s=20.0, stream_messages_max=5)
-"""Those of Binance Spot's documentation; how many connections there may be at once it does not say."""
+"""The connection rules that Binance Spot documents. `connections_max` is our choice: it documents none."""
 
 
 @former_arguments("fix_comp_id", "exchange injection sync_journal", when=first_is_not(str))
@@ -188,9 +188,9 @@ class VenueSettings:
     port: int = 0
     """0 takes a free one; `ready` is told which."""
     rest_port: int = 0
-    """Of the REST interface; 0 takes a free one."""
+    """Port of the REST interface; 0 picks a free port."""
     fix_port: int = 0
-    """Of the FIX interface; 0 takes a free one."""
+    """Port of the FIX interface; 0 picks a free port."""
     fix_comp_id: str = COMP_ID
     """The venue's name in every FIX session."""
     exchange: ExchangeSettings = field(default_factory=ExchangeSettings)

@@ -1,4 +1,4 @@
-"""What the venue knows: accounts, orders, trades. Nothing but its events, applied in order, live and after a restart.
+"""The venue's accounts, orders and trades, built only by applying its events in order, live and after a restart.
 
 With an archive, memory holds what is open and what happened since the last checkpoint; the rest is looked up there. So
 no answer depends on how long ago something happened. Without one (`verify`), memory holds everything.

@@ -1,4 +1,4 @@
-"""A recording laid on the exchange's own time: which public trades there were by when, and what bars they make.
+"""Maps a recording onto the exchange's clock: the public trades up to a given time, and the bars they form.
 
 Public trades are a function of the recording and the time asked about, so nothing has to be played, and history is the
 same whenever it is asked for. Only our accounts' trades are kept; they are numbered among the recorded ones.
@@ -166,7 +166,7 @@ class Tape:
         return self._book if self._books else None
 
     def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        """As it was at the end of the last row that is over."""
+        """Return the order book at the end of the last completed row."""
         row = max(0, self.rows_over(self.now_ms) - 1) % len(self._row_ends_us)
         if row < self._book_row:
             self._books = [BookState(depth) for depth in self._depth]
@@ -303,8 +303,9 @@ def _bar(found: PublicTrades, first: int, stop: int) -> Bar:
 
 
 def _prints_of_bars(rest: _Array, close: _Array, least: int, row_ends_us: _Array, bar_us: int) -> _Prints:
-    """As few trades as make the bar: open, low and high, in the order that a rise or a fall suggests, and the close
-    with the rest of the volume. A bar without volume had no trade, but the first has: there must be a price.
+    """Return the fewest trades that reproduce each bar: the open, the low and high in the order that a rise or fall
+    suggests, then the close with the remaining volume. A bar without volume has no trade, except the first bar, which
+    must set a price.
     """
     first, high, low, volume = rest.T
     rises = close >= first

@@ -37,7 +37,7 @@ class VenueAddress:
     """A venue that is not the session's own."""
 
     text: str
-    """As it was given; this is what a person types to confirm."""
+    """The address as the user gave it, and must type it to confirm."""
     host: str
     """Empty where ccxt knows it."""
     port: int = 0
@@ -67,7 +67,7 @@ def venue_address(settings: Settings) -> VenueAddress | None:
         exchange, _, network = text.partition(":")
         if not exchange.isidentifier() or network not in ("", "sandbox"):
             raise ConfigError(
-                f"venue_address = {mask_url(text)!r}; with ccxt want EXCHANGE or EXCHANGE:sandbox, as kraken"
+                f"venue_address = {mask_url(text)!r}; ccxt expects EXCHANGE or EXCHANGE:sandbox, such as kraken"
             )
         try:
             ways_of(exchange, sandbox=network == "sandbox")
@@ -90,7 +90,7 @@ def venue_address(settings: Settings) -> VenueAddress | None:
 
 def _bad_address(text: str, schemes: Iterable[str]) -> ConfigError:
     wanted = " or ".join(f"{scheme}://HOST:PORT" for scheme in schemes)
-    return ConfigError(f"venue_address = {mask_url(text)!r}; with this gateway_protocol want {wanted}")
+    return ConfigError(f"venue_address = {mask_url(text)!r}; this gateway_protocol expects {wanted}")
 
 
 def venue_credentials(settings: Settings, session: Session, environment: Mapping[str, str]) -> Credentials:
@@ -133,7 +133,7 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
     if exchange == there and not settings.market_address:
         return ""
     prices = settings.market_address or exchange
-    return f"orders priced from {prices} go to no other exchange, which {mask_url(address.text)} is"
+    return f"orders priced from {prices} can only be sent to that exchange, not to {mask_url(address.text)}"
 
 
 def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | None = None) -> None:
@@ -189,5 +189,5 @@ def refuse_without_leave(session: Session, settings: Settings) -> None:
     given = session.live_file.read_text(encoding="utf-8") if session.live_file.exists() else ""
     if given != settings.venue_address:
         raise SessionError(
-            f"no leave to send orders to {mask_url(settings.venue_address)}: start the session with --live"
+            f"no permission to send orders to {mask_url(settings.venue_address)}: start the session with --live"
         )

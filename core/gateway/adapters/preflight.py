@@ -1,4 +1,4 @@
-"""Asks an exchange once what trading there would be like: its rules, the account, and what a test order comes to.
+"""Preflight check of an exchange: fetches its trading rules, the account, and the result of a test order.
 
 `tradetui doctor --venue` shows it, and a new session takes its balances and lots from it. Nothing is ordered.
 """
@@ -32,7 +32,7 @@ LOTS_ENOUGH: Final = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class Balance:
-    """Of one asset."""
+    """The account's balance of one asset."""
 
     free: Decimal
     locked: Decimal
@@ -65,13 +65,13 @@ class ExchangeLook:
     """A connection to the exchange that `settings` name, as long as `async with` lasts. Implements `ClientOwner`."""
 
     verdict = "would pass"
-    """Of an order that neither the rules nor `test_order` have anything against."""
+    """Verdict for an order that passes both the symbol's rules and `test_order`."""
 
     def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
         """Raises ConfigError where they name none, or one that speaks another protocol."""
         address = venue_address(settings)
         if address is None:
-            raise ConfigError("venue_address names no exchange that speaks Binance Spot, such as ws://127.0.0.1:9000")
+            raise ConfigError("venue_address must be a Binance Spot API address, such as ws://127.0.0.1:9000")
         environment, session = dict(os.environ), Session(Path())
         self._symbols = tuple(symbols)
         self._client = BinanceClient(
@@ -163,7 +163,7 @@ def clock_trouble(view: ExchangeView) -> str:
     """Why orders would be refused for their time; empty where they would not."""
     if abs(view.clock_skew_ms) <= SKEW_MS_MAX:
         return ""
-    return f"its clock is {view.clock_skew_ms:.0f} ms from ours; set this machine's clock"
+    return f"its clock is {view.clock_skew_ms:.0f} ms from ours; synchronise this machine's clock"
 
 
 def settings_from(view: ExchangeView, settings: Settings) -> Settings:

@@ -1,4 +1,4 @@
-"""Asks an exchange of ccxt's once what trading there would be like: its rules and the account. Nothing is ordered."""
+"""Preflight check through ccxt: fetches an exchange's trading rules and the account. Places no order."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ QUOTE: Final = "USD"
 class CcxtLook:
     """A connection to the exchange that `settings` name, as long as `async with` lasts."""
 
-    verdict = "keeps to the exchange's rules"
+    verdict = "meets the exchange's rules"
 
     def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
         """Raises ConfigError where they name none."""
         address = venue_address(settings)
         if address is None:
-            raise ConfigError("venue_address names no exchange, such as okx:sandbox")
+            raise ConfigError("venue_address must name an exchange, such as okx:sandbox")
         self._venue = CcxtVenue(address.exchange, address.sandbox)
         self._settings = settings
         self._symbols = tuple(symbols)
@@ -60,7 +60,7 @@ class CcxtLook:
         except ccxt_pro().BaseError as error:
             raise ConnectorError(said(error)) from None
         except (KeyError, TypeError, ArithmeticError) as error:
-            raise ConnectorError(f"{self._venue.exchange} answers what cannot be read: {error!r}") from error
+            raise ConnectorError(f"{self._venue.exchange} sent an unreadable response: {error!r}") from error
 
     async def _view(self) -> ExchangeView:
         exchange = self._exchange

@@ -1,4 +1,4 @@
-"""Which times of a panel are played where not every instrument has a price at each, and jumps that look like splits."""
+"""Chooses a panel's steps when some instruments lack prices, and detects jumps that look like splits."""
 
 from __future__ import annotations
 

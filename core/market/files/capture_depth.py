@@ -1,4 +1,4 @@
-"""From a capture's depth file to the order in which its updates are applied, with update ids and books checked."""
+"""Orders the updates in a capture's depth file, and checks the update ids and the resulting books."""
 
 from __future__ import annotations
 

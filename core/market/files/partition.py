@@ -117,7 +117,7 @@ class _Panel:
         for name, column in ((time, "t"), ("instrument", "instrument"), ("close", "close")):
             missing = self._run(f"SELECT count(*) FROM {self._sorted} WHERE {column} IS NULL").fetchone()
             if missing and missing[0]:
-                problem = f"{missing[0]} values are missing or are of another kind"
+                problem = f"{missing[0]} values are missing or have the wrong type"
                 raise MarketDataError(self.path, problem, "Correct the rows or remove them", column=name)
         bad = self._run(
             f"SELECT instrument, t, close FROM {self._sorted} WHERE NOT (close > 0 AND isfinite(close)) LIMIT 1"

@@ -1,4 +1,4 @@
-"""Reads what a recording's columns mean: times in nanoseconds, instruments, prices and quantities."""
+"""Reads a recording's columns as times in nanoseconds, instruments, prices and quantities."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ from core.market.files.values import (
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
 from core.market.sql import literal, with_table
 
-SPAN_REMEDY: Final = "Read a part of them, as with from=2024-01-01,until=2024-02-01 in data_reading"
+SPAN_REMEDY: Final = "Read part of them, for example with from=2024-01-01,until=2024-02-01 in data_reading"
 TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
 _ZONES_MAX: Final = 100
 _HAS_OFFSET: Final = re.compile(OFFSET_SUFFIX)
@@ -75,7 +75,7 @@ class Prices:
     price: str
     quantity: str | None
     symbols: tuple[str, ...]
-    """Of the column of instruments, one that is written in two ways twice; without a column the one of all rows."""
+    """Names in the instrument column, once per spelling. Without that column, the one name for all rows."""
     said: tuple[str, ...]
     """What a reader of the file may not expect."""
     bars: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ class Prices:
     """Prices are the middle of bid and ask."""
 
     def places(self, symbols: Sequence[str]) -> NDArray[np.int32]:
-        """Of each row's instrument in `symbols`, -1 where it is not there."""
+        """Return the index in `symbols` of each row's instrument, or -1 if it is absent."""
         return self.numbered({symbol: place for place, symbol in enumerate(symbols)})
 
     def numbered(self, numbers: Mapping[str, int]) -> NDArray[np.int32]:
@@ -559,7 +559,7 @@ class _Reader:
             place = self._form.time
             raise MarketDataError(
                 self._sheet.label,
-                f"{date!r} has the day first or the month first, and no date of the file tells which",
+                f"{date!r} could be day-first or month-first, and no date in the file settles it",
                 "Set data_reading to dates=day-first or dates=month-first",
                 row=1,
                 column=self._sheet.names[place],
@@ -588,7 +588,7 @@ class _Reader:
             return bool(commas > points)
         raise MarketDataError(
             self._sheet.label,
-            f"{doubtful[4]!r} has a decimal mark or a thousands separator, and no number of the file tells which",
+            f"{doubtful[4]!r} has a decimal mark or a thousands separator, and no number in the file settles which",
             "Set data_reading to decimal=comma or decimal=point",
             column=self._sheet.names[doubtful[0]],
         )
@@ -616,7 +616,7 @@ class _Reader:
         extremes = int(times.argmin()), int(times.argmax())
         wrong = next((row for row in extremes if unit_ns(middle, int(times[row])) is None), extremes[0])
         as_others = f" in {_UNITS[usual]}, as the others are" if usual else ""
-        problem = f"{times[wrong]} is no time between 1980 and 2100{as_others}"
+        problem = f"{times[wrong]} is not a time between 1980 and 2100{as_others}"
         row = Table(self._sheet.label, {}, rows).row(wrong)
         raise MarketDataError(self._sheet.label, problem, "Correct the row or remove it", row=row, column=name)
 

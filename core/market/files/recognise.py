@@ -1,4 +1,4 @@
-"""What the columns and values of a recording mean. Names and texts in, meaning out: nothing here reads a file."""
+"""Infers the meaning of a recording's columns and values from their names and text. Does no I/O."""
 
 from __future__ import annotations
 
@@ -206,7 +206,7 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         return Form(Kind.WIDE, time, clock, prices=tuple(others))
     listed = ", ".join(names[:20])
     remedy = "A panel has date (or ts_ns), instrument, close; ticks have ts_ns, price, quantity"
-    raise Unrecognised(f"the columns {listed} are neither a panel's nor ticks", remedy)
+    raise Unrecognised(f"the columns {listed} match neither a panel nor ticks", remedy)
 
 
 def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
@@ -334,10 +334,10 @@ def unit_ns(lowest: float, highest: float) -> int | None:
 
 
 def day_comes_first(first: int, second: int, separator: str, choice: str) -> bool | None:
-    """Of dates such as 02.01.2024: whether the day does; None where the file leaves it open.
+    """Return whether the day comes first in dates such as 02.01.2024, or None if the file is ambiguous.
 
-    `first` and `second` are the highest numbers in these places in the whole file. Dots are written between day and
-    month in that order alone.
+    `first` and `second` are the highest values of the first two fields in the whole file. Dates with dots are always
+    written day first.
     """
     if first > 12 or second > 12:
         return first > 12

@@ -1,4 +1,4 @@
-"""What every format ends in: the spec and the layout of a recording."""
+"""Builds a recording's spec and layout: the last stage of loading any format."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Recording:
     lot_size: float | None = None
     annualisation: float | None = None
     symbol: str | None = None
-    """Of a recording whose file names no instrument."""
+    """Instrument name to use when the file names none."""
     wanted: Wanted = NOTHING_WANTED
 
     def units(

@@ -1,4 +1,4 @@
-"""One file of a recording as DuckDB is told to read it: nothing is left to its guesses, which differ by version."""
+"""Tells DuckDB exactly how to read one file of a recording, because its auto-detection differs between versions."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Sheet:
     beyond: str | None = None
     """Identifier of a column that takes what a row has beyond the header's columns."""
     separator: str = ""
-    """Of a text file."""
+    """Column separator, for a text file."""
     form: Form | None = None
     """Where the header's rows tell it."""
     letters_known: bool = True

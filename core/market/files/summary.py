@@ -1,4 +1,4 @@
-"""What was understood of the user's own recording, in one short paragraph."""
+"""Summarises in one paragraph how the user's recording was interpreted."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.market.files.reader import Prices
 from core.market.files.recognise import Kind
 
 _SHARE_MOST: Final = 0.02
-"""Of the cash: positions are some hundredths of it, and they are built up and changed in parts."""
+"""Largest share of the cash that a minimum order should cost: positions are a few percent, traded in parts."""
 _FIXED_POINT_LEAST: Final = 1e8
 """Whole prices from here on are more likely units of a billionth."""
 
@@ -27,7 +27,7 @@ def unaffordable(data: MarketData, cash: float) -> str:
     if not dear:
         return ""
     return (
-        f"The smallest order costs so much that {cash:,.0f} of cash allow few or none: {named(dear)}; raise "
+        f"Cash of {cash:,.0f} covers few or no orders at these minimum order costs: {named(dear)}; raise "
         "starting_cash, or lower lot_sizes"
     )
 
@@ -49,9 +49,9 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
         jumps = splits(data.ts_ns, spec.symbols, data.events.close)
         if jumps:
             sentences.append(
-                f"these jumps look like splits: {named(jumps)}; name a column of adjusted prices by price="
+                f"these jumps look like splits: {named(jumps)}; choose a column of adjusted prices with price="
             )
     closes = data.closes(0, min(spec.steps_total, 1000))
     if min(spec.tick_sizes) >= 1.0 and closes.min() >= _FIXED_POINT_LEAST:
-        sentences.append("prices this large look like units of a billionth; unit=1e-9 reads them so")
+        sentences.append("prices this large look like units of a billionth; set unit=1e-9 to convert them")
     return ". ".join(sentence[0].upper() + sentence[1:] for sentence in sentences) + "."

@@ -1,4 +1,4 @@
-"""The SQL that turns a column's texts into times and numbers. Each expression gives NULL for what it does not know."""
+"""SQL expressions that convert text columns to times and numbers. Each gives NULL for text it cannot parse."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ USUAL_DATE: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d:\d\d([.]\d{1,9})?Z?)?"
 
 
 def usual_date(column: str) -> str:
-    """As `date_text`, of that spelling alone: a day eight times as fast, with a time twice."""
+    """Return SQL like `date_text` for `USUAL_DATE` only: 8 times as fast for dates, twice as fast with a time."""
     return (
         f"CASE WHEN {column} LIKE '____-__-__' THEN epoch_ns(TRY_CAST({column} AS TIMESTAMP_NS)) "
         f"WHEN regexp_full_match({column}, '{USUAL_DATE}') "

@@ -1,1 +1,1 @@
-"""The market of this moment: bars, quotes and books as an exchange tells them."""
+"""Live market data: bars, quotes and order books from an exchange."""

@@ -1,4 +1,4 @@
-"""Keeps bars up with an exchange: by its stream, and by questions for what that left out."""
+"""Keeps bars up to date from an exchange's stream, and fills gaps with requests."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class BarFeed:
     def heard(self) -> None:
         self._heard_s = time.monotonic()
         if self.problem:
-            self._event("prices come again" if self.problem != "connecting" else "prices come")
+            self._event("receiving prices again" if self.problem != "connecting" else "receiving prices")
             self.problem = ""
 
     def closed(self, instrument: int, opened: OpenedBar) -> None:

@@ -1,4 +1,4 @@
-"""Binance Spot's public market, and whoever speaks the same: klines, order books, and what a symbol demands of orders.
+"""Public market data from Binance Spot or a compatible host: klines, order books and symbol rules.
 
 Source: Binance Spot API documentation, "Market Data Only": hosts without an account; "WebSocket Streams", "Market Data
 endpoints", "Limits". Public requests carry no key.
@@ -40,7 +40,7 @@ SETTLED_MS: Final = 1_500
 """The last kline of an answer is final once it closed so long ago: the answers come from caches."""
 TIMEOUT_S: Final = 10.0
 SILENCE_S: Final = 20.0
-"""Streams of klines and books say something every second or two; one that says nothing for so long is gone."""
+"""Streams of klines and books say something every second or two; one that sent nothing for so long is gone."""
 MESSAGE_BYTES_MAX: Final = 4 << 20
 ANSWER_BYTES_MAX: Final = RESPONSE_BYTES_MAX
 _STREAMS_MAX: Final = 1_024
@@ -76,11 +76,11 @@ class BinanceMarket:
         self._scale = None if traded is None else UnitScale(traded)
 
     def _place(self) -> tuple[str, str]:
-        """Of requests, and of streams."""
+        """Return the base URLs for requests and for streams."""
         try:
             address = self._address if isinstance(self._address, str) else self._address()
         except OSError as error:
-            raise SourceError(f"the exchange is not there yet: {error}") from None
+            raise SourceError(f"the exchange is not available yet: {error}") from None
         if not address:
             return REST_ADDRESS, STREAM_ADDRESS
         return address.rstrip("/"), "ws" + address.rstrip("/").removeprefix("http")
@@ -97,7 +97,7 @@ class BinanceMarket:
 
     def _refuse_paused(self) -> None:
         if wait_s := self._pause.left_s():
-            raise SourceError(f"the exchange wants no request for {ceil(wait_s)} s", wait_s)
+            raise SourceError(f"the exchange asked for a pause in requests of {ceil(wait_s)} s", wait_s)
 
     def _spend(self, weight: int) -> int:
         """Take so much of what is left to this address, which others use too. Returns the time."""
@@ -105,7 +105,7 @@ class BinanceMarket:
         now_ms = self.clock.now_ms()
         if wait_ms := self._budget.wait_ms(Counted.WEIGHT, weight, now_ms, QUESTIONS_SHARE):
             wait_s = wait_ms / 1e3
-            raise SourceError(f"the exchange's limit has no room for a request for {ceil(wait_s)} s", wait_s)
+            raise SourceError(f"the exchange's rate limit allows no request for {ceil(wait_s)} s", wait_s)
         self._budget.spend(Counted.WEIGHT, weight, now_ms)
         return now_ms
 
@@ -230,7 +230,7 @@ class BinanceMarket:
         symbols = [symbol.lower().replace("/", "") for symbol in self._traded.symbols]
         names = {f"{symbol}@{kind}": at for at, symbol in enumerate(symbols) for kind in kinds}
         if len(names) > _STREAMS_MAX:
-            raise SourceError(f"{len(names)} streams are wanted, one connection has {_STREAMS_MAX}")
+            raise SourceError(f"{len(names)} streams are needed, but a connection allows {_STREAMS_MAX}")
         self._refuse_paused()
         address = f"{self._place()[1]}/stream?streams={'/'.join(names)}"
         try:
@@ -243,7 +243,7 @@ class BinanceMarket:
                 while True:
                     message = await link.receive(timeout=SILENCE_S)
                     if getattr(message.data, "code", None) == aiohttp.WSCloseCode.MESSAGE_TOO_BIG:
-                        raise SourceError(f"the stream brought a message larger than {size_text(MESSAGE_BYTES_MAX)}")
+                        raise SourceError(f"the stream sent a message larger than {size_text(MESSAGE_BYTES_MAX)}")
                     if message.type is not aiohttp.WSMsgType.TEXT:
                         raise SourceError(f"the exchange closed the stream ({link.close_code})")
                     check_value_count(message.data)
@@ -258,7 +258,7 @@ class BinanceMarket:
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise SourceError(f"the stream ended: {_said(error)}") from None
         except MALFORMED as error:
-            raise SourceError(f"the stream brought what is no event of this market: {shorten(repr(error))}") from None
+            raise SourceError(f"the stream sent an invalid event: {shorten(repr(error))}") from None
 
 
 def _listing(rules: SymbolRules) -> Listing:

@@ -1,4 +1,4 @@
-"""Any exchange that ccxt can listen to. Its bars and books, in ccxt's common form."""
+"""Live bars and order books from any exchange that ccxt can stream, in ccxt's unified format."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class CcxtMarket:
         self._library = ccxt_library()
         kind = getattr(self._library, exchange, None)
         if exchange not in self._library.exchanges or kind is None:
-            raise SourceError(f"ccxt has no streams of an exchange {exchange!r}")
+            raise SourceError(f"ccxt cannot stream from an exchange named {exchange!r}")
         self._exchange: Any = bounded_exchange(kind, {"newUpdates": True, "options": {"defaultType": "spot"}})
         self._name = exchange
         self._traded = traded
@@ -105,7 +105,7 @@ class CcxtMarket:
     async def _ask(self, work: Callable[[], Awaitable[Any]], timeout_s: float | None = 20.0) -> Any:
         """Raises SourceError for whatever goes wrong."""
         if wait_s := self._pause.left_s():
-            raise SourceError(f"{self._name} wants no request for {wait_s:.0f} s", wait_s)
+            raise SourceError(f"{self._name} asked for a pause in requests of {wait_s:.0f} s", wait_s)
         try:
             async with asyncio.timeout(timeout_s):
                 return await work()
@@ -114,7 +114,7 @@ class CcxtMarket:
             self._pause.begin(wait_s)
             raise SourceError(f"{self._name} refuses requests for {wait_s:.0f} s: {_said(error)}", wait_s) from None
         except TimeoutError:
-            raise SourceError(f"{self._name} says nothing for {timeout_s:g} s") from None
+            raise SourceError(f"{self._name} sent nothing for {timeout_s:g} s") from None
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
@@ -141,9 +141,9 @@ class CcxtMarket:
     def _listing(self, name: str, market: Mapping[str, Any]) -> Listing:
         steps, least = market["precision"], (market["limits"].get("cost") or {}).get("min")
         if not steps.get("price") or not steps.get("amount"):
-            raise SourceError(f"{self._name} does not tell ticks and lots of {name}")
+            raise SourceError(f"{self._name} does not report the tick and lot sizes of {name}")
         if not isinstance(market["quote"], str):
-            raise SourceError(f"{self._name} does not tell the quote currency of {name}")
+            raise SourceError(f"{self._name} does not report the quote currency of {name}")
         maker, taker = (FEE if market.get(side) is None else float(market[side]) for side in ("maker", "taker"))
         return Listing(
             name,
@@ -245,7 +245,7 @@ class CcxtMarket:
                 answered_ms = newest_ms
                 self._alive(heard)
             if time.monotonic() - self._heard_s > SILENCE_S:
-                raise SourceError(f"{self._name} says nothing for {SILENCE_S:g} s")
+                raise SourceError(f"{self._name} sent nothing for {SILENCE_S:g} s")
             if time.monotonic() - self._clock_s > CLOCK_EVERY_S:
                 self._clock_s = time.monotonic()
                 with contextlib.suppress(SourceError):  # the clock is as it was

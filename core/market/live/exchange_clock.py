@@ -1,4 +1,4 @@
-"""What time it is at an exchange, from the times that it puts on what it sends."""
+"""Estimates an exchange's clock from the timestamps on its messages."""
 
 from __future__ import annotations
 

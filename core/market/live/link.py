@@ -1,4 +1,4 @@
-"""Keeps one link to an exchange open: longer waits between failures, and never before the exchange's own time."""
+"""Keeps a connection to an exchange open, reconnecting with backoff and respecting any wait that it demands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bars by row, the newest of a market that goes on: what `core.market.feed` plays."""
+"""The latest bars of a live market, indexed by row, for `core.market.feed` to play."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class LiveBars:
         """Rows first..stop-1, int64 [rows, n, 5], copied. Raises LookupError where one is not whole, or not kept."""
         missing = next((row for row in range(max(first, self.first), stop) if not self.is_whole(row)), None)
         if missing is not None:
-            raise LookupError(f"the bars of row {missing} are not there")
+            raise LookupError(f"the bars of row {missing} are missing")
         return np.stack([self._row(row) for row in range(first, stop)])
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:

@@ -1,4 +1,4 @@
-"""A live market as a session trades it: what its exchange said when it was created, and when step 0 begins."""
+"""A session's live market: the exchange's data from when the session was created, and the start of step 0."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def parse_market(text: str) -> MarketChoice:
     exchange, _, names = text.partition(":")
     symbols = tuple(dict.fromkeys(name.strip().upper() for name in names.split(",") if name.strip()))
     if not re.fullmatch(r"[a-z0-9_]+", exchange.strip().lower()) or not symbols:
-        raise ValueError(f"{text!r} is no market; want EXCHANGE:SYMBOL,SYMBOL such as binance:BTCUSDT,ETHUSDT")
+        raise ValueError(f"invalid market {text!r}: expected EXCHANGE:SYMBOL,SYMBOL such as binance:BTCUSDT,ETHUSDT")
     return MarketChoice(exchange.strip().lower(), symbols)
 
 
@@ -56,7 +56,7 @@ def parse_step(text: str) -> int:
     step_ms = length_ms(text)
     shortest, longest = INTERVALS_MS
     if not shortest <= step_ms <= longest:
-        raise ValueError(f"a step of {text} is not possible; want 1s to 1d, as the exchange offers it")
+        raise ValueError(f"invalid step {text}: expected an interval from 1s to 1d that the exchange offers")
     return step_ms
 
 

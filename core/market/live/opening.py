@@ -1,4 +1,4 @@
-"""Asks an exchange, once for a session, for all that the session must know without a network from then on."""
+"""Fetches from an exchange, once per session, everything that the session later needs offline."""
 
 from __future__ import annotations
 
@@ -50,12 +50,12 @@ def source_of(
     from core.market.live.ccxt_market import CcxtMarket
 
     if address:
-        raise SourceError("market_address is for a host that speaks as Binance Spot does")
+        raise SourceError("market_address only works with a host that serves the Binance Spot API")
     return CcxtMarket(exchange, traded, step, pause, facts)
 
 
 def source_for(market: LiveMarket, pause: Pause | None = None) -> MarketSource:
-    """Of a session that has begun. Raises SourceError."""
+    """Return the market source for an existing session. Raises SourceError."""
     return source_of(market.exchange, market.address, market.traded, market.step, pause, market.facts)
 
 
@@ -109,7 +109,7 @@ def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
             raise ValueError(f"{listing.symbol} is not traded now ({listing.obstacle})")
     quotes = sorted({listing.quote for listing in listings})
     if len(quotes) > 1:
-        raise ValueError(f"the symbols are priced in {', '.join(quotes)}; one session counts in one currency")
+        raise ValueError(f"the symbols are priced in {', '.join(quotes)}; a session needs a single quote currency")
     symbols = [listing.symbol for listing in listings]
     lots = {listing.symbol: listing.lot_size for listing in listings} | dict(wanted.lots or {})
     chosen = Wanted(wanted.cash, lots)
@@ -128,7 +128,7 @@ async def _history(source: MarketSource, market: LiveMarket, instrument: int) ->
             break
     known = sorted(step for step in told if step < 0)
     if not known or -known[0] < HISTORY_LEAST:
-        raise ValueError(f"{symbol} has too short a history: {HISTORY_LEAST} steps of {market.step} are wanted")
+        raise ValueError(f"{symbol} has too short a history: {HISTORY_LEAST} steps of {market.step} are needed")
     bars: list[Bar] = []
     for step in range(known[0], 0):
         close = bars[-1][3] if bars else 0

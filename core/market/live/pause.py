@@ -1,4 +1,4 @@
-"""How long an exchange wants to hear nothing of this machine: what one process is told, all of a session obey."""
+"""A pause in requests demanded by an exchange, shared by all processes of a session."""
 
 from __future__ import annotations
 

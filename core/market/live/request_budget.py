@@ -1,8 +1,9 @@
-"""Counts what an exchange lets one address and one account ask for, so that nothing is asked beyond it.
+"""Tracks an exchange's rate limits per address and per account, so that no request exceeds them.
 
-Source: Binance Spot API documentation, "Rate limits". Each limit holds for an interval of the exchange's clock, such as
-a minute, and begins anew with the next one. Answers tell how much is used, by others of the same address too. Whoever
-goes on after a refusal is banned: from 2 minutes to 3 days. All times are the exchange's, Unix milliseconds.
+Source: Binance Spot API documentation, "Rate limits". Each limit applies to an interval of the exchange's clock, such
+as a minute, and resets with the next interval. Responses report the usage, including that of other clients on the same
+address. A client that continues after a refusal is banned for 2 minutes to 3 days. All times are Unix milliseconds on
+the exchange's clock.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ LIMITS_MAX: Final = 64
 _INTERVAL_COUNT_BOUND: Final = 1_000_000
 
 QUESTIONS_SHARE: Final = 0.8
-"""Of the weight: the rest stays for what cannot wait, and for others of the same address."""
+"""Share of the weight limit for queries; the rest is kept for urgent requests and other clients on this address."""
 
 
 @dataclass(slots=True)

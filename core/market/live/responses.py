@@ -1,4 +1,4 @@
-"""Limits on what an exchange sends, and conversions that refuse what no exchange means.
+"""Size limits for an exchange's responses, and conversions that reject implausible values.
 
 Everything here raises ValueError, or its subclass `LimitError`, with a message that can be shown to the user.
 """

@@ -1,5 +1,5 @@
-"""What every exchange is asked for, whichever protocol it speaks. Numbers are ticks and lots; times are the exchange's,
-in Unix milliseconds.
+"""The interface to a live market source, for any protocol. Numbers are ticks and lots; times are Unix milliseconds on
+the exchange's clock.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ def reading(subject: str) -> Iterator[None]:
     try:
         yield
     except MALFORMED as error:
-        raise SourceError(f"{subject}: not an answer of this kind: {shorten(repr(error))}") from None
+        raise SourceError(f"{subject}: unexpected response: {shorten(repr(error))}") from None
 
 
 class UnitScale:

@@ -1,4 +1,4 @@
-"""Binance Spot's WebSocket API, sans-I/O: one request in, one answer out.
+"""Binance Spot's WebSocket API, sans-I/O: one request in, one response out.
 
 Source: Binance Spot API documentation, "WebSocket API". A request is `{"id", "method", "params"}`; an answer has
 `status` 200 and `result`, or another status and `error` with `code` and `msg`. Every trading request is signed, or its
@@ -65,7 +65,7 @@ class ApiSession:
     """Answers say how much of each limit is used, unless a request says otherwise."""
     opened_ms: int = 0
     api_key: str | None = None
-    """Of a connection that has logged on."""
+    """The API key that the connection logged on with, if any."""
     authorized_ms: int | None = None
 
 
@@ -253,7 +253,7 @@ class SpotApi:
         return self.answers.placed(order, trades, response, duplicate)
 
     def _test(self, params: Params, owner: int, now_ms: int) -> Any:
-        """As order.place, up to the filters."""
+        """Validate an order like order.place, including the filters, without placing it."""
         new = self._new_order(params, now_ms)
         self.exchange.check(owner, new)
         if not flag(params, "computeCommissionRates", False):
@@ -363,7 +363,7 @@ class SpotApi:
         return [self.answers.public_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 
     def _aggregate_trades(self, params: Params, now_ms: int) -> Any:
-        """As `trades.recent`, in the short form; every trade is an aggregate of its own here."""
+        """Return `trades.recent` in the aggregate format, with one aggregate per trade."""
         instrument = self._instrument(params)
         return [self.answers.aggregate_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 

@@ -1,4 +1,4 @@
-"""Orders and trades of an account's past, by number or by time.
+"""An account's order and trade history, queried by id or by time.
 
 Source: Binance Spot API documentation, "All orders", "Account trade list".
 """
@@ -26,7 +26,7 @@ _Row = TypeVar("_Row", VenueOrder, Traded)
 
 
 class Histories:
-    """Of one exchange. Parameters are checked: methods raise VenueReject."""
+    """Order and trade history requests for one exchange. Invalid parameters raise VenueReject."""
 
     def __init__(self, exchange: Exchange, answers: Answers) -> None:
         self._exchange = exchange

@@ -1,4 +1,4 @@
-"""What Binance Spot tells everybody: klines, tickers and trades, of a recording that moves with the time of day.
+"""Binance Spot's public market data (klines, tickers and trades), from a recording played in real time.
 
 Source: Binance Spot API documentation, "Market Data endpoints". Nobody but the clock moves the price.
 """
@@ -26,7 +26,7 @@ from core.venue.tape import Bar, PublicTrades, Tape
 DAY_MS: Final = 86_400_000
 AVERAGE_MINUTES: Final = 5
 SYMBOLS_MAX: Final = 100
-"""Of one request for tickers of a window."""
+"""Most symbols in one request for rolling-window tickers."""
 
 
 class PublicMarket:

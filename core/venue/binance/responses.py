@@ -1,4 +1,4 @@
-"""What the venue says, in the JSON shapes of Binance Spot's WebSocket API.
+"""The venue's responses and events, in the JSON format of Binance Spot's WebSocket API.
 
 Source: Binance Spot API documentation, "WebSocket API" (responses) and "User Data Streams" (executionReport).
 Beyond Binance: `duplicate` in an answer to order.place, and `step` in exchangeInfo and replay.advance.
@@ -25,7 +25,7 @@ from core.venue.settings import Commission, ExchangeSettings
 _PREVENTION_NONE = "NONE"
 _EVERY_PERMISSION: Final = "every permission"
 _PERMISSIONS: Final = msgspec.json.encode([["SPOT", "MARGIN", *(f"TRD_GRP_{number:03d}" for number in range(2, 320))]])
-"""As many as the exchange lists for each symbol, which makes most of its answer."""
+"""A permission list as long as Binance's for each symbol; it makes up most of the response."""
 
 
 def as_json(value: Any) -> bytes:

@@ -318,7 +318,7 @@ class HttpConnection(asyncio.Protocol):
     def _go_on(
         self, transport: asyncio.Transport, upgrade: Callable[[str], asyncio.Protocol | HttpAnswer], data: bytes
     ) -> None:
-        """As a WebSocket, which is another protocol on the same connection."""
+        """Upgrade the connection from HTTP to WebSocket."""
         path = data.split(b" ", 2)[1].decode("latin-1").partition("?")[0]
         protocol = upgrade(path)
         if isinstance(protocol, tuple):

@@ -1,4 +1,4 @@
-"""The venue's WebSocket server: connections, the journal before each answer, pushed events."""
+"""The venue's WebSocket server: manages connections, writes the journal before each response, pushes events."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Binance Spot's market streams: `/ws/NAME` for one, `/stream?streams=NAME/NAME` for several, and requests on both.
 
-Source: Binance Spot API documentation, "WebSocket Streams". An update's number is the one that `depth` gives as
-lastUpdateId. A session's venue has trades, best prices and depth, all told as they arise. An exchange with a
-`PublicMarket` has the rest too, and tells what has an update speed at that speed: `beat` is called every 100 ms.
+Source: Binance Spot API documentation, "WebSocket Streams". Update ids match the lastUpdateId of `depth`. A session's
+venue publishes trades, best prices and depth immediately. An exchange with a `PublicMarket` also has the other streams,
+and publishes each at its documented update speed: `beat` is called every 100 ms.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from core.venue.events import StepAdvanced, Traded
 from core.venue.exchange import Exchange, Happened
 
 STREAMS_MAX: Final = 1_024
-"""Of one connection."""
+"""Most streams on one connection."""
 DEPTH_LEVELS: Final = 5_000
 BEAT_MS: Final = 100
 ALL: Final = -1
@@ -29,9 +29,9 @@ _KINDS: Final = ("trade", "bookTicker", "depth")
 _PARTIAL: Final = {"depth5": 5, "depth10": 10, "depth20": 20}
 _WINDOWS: Final = ("1h", "4h", "1d")
 _SLOW_MS: Final = 1_000
-"""Of depth and statistics."""
+"""Update interval of the depth and statistics streams."""
 _KLINE_MS: Final = 2_000
-"""Of klines that last longer than a second."""
+"""Update interval of klines longer than one second."""
 EAST: Final = "+08:00"
 
 Levels = tuple[dict[int, int], dict[int, int]]
@@ -91,7 +91,7 @@ class MarketStreams:
         self._told: dict[Stream, tuple[int, Levels]] = {}
         """Books as followers of their differences know them."""
         self._last: dict[Stream, Any] = {}
-        """Of other streams, whatever says what is new."""
+        """For each other stream, the last value used to detect a change."""
         self._beaten_ms = 0
 
     @property
@@ -331,7 +331,7 @@ class MarketStreams:
             self._send(stream, told | numbers | {"b": sides[0], "a": sides[1]})
 
     def _tell_all(self, stream: Stream, market: PublicMarket, now_ms: int) -> None:
-        """Of every instrument that traded since it was last told."""
+        """Publish an update for every instrument that has traded since the last update."""
         counts = [market.tape.count(at, now_ms) for at in range(len(self._names))]
         before, self._last[stream] = self._last.get(stream, [0] * len(counts)), counts
         changed = [at for at, (old, new) in enumerate(zip(before, counts, strict=True)) if old != new]

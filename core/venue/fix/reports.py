@@ -1,4 +1,4 @@
-"""What the venue says in FIX 4.4: ExecutionReports and refusals as tag-value pairs.
+"""Builds the venue's FIX 4.4 ExecutionReports and rejects as tag-value pairs.
 
 Source: FIX 4.4 specification, volume 4 (order handling) and appendix D (order state changes).
 """

@@ -1,4 +1,4 @@
-"""The venue's FIX 4.4 front end: the same exchange, the same journal, another language.
+"""The venue's FIX 4.4 front end, which shares the exchange and journal with the other front ends.
 
 Logon: Username (553) is the API key; RawData (96) is HMAC-SHA256 by the secret, as hex, over MsgType, SenderCompID,
 TargetCompID, MsgSeqNum and SendingTime joined by SOH (the fields that Binance's FIX API signs). Application messages:

@@ -1,5 +1,5 @@
-"""Asks an exchange that speaks Binance Spot's WebSocket API: signed, within its limits, over connections that are
-replaced before they are cut.
+"""Client for Binance Spot's WebSocket API: signs requests, respects rate limits, and replaces connections before the
+exchange closes them.
 
 Source: Binance Spot API documentation, "WebSocket API", changelog up to 2026-07-17.
 """
@@ -102,7 +102,7 @@ class BinanceClient:
         self._is_connected = False
         wire = await self._open()
         if not wire.is_open:
-            raise ConnectorError("venue closed the link as it was greeted")
+            raise ConnectorError("venue closed the link during the handshake")
         self._wire, self._is_connected = wire, True
         self._renew_in(self._settings.connection_lifetime_s)
 
@@ -114,7 +114,9 @@ class BinanceClient:
             self.budget.wait_ms(Counted.WEIGHT, _GREETING_WEIGHT, clock_ms),
         )
         if wait_ms:
-            raise ConnectorError(f"the venue wants no connection for {wait_ms / 1e3:.0f} s", wait_ms / 1e3)
+            raise ConnectorError(
+                f"the venue's rate limit allows no connection for {wait_ms / 1e3:.0f} s", wait_ms / 1e3
+            )
         self.budget.spend(Counted.CONNECTIONS, 1, clock_ms)
         self.budget.spend(Counted.WEIGHT, _CONNECT_WEIGHT, clock_ms)
         wire = BinanceWire(self._settings, self.budget, self.clock_ms, self)
@@ -128,7 +130,7 @@ class BinanceClient:
             await self._owner.greet(wire)
 
         async def close() -> None:
-            wire.close("the venue was not as expected")
+            wire.close("the venue failed the connection checks")
 
         try:
             await self._dialer.open(dial, greet, close)
@@ -176,7 +178,7 @@ class BinanceClient:
             self._renew_in(max(RENEW_AGAIN_S, error.wait_s if isinstance(error, ConnectorError) else 0.0))
             return
         if not self._is_connected or old is None or self._wire is not old:
-            wire.close("it is not needed any more")
+            wire.close("the connection is no longer needed")
             return
         self._wire = wire
         old.retire()

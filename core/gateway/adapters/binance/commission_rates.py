@@ -1,4 +1,4 @@
-"""What an exchange takes of a trade, as it tells it of the account and a symbol.
+"""The commission rates that an exchange reports for an account and a symbol.
 
 Source: Binance Spot API documentation, "Commission Rates".
 """
@@ -40,5 +40,5 @@ class CommissionRates:
         return cls((maker[0], maker[1]), (taker[0], taker[1]), discount["discountAsset"] if is_paid_aside else "")
 
     def rate(self, side: int, is_maker: bool) -> Decimal:
-        """Of one trade."""
+        """Return the commission rate for one trade."""
         return (self.as_maker if is_maker else self.as_taker)[side < 0]

@@ -1,7 +1,7 @@
-"""One connection to an exchange that speaks Binance Spot's WebSocket API: requests out, answers by id, events.
+"""One connection to Binance Spot's WebSocket API: sends requests, matches responses by id, receives events.
 
-Source: Binance Spot API documentation, "WebSocket API". Answers come in any order. What they say of rate limits goes
-into the shared `RequestBudget`, so that whoever asks next knows.
+Source: Binance Spot API documentation, "WebSocket API". Responses arrive in any order. Their rate limit counts update
+the shared `RequestBudget`.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class BinanceWire:
         connection.send(b'{"id":%d,%b' % (request_id, body))
 
     async def reply(self, body: bytes) -> Reply:
-        """As `send`, for who waits."""
+        """Send a request like `send`, and wait for its response."""
         future: Future[Reply] = asyncio.get_running_loop().create_future()
         self.send(body, lambda reply: None if future.done() else future.set_result(reply))
         return await future
@@ -202,7 +202,7 @@ class BinanceWire:
             found = self._pending.get(value.get("id"))
             self._note_limits(value, found)
         except UNREADABLE as error:
-            connection.abort(f"the venue sent something that is not a message of this protocol: {shorten(repr(error))}")
+            connection.abort(f"the venue sent a malformed message: {shorten(repr(error))}")
             return
         if found is not None:
             del self._pending[value["id"]]

@@ -1,6 +1,6 @@
 """Connector for Binance Spot's WebSocket API, with many requests in flight on one connection.
 
-It speaks to our own venue, to the exchange, and to whoever speaks the same.
+It works with the embedded venue, Binance itself, and any compatible exchange.
 """
 
 from __future__ import annotations
@@ -126,14 +126,16 @@ class BinanceConnector:
         """See `ClientOwner.greet`: the venue's clock must be ours, and it must trade our instruments."""
         skew_ms = self.clock_skew_ms
         if abs(skew_ms) - self._client.clock_error_ms > SKEW_MS_MAX:
-            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; set this machine's clock")
+            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; synchronise this machine's clock")
         await self._check_market(wire)
         await self._client.ask("userDataStream.subscribe.signature", {}, wire)
 
     async def _check_market(self, wire: BinanceWire | None = None) -> None:
         reply = await self._symbols(self._scale.instruments, wire)
         if error_code(reply) == _NO_SUCH_SYMBOL:
-            raise ConnectorError(f"venue does not trade {await self._missing(wire)}; is it the venue of this session?")
+            raise ConnectorError(
+                f"venue does not trade {await self._missing(wire)}; check that it is this session's venue"
+            )
         info = result_of("exchangeInfo", reply)
         with reading("exchangeInfo"):
             self._read_market(info)
@@ -158,13 +160,15 @@ class BinanceConnector:
         rules = []
         for instrument, name in enumerate(self._scale.instruments):
             if name not in symbols:
-                raise ConnectorError(f"venue does not trade {name}; is it the venue of this session?")
+                raise ConnectorError(f"venue does not trade {name}; check that it is this session's venue")
             told = symbol_rules_of(symbols[name])
             self._refuse_other_units(instrument, told)
             rules.append(told.in_orders_of(self._scale.order_step(instrument)))
         quotes = sorted({each.quote for each in rules})
         if len(quotes) > 1:
-            raise ConnectorError(f"the symbols are quoted in {', '.join(quotes)}; one swarm counts in one currency")
+            raise ConnectorError(
+                f"the symbols are quoted in {', '.join(quotes)}; a swarm needs a single quote currency"
+            )
         pairs = [(each.base, each.quote) for each in rules]
         self._rules, before = () if self.replays else tuple(rules), self._messages
         self._messages = BinanceMessages(self._scale, pairs, self._rules, before.prices, before.rates)
@@ -234,7 +238,9 @@ class BinanceConnector:
         """Why the exchange would refuse an order. Whoever asks it all the same is banned, and could not even cancel."""
         if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
             # Held back, it would be priced on an old market.
-            return Refusal(TOO_MANY_ORDERS, f"not sent: the venue takes no more orders for {wait_ms / 1e3:.1f} s")
+            return Refusal(
+                TOO_MANY_ORDERS, f"not sent: the venue's rate limit allows no orders for {wait_ms / 1e3:.1f} s"
+            )
         if not self._rules:
             return None
         quantity, price = self._messages.terms(request)
@@ -382,9 +388,7 @@ class BinanceConnector:
             try:
                 return self._noted(self._messages.order_result(reply["result"], request))
             except UNREADABLE as odd:
-                return NoAnswer(
-                    f"the venue answered something that is not an order of this market: {shorten(repr(odd))}"
-                )
+                return NoAnswer(f"the venue's response is not a valid order for this market: {shorten(repr(odd))}")
         error = reply.get("error") or {}
         code, message = error.get("code", 0), shorten(error.get("msg", ""), 300)
         # Only a client error with a code says that the order does not exist.

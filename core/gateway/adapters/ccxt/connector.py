@@ -128,7 +128,7 @@ class CcxtConnector:
         after = time.time_ns() / 1e6
         skew_ms = theirs - (before + after) / 2
         if abs(skew_ms) - (after - before) / 2 > SKEW_MS_MAX:
-            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; set this machine's clock")
+            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; synchronise this machine's clock")
 
     async def _set_markets(self, exchange: Any) -> None:
         """Give the exchange our markets alone. They are read again only once they are old."""
@@ -339,7 +339,7 @@ class CcxtConnector:
         return max((each.trade.trade_id for each in found if each.instrument == instrument), default=0)
 
     async def _newest_trades(self) -> list[AccountTrade]:
-        """Of all instruments, oldest first. Whoever asks while that is being asked gets the same answer."""
+        """Return the newest trades of all instruments, oldest first. Concurrent callers share one request."""
         if self._history is None:
             self._history = asyncio.ensure_future(self._ask(partial(self._my_trades, symbol=None, params={})))
             self._history.add_done_callback(self._forget_history)
@@ -418,7 +418,7 @@ class CcxtConnector:
             raise
         except Exception as error:
             # ccxt and an exchange's odd answers raise anything at all; a link must not die of it for good.
-            raise ConnectorError(f"the venue's answer is of no use: {said(repr(error))}") from error
+            raise ConnectorError(f"the venue's response is invalid: {said(repr(error))}") from error
 
     async def _watch(self, exchange: Any, symbol: str | None = None) -> None:
         """The account's orders, until the stream fails: what it then missed only a new connect finds."""
@@ -457,5 +457,5 @@ async def _is_watching(exchange: Any, watchers: Sequence[asyncio.Task[None]], st
 
     while waits() < len(watchers):
         if any(watcher.done() for watcher in watchers):
-            raise ConnectorError("the order stream ended before it began; see whether the keys may read orders")
+            raise ConnectorError("the order stream failed to start; check that the API keys may read orders")
         await asyncio.sleep(0.005)

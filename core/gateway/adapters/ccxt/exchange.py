@@ -51,7 +51,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     library = ccxt_pro()
     kind = getattr(library, venue.exchange, None)
     if kind is None:
-        raise ConnectorError(f"ccxt knows no exchange {venue.exchange!r}")
+        raise ConnectorError(f"ccxt has no exchange named {venue.exchange!r}")
     try:
         ways = ways_of(venue.exchange, sandbox=venue.sandbox and venue.local is None)
         keys = credentials()
@@ -104,7 +104,7 @@ async def _read_markets(
             await exchange.load_markets()
         return [spot_market(exchange, name, scale.quote_asset) for name in scale.instruments], exchange.options
     except SourceError as error:
-        raise ConnectorError(f"{error}; is it the venue of this session?") from None
+        raise ConnectorError(f"{error}; check that it is this session's venue") from None
     except TimeoutError:
         raise ConnectorError(f"{venue.exchange} does not list its markets within {MARKETS_TIMEOUT_S:g} s") from None
     finally:
@@ -172,7 +172,7 @@ class CcxtRequests:
         self._pending[asyncio.create_task(self._run(request, work))] = request
 
     def orders(self) -> list[asyncio.Task[None]]:
-        """Those that wait for their answer."""
+        """Return the tasks of the order requests that await a response."""
         return [task for task, request in self._pending.items() if request.is_order]
 
     def recall(self, reason: str) -> None:
@@ -214,7 +214,7 @@ class CcxtRequests:
             return Refusal(code_of(error), said(error)) if _is_rejection(error) else NoAnswer(said(error))
         except Exception as error:
             # ccxt and an exchange's odd answers raise anything at all: the order may be there, so it is asked after.
-            return NoAnswer(f"the answer is of no use: {said(repr(error))}")
+            return NoAnswer(f"the response is invalid: {said(repr(error))}")
 
 
 def _is_rejection(error: Exception) -> bool:

@@ -47,7 +47,7 @@ class CcxtMessages:
         self._instrument = {symbol: at for at, symbol in enumerate(symbols)}
 
     def place_arguments(self, request: OrderRequest) -> tuple[str, str, str, str, str | None, dict[str, object]]:
-        """Of create_order: symbol, type, side, amount, price, params."""
+        """Return the arguments for ccxt's create_order: symbol, type, side, amount, price, params."""
         scale = self._scale
         params: dict[str, object] = {"clientOrderId": request.client_order_id}
         kind, price = "market", None

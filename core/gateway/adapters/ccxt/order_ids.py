@@ -1,7 +1,7 @@
-"""How each exchange that ccxt speaks to takes, keeps and finds the ids that we give our orders.
+"""How each supported ccxt exchange accepts, stores and looks up our client order ids.
 
-An order without an answer is only ever found by our id. So an exchange is traded with only if this page says how, and
-every entry was read off the requests that ccxt builds, captured without sending any.
+An order that got no response can only be found by our id, so only the exchanges listed here are supported. Each entry
+was derived from the requests that ccxt builds, captured without sending them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from core.model.orders import TimeInForce
 
 @dataclass(frozen=True, slots=True)
 class Ways:
-    """Of one exchange. Names are those of parameters that ccxt takes."""
+    """How one exchange handles client order ids. Parameter names are ccxt's."""
 
     id_form: Literal["ours", "letters", "uuid"] = "ours"
     """What an id may be: as ours, letters and digits alone, or a UUID."""
@@ -99,18 +99,18 @@ WAYS: Final[dict[str, Ways]] = {
 """The exchanges that are supported."""
 WAYS.update({"bybiteu": WAYS["bybit"], "kucoineu": WAYS["kucoin"], "myokx": WAYS["okx"], "okxus": WAYS["okx"]})
 
-_NOT_FOUND: Final = "by ccxt it finds no order by our id"
+_NOT_FOUND: Final = "ccxt cannot look up its orders by client order id"
 _REFUSED: Final = {
     "alpaca": _NOT_FOUND,
     "backpack": _NOT_FOUND,
     "bequant": _NOT_FOUND,
     "binanceus": "ccxt opens its order stream at another exchange",
-    "bitfinex": "it takes numbers alone for our ids",
+    "bitfinex": "it accepts only numeric client order ids",
     "bithumb": _NOT_FOUND,
     "blockchaincom": _NOT_FOUND,
     "cex": _NOT_FOUND,
     "deepcoin": _NOT_FOUND,
-    "exmo": "it takes numbers alone for our ids",
+    "exmo": "it accepts only numeric client order ids",
     "hitbtc": _NOT_FOUND,
     "hollaex": _NOT_FOUND,
     "lbank": _NOT_FOUND,
@@ -124,11 +124,11 @@ _REFUSED: Final = {
 def ways_of(exchange: str, sandbox: bool = False) -> Ways:
     """Raises ValueError that says why an exchange, or its `sandbox`, is not supported, and which are."""
     if exchange not in WAYS:
-        why = _REFUSED.get(exchange, "nobody has looked how it keeps our order ids")
+        why = _REFUSED.get(exchange, "its handling of client order ids has not been verified")
         raise ValueError(f"{exchange} is not supported by ccxt here: {why}; choose one of {', '.join(WAYS)}")
     if sandbox and not WAYS[exchange].sandbox:
         those = ", ".join(name for name, ways in WAYS.items() if ways.sandbox)
-        raise ValueError(f"{exchange} has no sandbox that ccxt knows; these have one: {those}")
+        raise ValueError(f"{exchange} has no sandbox in ccxt; these have one: {those}")
     return WAYS[exchange]
 
 

@@ -151,7 +151,7 @@ class FixConnector:
         traded = {value for tag, value in body_of(listed) if tag == 55}
         for instrument, name in enumerate(self._scale.instruments):
             if name not in traded:
-                raise ConnectorError(f"venue does not trade {name}; is it the venue of this session?")
+                raise ConnectorError(f"venue does not trade {name}; check that it is this session's venue")
             ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
             tick, lot = steps.get(name, ours)
             if (tick, lot) != ours:
@@ -368,13 +368,11 @@ class FixConnector:
             self._opened.set_result(None)
 
     def message(self, connection: FixConnection, message: FixMessage) -> None:
-        """Of an order, or the answer to a question."""
+        """Handle an application message: a report on an order, or the response to a request."""
         try:
             self._take(message)
         except MALFORMED as error:
-            connection.abort(
-                f"the venue sent something that is not a message of this protocol: {shorten(repr(error), 150)}"
-            )
+            connection.abort(f"the venue sent a malformed message: {shorten(repr(error), 150)}")
 
     def _take(self, message: FixMessage) -> None:
         request_id = next((value for tag in (790, 584, 568, 710, 320) if (value := message.get(tag))), None)
@@ -400,7 +398,7 @@ class FixConnector:
             return
         if kind in CORRECTION:
             # The fill stands in the journal. Connecting anew compares balances, and takes the venue's.
-            raise FixError(f"it changed or took back trade {message.get(19)} of order {name}; balances are compared")
+            raise FixError(f"it corrected or cancelled trade {message.get(19)} of order {name}; reconciling balances")
         text = message.get(58) or "refused"
         is_duplicate = kind == "8" and (_DUPLICATE in text or message.get(103) == _DUPLICATE_ORDER)
         if placed is not None and kind == "8":
@@ -458,7 +456,11 @@ class FixConnector:
             return
         self._connection = None
         if self._opened is not None and not self._opened.done():
-            way_out = "; fix_reset = true begins at 1 with each Logon" if "MsgSeqNum too low" in reason else ""
+            way_out = (
+                "; set fix_reset = true to restart sequence numbers at each Logon"
+                if "MsgSeqNum too low" in reason
+                else ""
+            )
             self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}{way_out}"))
             self._handler = None
         self._fail_pending(f"link lost: {reason}")

@@ -126,7 +126,7 @@ class FixMessages:
         if status == "6":
             return OrderState.PENDING_CANCEL
         if len(status) > 1 or status not in _LIVES + _FOR_THE_DAY:
-            raise FixError(f"OrdStatus {status} is none of FIX 4.4")
+            raise FixError(f"OrdStatus {status} is not defined in FIX 4.4")
         return OrderState.PARTIALLY_FILLED if filled else OrderState.ACCEPTED
 
     def account_trade(self, message: FixMessage) -> AccountTrade:
@@ -156,7 +156,7 @@ class FixMessages:
                 try:
                     found.setdefault(name, {})[tag] = decimal_of(value).normalize()
                 except ValueError:
-                    raise FixError(f"tag {tag} = {value!r} of {name} is not a step") from None
+                    raise FixError(f"tag {tag} = {value!r} of {name} is not a valid tick or lot size") from None
         return {
             name: (steps[PRICE_STEP], steps[LOT_STEP])
             for name, steps in found.items()

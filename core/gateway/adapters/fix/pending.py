@@ -1,4 +1,4 @@
-"""What of a FIX session waits for an answer: orders, cancels and questions."""
+"""The orders, cancels and queries of a FIX session that await a response."""
 
 from __future__ import annotations
 
