@@ -31,7 +31,7 @@ class LiquiditySettings:
         if not 0 <= self.spread_bps <= 1_000 or not 0 <= self.level_spacing_bps <= 1_000:
             raise ValueError(
                 f"liquidity: spread_bps = {self.spread_bps}, level_spacing_bps = {self.level_spacing_bps};"
-                " want 0 to 1,000"
+                " must be 0 to 1,000"
             )
         if not 1 <= self.levels <= 100:
             raise ValueError(f"liquidity: levels = {self.levels}; must be 1 to 100")
