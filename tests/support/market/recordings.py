@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import datetime
 import math
+import random
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,10 @@ from core.market.load import load_market
 from tests.support.paths import REPOSITORY
 
 CAPTURE_DIRECTORY = REPOSITORY.parent / "shared" / "data" / "tests-only"
+CAPTURE_SOURCES = ("generated", "recorded") if CAPTURE_DIRECTORY.is_dir() else ("generated",)
+"""The recorded Binance capture is not in the repository, so tests use it only where it is present."""
+_SIDES = ((0, -1), (1, 1))
+"""Bid and ask: the side's code in a depth file, and its direction from the mid price."""
 START_NS = 1_700_000_000_000_000_000
 SECOND_NS = 1_000_000_000
 
@@ -143,11 +148,47 @@ def write_capture(directory: Path, symbols: dict[str, dict[str, Sheet]], suffix:
     return directory
 
 
-def real_capture() -> Path:
-    """The recorded Binance capture beside the checkout; the test is skipped where it is missing."""
-    if not CAPTURE_DIRECTORY.is_dir():
-        pytest.skip("the recorded Binance capture (shared/data/tests-only beside the checkout) is missing")
-    return CAPTURE_DIRECTORY
+def busy_capture(seed: int, seconds: int = 651) -> dict[str, Sheet]:
+    """Generate one symbol with a 600-level book, ten updates per second and a snapshot that arrives late."""
+    rng = random.Random(seed)
+    trades = Sheet(["ts_ns", "id", "px", "qty", "buyer_maker"], [])
+    quotes = Sheet(["ts_ns", "u", "bid", "bid_qty", "ask", "ask_qty"], [])
+    depth = Sheet(["ts_ns", "u", "side", "px", "qty", "snap"], [])
+    mid = 100_000
+    book = {(side, mid + sign * away): rng.randint(1, 999) for side, sign in _SIDES for away in range(1, 601)}
+    snapshot: list[list[Any]] = []
+    for update in range(10 * seconds):
+        stamp, update_id = START_NS + update * SECOND_NS // 10 + 1_000, 1_000 + update
+        mid += rng.randint(-1, 1)
+        changed = {}
+        for side, sign in _SIDES:
+            if book.get((side, mid)):
+                changed[side, mid] = 0
+            changed[side, mid + sign] = rng.randint(1, 999)
+            changed[side, mid + sign * rng.randint(2, 600)] = rng.choice((0, rng.randint(1, 999)))
+        book.update(changed)
+        depth.rows += [[stamp, update_id, side, cents / 100, lots / 100, 0] for (side, cents), lots in changed.items()]
+        if update == 2:
+            snapshot = [[update_id, side, cents / 100, lots / 100, 1] for (side, cents), lots in book.items() if lots]
+        if update == 5:
+            depth.rows += [[stamp + 1, *row] for row in snapshot]
+        bid, ask = mid - 1, mid + 1
+        quotes.rows.append([stamp, update_id, bid / 100, book[0, bid] / 100, ask / 100, book[1, ask] / 100])
+        if update % 3 == 0:
+            price = rng.choice((bid, ask))
+            trades.rows.append([stamp + 5, update // 3, price / 100, rng.randint(1, 99) / 100, price == bid])
+    return {"trades": trades, "quotes": quotes, "depth": depth}
+
+
+def long_capture(source: str, directories: pytest.TempPathFactory) -> Path:
+    """Return a 651-second capture of BTCUSDT and ETHUSDT from one of `CAPTURE_SOURCES`. Do not modify it."""
+    if source == "recorded":
+        return CAPTURE_DIRECTORY
+    directory = directories.getbasetemp() / "long_capture"
+    if not directory.exists():
+        symbols = {"btcusdt": busy_capture(1), "ethusdt": busy_capture(2)}
+        write_capture(directories.mktemp("capture"), symbols).rename(directory)
+    return directory
 
 
 def refused(path: Path, row: int | None, column: str | None, *words: str, file: Path | None = None) -> MarketDataError:

@@ -13,7 +13,7 @@ from core.venue.exchange import Exchange, RecordedBook
 from core.venue.process import PriceSource, ReplayedPrices
 from core.venue.settings import ExchangeSettings
 from tests.support.market.observation import random_ticks
-from tests.support.market.recordings import capture, real_capture, write_capture
+from tests.support.market.recordings import CAPTURE_SOURCES, capture, long_capture, write_capture
 
 
 def book_of(prices: PriceSource) -> RecordedBook:
@@ -67,8 +67,9 @@ def test_the_recorded_book_is_that_of_the_current_step(tmp_path: Path) -> None:
         assert held(0) == book_of(prices)(0)
 
 
-def test_the_exchange_shows_the_recorded_capture() -> None:
-    data = load_market(real_capture())
+@pytest.mark.parametrize("source", CAPTURE_SOURCES)
+def test_the_exchange_shows_a_long_capture(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    data = load_market(long_capture(source, tmp_path_factory))
     assert data.spec.symbols == ("BTCUSDT", "ETHUSDT")
     assert data.spec.has_depth
     prices, feed = ReplayedPrices(data), Feed(data)

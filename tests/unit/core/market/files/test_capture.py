@@ -12,7 +12,7 @@ import pytest
 from core.market.errors import MarketDataError
 from core.market.feed import Feed
 from core.market.load import load_market
-from tests.support.market.recordings import Sheet, capture, panel, real_capture, refused, write_capture
+from tests.support.market.recordings import CAPTURE_SOURCES, Sheet, capture, long_capture, panel, refused, write_capture
 
 Book = dict[tuple[int, float], float]
 
@@ -253,11 +253,12 @@ def test_a_missing_part_is_refused(tmp_path: Path) -> None:
 def test_files_beside_a_capture_are_refused(tmp_path: Path) -> None:
     directory = write_capture(tmp_path / "mine", {"btcusdt": capture()})
     panel().write(directory / "prices.csv")
-    refused(directory, None, None, "no part of a capture", file=directory / "prices.csv")
+    refused(directory, None, None, "not part of the capture", file=directory / "prices.csv")
 
 
-def test_the_recorded_capture_agrees_with_its_quotes() -> None:
-    data = load_market(real_capture())
+@pytest.mark.parametrize("source", CAPTURE_SOURCES)
+def test_a_long_capture_agrees_with_its_quotes(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    data = load_market(long_capture(source, tmp_path_factory))
     assert data.spec.symbols == ("BTCUSDT", "ETHUSDT")
     assert (data.spec.tick_size, data.spec.steps_total) == (0.01, 651)
     assert [a.symbol for a in data.agreement] == ["BTCUSDT", "ETHUSDT"]
@@ -266,8 +267,9 @@ def test_the_recorded_capture_agrees_with_its_quotes() -> None:
         assert agreement.agreed / agreement.checks >= 0.999
 
 
-def test_the_recorded_capture_rebuilds_as_one_row_at_a_time() -> None:
-    directory = real_capture()
+@pytest.mark.parametrize("source", CAPTURE_SOURCES)
+def test_a_long_capture_rebuilds_as_one_row_at_a_time(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    directory = long_capture(source, tmp_path_factory)
     feed = Feed(load_market(directory))
     for number in (0, 120):
         step = feed.advance_to(number)
@@ -275,8 +277,9 @@ def test_the_recorded_capture_rebuilds_as_one_row_at_a_time() -> None:
             assert_book_is(feed, index, replayed(directory / f"spot_{symbol}_depth.parquet", step.ts_ns), levels=500)
 
 
-def test_the_recorded_capture_drains_every_event() -> None:
-    directory = real_capture()
+@pytest.mark.parametrize("source", CAPTURE_SOURCES)
+def test_a_long_capture_drains_every_event(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    directory = long_capture(source, tmp_path_factory)
     data = load_market(directory)
     rows = {
         part: sum(
