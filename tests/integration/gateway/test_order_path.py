@@ -382,7 +382,7 @@ def test_a_venue_of_another_market_or_clock_is_refused(tmp_path: Path) -> None:
             with pytest.raises(ConnectorError, match="does not trade GOOG"):
                 await trader.connector.connect(trader.gateway._link)
             venue.server._clock_ms = lambda: server_module.unix_ms() + 3_000
-            with pytest.raises(ConnectorError, match="set this machine's clock"):
+            with pytest.raises(ConnectorError, match="synchronise this machine's clock"):
                 await trader.connector.connect(trader.gateway._link)
             await trader.gateway.stop()
 

@@ -60,7 +60,7 @@ def test_an_order_that_ended_unheard_is_found_on_the_timer(tmp_path: Path, monke
             ended = lambda: [trader.gateway.order(r.client_order_id).state for r in (RESTS, fills)]  # type: ignore[union-attr] # noqa: E731
             await until(lambda: ended() == [S.CANCELLED, S.FILLED])
             assert sorted(differences(trader, "order")) == sorted([RESTS.client_order_id, fills.client_order_id])
-            assert all("venue's word taken" in difference.resolution for difference in trader.differences)
+            assert all("venue's state applied" in difference.resolution for difference in trader.differences)
             assert trader.states == CONNECTED_ONCE, "the link was never lost"
 
     asyncio.run(work())

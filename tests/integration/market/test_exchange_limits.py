@@ -110,7 +110,7 @@ def test_a_response_beyond_a_limit_is_refused(handler: Callable[[], Handler], ca
 
 
 @pytest.mark.parametrize(
-    ("message", "cause"), [(DEEP, "no event of this market"), (b" " * (5 << 20), "than 4 MiB")], ids=["deep", "large"]
+    ("message", "cause"), [(DEEP, "sent an invalid event"), (b" " * (5 << 20), "than 4 MiB")], ids=["deep", "large"]
 )
 def test_a_stream_message_beyond_a_limit_ends_the_stream(message: bytes, cause: str) -> None:
     with pytest.raises(SourceError, match=cause):

@@ -147,8 +147,8 @@ def test_ticks_lots_fees_and_names_are_the_exchanges_own(monkeypatch: pytest.Mon
     [
         ("kraken", "1s", "no steps of 1s; choose one by --step: 1m, 5m"),
         ("bitfinex", "1m", "no fixed ticks"),
-        ("bitflyer", "1m", "no streams"),
-        ("nowhere", "1m", "no streams"),
+        ("bitflyer", "1m", "cannot stream"),
+        ("nowhere", "1m", "cannot stream"),
     ],
 )
 def test_what_cannot_be_followed_is_refused_with_its_reason(exchange: str, step: str, reason: str) -> None:
@@ -234,7 +234,7 @@ def test_after_a_refusal_no_process_asks_before_its_time(
         kraken.asked.clear()
         for node in nodes:
             for work in (node.bars(0, 0, 1), node.clock_ms(), node.follow_bars(Teller())):
-                with pytest.raises(SourceError, match="wants no request"):
+                with pytest.raises(SourceError, match="asked for a pause in requests"):
                     await work
         assert kraken.asked == []
         assert kraken.streams == []

@@ -241,6 +241,6 @@ def test_orders_that_nobody_could_be_told_of_are_counted() -> None:
     for number in range(ROWS_KEPT + 7):
         feed.reported(order(f"o-{number}"))
     feed._push(OPERATOR)
-    assert wire.events() == ["7 orders changed faster than they can be told: a monitor lacks them"]
+    assert wire.events() == ["7 order updates were dropped because a monitor could not keep up"]
     feed._push(OPERATOR)
     assert wire.events() == []

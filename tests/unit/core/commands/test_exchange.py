@@ -38,7 +38,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
     ("arguments", "text"),
     [
         ("--bar 0s", "must be longer"),
-        ("--bar 1x", "no length of time"),
+        ("--bar 1x", "invalid duration"),
         ("--speed 0", "--speed"),
         ("--from 200", "rows 0 to 199"),
         ("--copies 0", "1 to 5,000"),
@@ -47,7 +47,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
         ("--balance USDT=-1", "write for example"),
         ("--older-trades -1", "--older-trades"),
         ("--port 70000", "--port"),
-        ("--weights 5", "no limit"),
+        ("--weights 5", "invalid rate limit"),
         ("--reject-rate 2", "reject_rate"),
     ],
 )

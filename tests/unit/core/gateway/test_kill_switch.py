@@ -48,11 +48,11 @@ def test_a_full_disk_keeps_no_halt_away(tmp_path: Path) -> None:
     bench = Bench(tmp_path / "missing")
     assert bench.press(press(HALTED, 5)) == "the gateway is halted"
     assert bench.is_halted()
-    assert "could not be kept" in bench.feed.errors()[0]
+    assert "could not be saved" in bench.feed.errors()[0]
     bench = Bench(tmp_path / "missing")
     bench.committed(encode_trading_change(press(HALTED, 5)))
     assert bench.is_halted()
-    assert "could not be kept" in bench.feed.errors()[0]
+    assert "could not be saved" in bench.feed.errors()[0]
 
 
 def test_a_journal_that_fails_is_told_and_a_second_press_tries_again(tmp_path: Path) -> None:

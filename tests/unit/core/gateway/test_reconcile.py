@@ -86,4 +86,4 @@ def test_a_trade_of_a_forgotten_order_still_counts(tmp_path: Path) -> None:
     order, told = reconciled(tmp_path, order_in(S.ACCEPTED), Forgetful(TRADE))
     assert order is not None
     assert (order.state, order.cumulative_quantity, order.trade_ids) == (S.EXPIRED, 4, {5})
-    assert told[-1].resolution == "venue's word taken, 1 fills reported"
+    assert told[-1].resolution == "venue's state applied, 1 fills reported"

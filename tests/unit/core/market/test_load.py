@@ -140,7 +140,7 @@ def test_a_panel_is_refused_whole(tmp_path: Path, case: str, suffix: str) -> Non
 
 TICK_REFUSALS: dict[str, tuple[Callable[[Sheet], None], int | None, str, str]] = {
     "column is missing": (lambda s: s.drop("quantity"), None, "quantity", "the column is missing"),
-    "a time of another age": (lambda s: s.set(50, "ts_ns", 1), 50, "ts_ns", "1 is no time between 1980 and 2100"),
+    "a time of another age": (lambda s: s.set(50, "ts_ns", 1), 50, "ts_ns", "1 is not a time between 1980 and 2100"),
     "negative price": (lambda s: s.set(17, "price", -1), 17, "price", "-1.0 is not"),
     "NaN price": (lambda s: s.set(17, "price", "nan"), 17, "price", "nan is not"),
     "negative quantity": (lambda s: s.set(19, "quantity", -1), 19, "quantity", "-1.0 is not"),
@@ -183,7 +183,7 @@ def test_what_is_no_recording_is_refused(tmp_path: Path) -> None:
     broken.write_bytes(b"not a parquet file")
     refused(broken, None, None, "cannot be read")
     strange = Sheet(["colour", "size"], [["red", 1]]).write(tmp_path / "strange.csv")
-    refused(strange, None, None, "neither a panel's nor ticks")
+    refused(strange, None, None, "neither a panel nor ticks")
     refused(tmp_path, None, None, "cannot be read", file=broken)
     refused(Sheet(panel().header, []).write(tmp_path / "empty.csv"), None, None, "no rows")
     short = panel(steps=160).write(tmp_path / "short.csv")

@@ -118,11 +118,11 @@ def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     said: list[str] = []
     check_data(Settings(data="futures-ticks", starting_cash=10_000), say=said.append)
     assert said == [
-        "futures-ticks: The smallest order costs so much that 10,000 of cash allow few or none: ES 1,647; raise "
+        "futures-ticks: Cash of 10,000 covers few or no orders at these minimum order costs: ES 1,647; raise "
         "starting_cash, or lower lot_sizes"
     ]
     path = closes(BTC=(60_416.14, 2)).write(tmp_path / "btc.csv")
     check_data(Settings(data=str(path), starting_cash=10_000), say=said.append)
-    assert "smallest order" not in said[-1]
+    assert "minimum order" not in said[-1]
     with pytest.raises(MarketDataError, match="names ETH, which the data does not hold"):
         load_market(path, wanted=Settings(lot_sizes="ETH=1").wanted_units)

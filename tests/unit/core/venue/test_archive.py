@@ -282,7 +282,9 @@ def test_a_checkpoint_that_cannot_be_written_says_what_to_do_and_loses_nothing(t
     trade_a_while(files, random.Random(5), 30)
     orders = dict(exchange._orders)
     files.archive._db.execute("PRAGMA query_only = ON")
-    with pytest.raises(JournalError, match=r"a cannot be used: .* readonly database; make room, or stop the venue and"):
+    with pytest.raises(
+        JournalError, match=r"a cannot be used: .* readonly database; free disk space, or stop the venue and"
+    ):
         exchange.checkpoint(files.journal.position)
     assert exchange._orders == orders
     files.archive._db.execute("PRAGMA query_only = OFF")
@@ -333,7 +335,7 @@ def test_a_venue_whose_archive_cannot_be_written_ends(tmp_path: Path) -> None:
         for at in range(EVENTS_BETWEEN // 2 + 1):
             venue.exchange.place(TRADER, NewOrder(f"o{at}", 0, BUY, 10_100, 1, T.IOC), at)
             venue.server.publish()
-        with pytest.raises(JournalError, match="the venue makes it again from its journal"):
+        with pytest.raises(JournalError, match="it is rebuilt from the journal"):
             await venue.serve_until(asyncio.Event())
         await venue.stop()
 
@@ -365,9 +367,9 @@ def test_a_damaged_archive_ends_the_venue_and_is_made_anew_at_the_next_start(tmp
             file.write(b"\xff" * size)
         again = Venue(settings, SCALE, StillPrices())
         await again.start()
-        with pytest.raises(JournalError, match="made again from the journal"):
+        with pytest.raises(JournalError, match="will be rebuilt from the journal"):
             again.exchange.orders_of(TRADER)
-        with pytest.raises(JournalError, match="made again from the journal"):
+        with pytest.raises(JournalError, match="will be rebuilt from the journal"):
             await asyncio.wait_for(again.serve_until(asyncio.Event()), 5)
         await again.stop()
 

@@ -100,7 +100,7 @@ def test_weeks_begin_on_monday_and_months_on_the_first() -> None:
 
 @pytest.mark.parametrize("text", ["", "5", "1y", "-1s", "1.5s", "1 s"])
 def test_what_is_no_length_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="no length of time"):
+    with pytest.raises(ValueError, match="invalid duration"):
         length_ms(text)
 
 

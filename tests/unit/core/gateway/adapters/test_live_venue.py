@@ -127,10 +127,10 @@ def test_orders_go_to_the_exchange_that_their_prices_come_from(
     """Only the rule is asked: no connector is made that could dial."""
     chosen = settings(venue, protocol, market=market, market_address=market_address)
     priced_by = market_address or market.partition(":")[0]
-    refusal = "" if goes else f"orders priced from {priced_by} go to no other exchange, which {venue} is"
+    refusal = "" if goes else f"orders priced from {priced_by} can only be sent to that exchange, not to {venue}"
     assert why_kept_here(chosen) == refusal
     if refusal:
-        with pytest.raises(ConfigError, match="go to no other exchange"):
+        with pytest.raises(ConfigError, match="can only be sent to that exchange"):
             confirm_live(chosen, live=True, ask=never)
 
 
@@ -144,7 +144,7 @@ def test_no_gateway_of_a_live_market_connects_to_another_exchange(tmp_path: Path
             session = await asyncio.to_thread(create_session, far, tmp_path / "session")
             give_leave(session, far, live=True)
             chosen = GatewaySettings(tmp_path / "gateway")
-            with pytest.raises(SessionError, match=f"priced from http://{address} go to no other exchange"):
+            with pytest.raises(SessionError, match=f"priced from http://{address} can only be sent to that exchange"):
                 make_connector(session, far, SCALE, chosen)
             assert make_connector(session, here, SCALE, chosen).replays is False
 

@@ -72,7 +72,7 @@ def test_doctor_tells_the_exchange_s_own_words(tmp_path: Path, monkeypatch: pyte
 
 
 def test_doctor_wants_an_address() -> None:
-    with pytest.raises(ConfigError, match="venue_address names no exchange"):
+    with pytest.raises(ConfigError, match="venue_address must be a Binance Spot API address"):
         doctor_venue(load_settings(), Console())
 
 

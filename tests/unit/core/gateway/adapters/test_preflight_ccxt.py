@@ -86,7 +86,7 @@ def test_doctor_tells_the_exchange_s_rules_and_orders_nothing(tmp_path: Path, ok
     assert doctor_venue(settings_at(tmp_path), console)
     text = " ".join(console.export_text().split())
     assert "10000 USDT, 0.25 BTC" in text
-    assert "an order to buy 0.0083 at 60000 keeps to the exchange's rules; 0.25 can be sold" in text
+    assert "an order to buy 0.0083 at 60000 meets the exchange's rules; 0.25 can be sold" in text
     assert "commission 0.0800% as maker, 0.1000% as taker" in text
     assert not [each for each in okx.asked if "order" in each or not each.startswith("GET")]
 
@@ -126,7 +126,7 @@ def test_what_cannot_be_asked_is_refused_with_the_reason(
     monkeypatch.setitem(ANSWERS, "public/instruments", [instrument("BTC", "0.1", "0.0001")])
     with pytest.raises(ConfigError, match="okx does not trade ETHUSDT"):
         take_from_exchange(given, check_data(given), print)
-    with pytest.raises(ConfigError, match="names no exchange"):
+    with pytest.raises(ConfigError, match="must name an exchange"):
         look_at(settings_at(tmp_path, venue_address=""), [])
-    with pytest.raises(ConfigError, match="a FIX venue is not asked"):
+    with pytest.raises(ConfigError, match="a FIX venue cannot be checked"):
         look_at(settings_at(tmp_path, gateway_protocol="fix", venue_address="tcp://127.0.0.1:9"), [])

@@ -237,7 +237,7 @@ def test_fixed_point_prices_are_named_and_read_by_their_unit(tmp_path: Path) -> 
     for row in sheet.rows:
         row[1] = round(row[1] * 10**9)
     path = sheet.write(tmp_path / "es.csv")
-    assert "unit=1e-9 reads them so" in load_market(path).understood
+    assert "set unit=1e-9 to convert them" in load_market(path).understood
     same(load_market(path, reading="unit=1e-9"), load_market(ticks().write(tmp_path / "es.csv")))
 
 

@@ -152,9 +152,9 @@ def test_after_a_429_nothing_is_asked_before_its_time(tmp_path: Path) -> None:
             assert limits is not None
             banned_before = limits.banned_until_ms
             for market in markets * 20:
-                with pytest.raises(SourceError, match="wants no request"):
+                with pytest.raises(SourceError, match="asked for a pause in requests"):
                     await market.clock_ms()
-                with pytest.raises(SourceError, match="wants no request"):
+                with pytest.raises(SourceError, match="asked for a pause in requests"):
                     await market.follow_bars(Teller())
             assert limits.banned_until_ms == banned_before
             for market in markets:
@@ -184,7 +184,7 @@ def test_nodes_that_share_an_address_stay_below_its_limit_together(tmp_path: Pat
                         await asyncio.sleep(error.wait_s)
 
             await asyncio.gather(*map(ask_on, nodes))
-            assert refusals == {"the exchange's limit has no room for a "}, "the exchange never had to refuse"
+            assert refusals == {"the exchange's rate limit allows no req"}, "the exchange never had to refuse"
             assert max(answers.values()) >= 40 * 0.8, "in a second, of a weight of 2 each, with 0.8 of the limit"
             limits = venue.api.limits
             assert limits is not None

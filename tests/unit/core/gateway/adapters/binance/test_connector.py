@@ -473,7 +473,7 @@ def test_connections_are_counted(tmp_path: Path) -> None:
             connector = exchange.connector(tmp_path)
             await connector.connect(Silent())
             await connector.close()
-            with pytest.raises(ConnectorError, match="wants no connection") as refused:
+            with pytest.raises(ConnectorError, match="rate limit allows no connection") as refused:
                 await connector.connect(Silent())
             assert refused.value.wait_s > 0
             assert exchange.handshakes == 1

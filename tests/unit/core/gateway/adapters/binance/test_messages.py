@@ -92,7 +92,7 @@ def test_nonsense_is_an_error_of_the_link(tmp_path: Path) -> None:
     made = Answering(tmp_path, [{}])
     questions = (made.open_orders, made.balances, lambda: made.trades_after(0, 1), made._check_market)
     for question in questions:
-        with pytest.raises(ConnectorError, match="not a message of this market"):
+        with pytest.raises(ConnectorError, match="response is not valid for this market"):
             asyncio.run(question())
     answer = made._order_answer({"status": 200, "result": order_result("0.1", "USDT") | {"status": "ODD"}}, REQUEST)
     assert isinstance(answer, NoAnswer)

@@ -136,10 +136,10 @@ def test_an_id_keeps_to_the_exchanges_form_and_stays_the_same(name: str) -> None
 @pytest.mark.parametrize(
     ("address", "why"),
     [
-        ("upbit", "by ccxt it finds no order by our id"),
+        ("upbit", "ccxt cannot look up its orders by client order id"),
         ("binanceus", "ccxt opens its order stream at another exchange"),
-        ("somewhere", "nobody has looked"),
-        ("kraken:sandbox", "kraken has no sandbox that ccxt knows; these have one: binance"),
+        ("somewhere", "has not been verified"),
+        ("kraken:sandbox", "kraken has no sandbox in ccxt; these have one: binance"),
     ],
 )
 def test_what_is_not_supported_is_refused_by_name_and_reason(address: str, why: str) -> None:
@@ -150,7 +150,7 @@ def test_what_is_not_supported_is_refused_by_name_and_reason(address: str, why: 
 @pytest.mark.parametrize("name", WAYS)
 def test_a_sandbox_is_there_where_we_say_so(name: str, tmp_path: Path) -> None:
     if name == "kucoineu" and not hasattr(ccxt.pro, name):  # ccxt 4.5.64 has it, 4.5.98 does not
-        with pytest.raises(ConnectorError, match="knows no exchange 'kucoineu'"):
+        with pytest.raises(ConnectorError, match="has no exchange named 'kucoineu'"):
             new_exchange(CcxtVenue(name, sandbox=False), lambda: KEYS, GatewaySettings(tmp_path))
         return
     exchange = getattr(ccxt.pro, name)()

@@ -227,7 +227,7 @@ def test_what_cannot_be_connected_is_refused_by_name(tmp_path: Path, monkeypatch
         await made.close()
 
     if importlib.util.find_spec("ccxt") is not None:
-        asyncio.run(fails("nowhere", "knows no exchange"))
+        asyncio.run(fails("nowhere", "has no exchange named"))
     monkeypatch.setitem(sys.modules, "ccxt.pro", None)
     asyncio.run(fails("binance", "pip install .*'ccxt>="))
 
