@@ -30,7 +30,7 @@ async def left_half_way(swarm: RunningSwarm) -> None:
 
     class Interrupting(io.StringIO):
         def write(self, text: str, /) -> int:
-            if "learning the log" in text:
+            if "catching up with the log" in text:
                 adding.cancel()
             return super().write(text)
 

@@ -49,7 +49,7 @@ def test_doctor_says_what_would_be_refused_and_trades_nothing(tmp_path: Path, mo
     with served(exchange):
         assert not doctor_venue(settings_at(exchange, tmp_path, monkeypatch), console)
     text = " ".join(console.export_text().split())
-    assert "it answers, and takes the key" in text
+    assert "the exchange responds and accepts the API key" in text
     assert "6,000 request weight in a minute" in text
     assert "1000 USD, 12 S0" in text
     assert "an order to buy 50 at 1 would pass; 12 can be sold; commission 0.0600% as maker, 0.0750% as taker" in text
