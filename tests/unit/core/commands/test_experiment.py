@@ -222,5 +222,5 @@ def test_a_swarm_that_does_not_go_back_is_told_of_with_its_answer(
         asyncio.run(
             run_experiments(load_settings(), Session(tmp_path), ["b", "s"], 6, None, Console(file=said, width=1_000))
         )
-    assert f"b: the swarm does not say that it went back to {BASELINE.label()}" in said.getvalue()
-    assert "its last answer: no node leads at present" in said.getvalue()
+    assert f"b: the swarm did not confirm that it restored {BASELINE.label()}" in said.getvalue()
+    assert "its last response: no node leads at present" in said.getvalue()

@@ -111,9 +111,9 @@ def test_a_span_that_ran_in_just_over_half_of_the_cycles_has_a_finite_interval()
 
 def test_bad_tables_are_refused():
     good = drawn_own_ms(60, 1)
-    with pytest.raises(ValueError, match="after: must be"):
+    with pytest.raises(ValueError, match="after: expected at least"):
         compare(good, good[:29], 1)
-    with pytest.raises(ValueError, match="before: must be"):
+    with pytest.raises(ValueError, match="before: expected at least"):
         compare(good[:, :-1], good, 1)
 
 
@@ -138,9 +138,9 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     ("change", "said"),
     [
         ({"format": "something else"}, FORMAT),
-        ({"own_ns": {}}, "its spans are not"),
-        ({"own_ns": {row: [1] * 5 for row in ROWS}}, "20 cycles or more"),
-        ({"own_ns": {row: [-1] * 50 for row in ROWS}}, "0 or more"),
+        ({"own_ns": {}}, "its span names do not match"),
+        ({"own_ns": {row: [1] * 5 for row in ROWS}}, "at least 20 cycles"),
+        ({"own_ns": {row: [-1] * 50 for row in ROWS}}, "non-negative numbers"),
         ({"toggles": {"turbo": True}}, "turbo"),
     ],
 )
@@ -157,7 +157,7 @@ def test_a_damaged_profile_is_refused_with_its_name(tmp_path, change, said):
 def test_json_of_another_kind_is_refused_with_its_name(tmp_path):
     path = tmp_path / "numbers.json"
     path.write_text("[1, 2]", encoding="utf-8")
-    with pytest.raises(SessionError, match=r"numbers\.json is not a kept profile"):
+    with pytest.raises(SessionError, match=r"numbers\.json is not a saved profile"):
         load_series(path)
 
 

@@ -66,7 +66,7 @@ def test_they_hold_from_their_entry_on_and_those_not_named_stay() -> None:
     state.apply(committed(1, payload))
     assert not still_matters(state, payload)
     state.apply(committed(2, encode_parameters_change(signed({"steps": 40.0}, signed_ns=6))))
-    assert "a later change" in state.apply(committed(3, payload)).problem
+    assert "superseded by a newer change" in state.apply(committed(3, payload)).problem
     assert state.parameters == {"steps": 40.0, "edge": 0.5}
     assert state.signed_ns == 6
     other = state_with_operator()
@@ -80,7 +80,7 @@ def test_only_an_operator_changes_them(signer: int, key: SigningKey) -> None:
     state = state_with_operator()
     payload = encode_parameters_change(signed(signer=signer, key=key))
     assert judge_content(state, payload, leads=False) is ContentVerdict.REFUSE
-    assert "may not" in state.apply(committed(1, payload)).problem
+    assert "unauthorised" in state.apply(committed(1, payload)).problem
     assert not state.parameters
 
 

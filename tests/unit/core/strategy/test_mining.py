@@ -310,13 +310,13 @@ def test_patterns_of_the_future_that_is_traded_are_refused(library: MinedLibrary
     trades_from = data.ts_ns[data.layout.first_trading_row]
     same_day = at_another_time(data, mined.span_ns[1] - trades_from)
     assert hindsight(mined, at_another_time(same_day, 1)) == ""
-    with pytest.raises(ValueError, match="the returns of its own future"):
+    with pytest.raises(ValueError, match="look-ahead bias"):
         hindsight(mined, same_day)
     strangers = replace(same_day.spec, instruments=tuple(Instrument(k, f"X{k}") for k in range(20)))
     assert hindsight(mined, replace(same_day, spec=strangers)) == HINDSIGHT
     assert hindsight(mined, at_another_time(data, mined.span_ns[0] - data.ts_ns[-1] - 1)) == HINDSIGHT
     settings = Settings(patterns=str(path), window_steps=16)
-    with pytest.raises(ValueError, match="its own future"):
+    with pytest.raises(ValueError, match="look-ahead bias"):
         Trader(settings, same_day, None, tmp_path, lambda severity, text: None)  # type: ignore[arg-type]
 
 
