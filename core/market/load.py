@@ -22,7 +22,7 @@ from core.market.files.panel import load_panel, panel_of
 from core.market.files.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
 from core.market.files.recognise import plain_name
 from core.market.files.recording import Recording
-from core.market.files.sheet import is_recording, open_sheet, stem, without_notes
+from core.market.files.sheet import is_recording, open_sheet, stem, with_column_levels, without_notes
 from core.market.files.summary import paragraph
 from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
@@ -105,10 +105,15 @@ def _load_recognised(
     if traded is not None and not choices.layout and set(traded.symbols) <= set(map(_symbol_of, files)):
         # Earlier releases read a wide table with the ticker C as one instrument, named after the file.
         choices = replace(choices, layout="long")
+    if traded is None:
+        _refuse_mixed_downloads(files)
+    # Earlier releases read each column of a Parquet table with two column levels as an instrument.
+    has_levels = traded is None or not traded.symbols[0].startswith("('")
     read: list[Prices] = []
     for file in files:
         with tempfile.TemporaryDirectory(dir=scratch) as copies:
             sheet = open_sheet(connection, file, Path(copies), budget)
+            sheet = with_column_levels(sheet) if has_levels else sheet
             read.append(_named_by(file, read_prices(sheet, choices, rows_most)))
         rows_most -= len(read[-1].table)
     for file, prices in zip(files, read, strict=True):
@@ -121,6 +126,16 @@ def _load_recognised(
     else:
         data, said = panel_of(read, recording, choices)
     return replace(data, understood=paragraph(data, read, said))
+
+
+def _refuse_mixed_downloads(files: list[Path]) -> None:
+    """freqtrade keeps every timeframe of a pair, and its mark prices and funding rates, in one folder."""
+    seen: dict[str, Path] = {}
+    for file in files:
+        found = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-[a-z_]+)?", stem(file))
+        if found and (other := seen.setdefault(found[1], file)) != file:
+            problem = f"{other.name} and {file.name} are different series of one pair"
+            raise MarketDataError(file.parent, problem, "Give one of them, or a folder with one file for each pair")
 
 
 def _named_by(file: Path, prices: Prices) -> Prices:

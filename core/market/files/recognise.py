@@ -15,8 +15,9 @@ TIMES: Final = (
     *("ts_ns", "ts_event", "sip_timestamp", "datetime", "date_time", "timestamp", "gmt_time", "open_time"),
     *("window_start", "time", "date", "time_utc", "utc", "unix", "unix_time", "unix_timestamp", "epoch", "ts", "dt"),
     *("snapped_at", "observation_date", "trade_date", "quote_date", "begin", "t", "unnamed_0", "index", ""),
+    *("local_time", "index_level_0"),
 )
-"""Names of a time column, spelled as `plain_name` does; the first that a file has is taken. The last has no name."""
+"""Names of a time column, spelled as `plain_name` does; the first that a file has is taken. "" is an unnamed one."""
 INSTRUMENTS: Final = (
     *("instrument", "symbol", "ticker", "tic", "sym", "pair", "ts_code", "code", "name", "secid", "paper", "asset"),
     "instrument_id",

@@ -19,7 +19,16 @@ import duckdb
 
 from core.market.errors import MarketDataError
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, long_line
-from core.market.files.recognise import Form, Kind, Unrecognised, is_date, is_value, names_without_header, plain_name
+from core.market.files.recognise import (
+    NO_VALUE,
+    Form,
+    Kind,
+    Unrecognised,
+    is_date,
+    is_value,
+    names_without_header,
+    plain_name,
+)
 from core.market.files.unpack import PACKED, extract, member_names, open_unpacked, unpacked_bytes
 from core.market.sql import file_pattern, identifier, literal, with_table
 
@@ -388,12 +397,46 @@ def _stacked(rows: Sequence[Sequence[str]]) -> tuple[Form, list[str], int] | Non
     if len(rows) < 3 or is_value(rows[1][0] if rows[1] else "0") or len(rows[0]) != len(rows[1]):
         return None
     first, second = rows[0][1:], rows[1][1:]
+    height = 3 if rows[2] and not is_value(rows[2][0]) and not any(rows[2][1:]) else 2
+    found = _two_levels(first, second, [row[1:] for row in rows[height:]])
+    if found is None:
+        return None
+    names, places, notice = found
+    return Form(Kind.WIDE, 0, prices=tuple(place + 1 for place in places), notice=notice), ["Date", *names], height
+
+
+def with_column_levels(sheet: Sheet) -> Sheet:
+    """Recognise yfinance's table in Parquet, where pandas writes two column levels as names like `('Close', 'KO')`."""
+    pairs = [re.fullmatch(r"\('([^']*)', '([^']+)'\)", name) for name in sheet.names]
+    levels = {place: pair for place, pair in enumerate(pairs) if pair is not None}
+    if sheet.form is not None or not levels or len(levels) != len(pairs) - 1:
+        return sheet
+    time = pairs.index(None)
+    first, second = ([pair[level] for pair in levels.values()] for level in (1, 2))
+    found = _two_levels(first, second, [(*row[:time], *row[time + 1 :]) for row in sheet.sample])
+    if found is None:
+        return sheet
+    names, places, notice = found
+    form = Form(Kind.WIDE, time, prices=tuple(place + (place >= time) for place in places), notice=notice)
+    return replace(sheet, names=(*names[:time], sheet.names[time], *names[time:]), form=form)
+
+
+def _two_levels(
+    first: Sequence[str], second: Sequence[str], sample: Sequence[Sequence[str | None]]
+) -> tuple[list[str], list[int], str] | None:
+    """Given fields and tickers in either order, return the column names, the indices of the closes and a notice."""
     fields, tickers = (first, second) if "close" in map(plain_name, first) else (second, first)
     plain = [plain_name(field) for field in fields]
-    wanted = "adj_close" if "adj_close" in plain else "close"
-    if wanted not in plain or not all(tickers) or any(is_value(cell) for cell in tickers):
+    wanted, notice = "adj_close" if "adj_close" in plain else "close", ""
+    if wanted not in plain or not all(tickers) or any(map(is_value, tickers)) or set(tickers) == {"-"}:
         return None
-    height = 3 if rows[2] and not is_value(rows[2][0]) and not any(rows[2][1:]) else 2
+    filled = {
+        field
+        for row in sample
+        for field, cell in zip(plain, row, strict=False)
+        if (cell or "").strip().lower() not in NO_VALUE
+    }
+    if wanted not in filled and "close" in filled:
+        wanted, notice = "close", "the adjusted closes are empty in the first rows, so prices are not adjusted"
     names = [ticker if field == wanted else f"{field} {ticker}" for field, ticker in zip(plain, tickers, strict=True)]
-    prices = tuple(place for place, field in enumerate(plain, 1) if field == wanted)
-    return Form(Kind.WIDE, 0, prices=prices), ["Date", *names], height
+    return names, [place for place, field in enumerate(plain) if field == wanted], notice
