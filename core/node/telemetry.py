@@ -9,6 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+import numpy as np
+from numpy.typing import NDArray
+
 from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
 from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, NodeStatus, PeerLink, PositionRow, ResultsRow, Severity
@@ -169,7 +172,7 @@ class NodeReporter:
         """The state now, around these events."""
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
-        marks = self.trader.marks
+        marks = self._marks()
         return NodeReport(
             status=self._status(),
             toggles=self.state.toggles,
@@ -231,8 +234,13 @@ class NodeReporter:
             winning_trades=found.winning_trades,
         )
 
+    def _marks(self) -> NDArray[np.int64]:
+        """A node that has seen no market step since it started values positions at the prices in the log."""
+        marks = self.trader.marks
+        return marks if marks.any() else self.state.marks
+
     def _positions(self) -> tuple[PositionRow, ...]:
-        spec, portfolio, marks = self.state.spec, self.state.portfolio, self.trader.marks.tolist()
+        spec, portfolio, marks = self.state.spec, self.state.portfolio, self._marks().tolist()
         quantum, held = spec.quantum, portfolio.positions.tolist()
         return tuple(
             PositionRow(
