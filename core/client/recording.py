@@ -51,6 +51,7 @@ TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "or
 """Each table with its column of Unix time, ns."""
 
 WRITER_MEMORY_MB = 128
+_DAMAGED: Final = "it is damaged or incomplete; if it is a copy, copy it again"
 
 WAL, HALF = ".wal", ".half"
 """Beside the file: DuckDB's log of what is not in it yet, and the newer half while it is copied."""
@@ -115,8 +116,12 @@ class SessionRecording:
                 text = "it was written by a newer DuckDB; run pip install --upgrade duckdb"
             elif "set lock" in text:
                 text = "a running session is still writing it; run `tradetui stop` first"
+            elif "Could not read" in text or "Corrupt" in text:
+                text = _DAMAGED
             raise RecordingError(f"{path} cannot be opened: {text}") from None
         except duckdb.Error as error:
+            if "Corrupt" in str(error):
+                raise RecordingError(f"{path} cannot be opened: {_DAMAGED}") from None
             raise RecordingError(f"{path} is not a recording: {error}") from None
 
     def _connect(self, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:

@@ -98,10 +98,10 @@ def remove_session(stored: StoredSession) -> None:
     try:
         with exclusive(directory) as free:
             if stored.is_active or not free:
-                raise SessionError(
-                    f"{directory.name} is in use; end its processes first, with `tradetui stop {directory.name}` "
-                    "or where they were started"
-                )
+                remedy = "close its monitors and end the processes that were started by hand"
+                if stored.state == "running":
+                    remedy = f"`tradetui stop {directory.name}` stops it"
+                raise SessionError(f"{directory.name} is in use; {remedy}")
             shutil.rmtree(directory)
     except OSError as error:
         raise SessionError(f"{directory} could not be removed completely: {error}") from None
