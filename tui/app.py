@@ -116,7 +116,7 @@ class MonitorApp(
             file = self._theme_file
             self.theme_changed_signal.subscribe(self, lambda theme: remember(file, theme.name))
         for problem in self._theme_problems:
-            self.notify(problem, title="a theme was left out", severity="warning", timeout=15, markup=False)
+            self.notify(problem, title="theme not loaded", severity="warning", timeout=15, markup=False)
         # Keys and the palette ask what is live, and may come before anything is drawn.
         self.tick()
         self.call_after_refresh(self.tick)
@@ -182,7 +182,7 @@ class MonitorApp(
             try:
                 self._experiments.take(self._read_experiments())
             except OSError as error:
-                self._say(f"what the experiment found cannot be read: {error}")
+                self._say(f"cannot read the experiment's result: {error}")
 
     def _warn_over_dialogs(self, live: View) -> None:
         """What needs a person is read above a dialog too, which covers or dims the screen."""
@@ -237,13 +237,13 @@ class MonitorApp(
             self._seek(self._client, shown_ns + steps * SEEK_NS)
             return
         if not len(self._history):
-            self._say("nothing to look back at: no cycle has run yet")
+            self._say("no history: no cycle has run yet")
             return
         frozen = self._frozen
         position = len(self._history) if frozen is None else self._history.position_of(frozen.now_ns)
         if position + steps <= 0 < position:
-            further = f"What came before:\ntradetui replay {self._live.snapshot.session}"
-            self.notify(further, title="this monitor opened here", timeout=10, markup=False)
+            further = f"For earlier history, run:\ntradetui replay {self._live.snapshot.session}"
+            self.notify(further, title="start of this monitor's history", timeout=10, markup=False)
         position = max(0, position + steps)
         self._frozen = self._history.at(position) if position < len(self._history) else None
         self.tick()
@@ -283,7 +283,7 @@ class MonitorApp(
     def action_settings(self, name: str = "") -> None:
         """`name`: the setting to begin at."""
         if self._client.read_only:
-            self._say("no settings are written here: this monitor changes nothing")
+            self._say("cannot edit settings: this monitor is read-only")
         elif not isinstance(self.screen, SettingsScreen):
             keys = remembered_keys(self._keys_file)
             running = self._client.snapshot().settings
@@ -307,7 +307,7 @@ class MonitorApp(
         if message.kind == "instrument":
             self.show_instrument(message.key)
         elif not open_details(self, message.kind, message.key, message.item):
-            self._say("there is nothing more to tell of this row")
+            self._say("this row has no details")
 
     def action_denied(self) -> None:
         if not isinstance(self.screen, DeniedScreen):
@@ -316,7 +316,10 @@ class MonitorApp(
     def action_report(self) -> None:
         session = self._live.snapshot.session
         self.notify(
-            f"tradetui report {session}\nwith --html FILE as a page", title="in a shell", timeout=15, markup=False
+            f"tradetui report {session}\nadd --html FILE for a web page",
+            title="run in a shell",
+            timeout=15,
+            markup=False,
         )
 
     def action_tour(self) -> None:
@@ -335,7 +338,7 @@ class MonitorApp(
             self.push_screen(dialog, self._answered)
 
     def action_command_palette(self) -> None:
-        """As Textual's, without its fixed id: a palette that is still closing would make the next one a duplicate."""
+        """Open the palette without Textual's fixed id, which would clash with a palette that is still closing."""
         if not isinstance(self.screen, CommandPalette):
             self.push_screen(CommandPalette())
 
@@ -361,7 +364,7 @@ class MonitorApp(
         for key, title in (("0", "Baseline preset"), ("9", "Optimised preset")):
             yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
         for state, title in (("halted", "Kill switch"), ("reducing", "Only reduce positions"), ("active", "Resume")):
-            text = "no order leaves, open ones are cancelled" if state == "halted" else f"sets trading to {state}"
+            text = "stops new orders, cancels open ones" if state == "halted" else f"sets trading to {state}"
             yield SystemCommand(
                 title, f"{text}; asks first", lambda state=state: self.action_twice(state, by_key=False)
             )
@@ -369,7 +372,7 @@ class MonitorApp(
             yield SystemCommand("Stop the swarm", "end all its processes; asks first", self.action_leave)
         frozen = self._frozen is not None
         start = f"{self._key('scrub_to_start', 'home')}; left and right step"
-        yield SystemCommand("Back to the start of the sitting", start, self.action_scrub_to_start)
+        yield SystemCommand("Back to the start of the history", start, self.action_scrub_to_start)
         freeze = self._key("freeze", "space")
         yield SystemCommand("Continue" if frozen else "Freeze the view", freeze, self.action_freeze)
         if self.monitor is not None and not self.monitor.shows_all_panes:
@@ -381,23 +384,23 @@ class MonitorApp(
             yield SystemCommand(f"Screen {mode}", shown, lambda mode=mode: self.action_show(mode))
         for title, action, key, text in (
             ("Interleaved experiment", "experiment", "a", "compare toggles"),
-            ("Control", "control", "C", "take control of the swarm, or give it up"),
-            ("Inject a fault", "fault", "f", "kill, pause, cut, slow, or turn a node"),
-            ("Denied decisions", "denied", "D", "which, why, and which node voted no"),
+            ("Control", "control", "C", "take or release control of the swarm"),
+            ("Inject a fault", "fault", "f", "kill, pause, isolate or slow a node, or make it lie"),
+            ("Denied decisions", "denied", "D", "the reasons, and which nodes voted no"),
             ("Settings", "settings", "S", "change the configuration file"),
             ("Help", "help", "?", "the screen, keys and spans in plain words"),
             ("Export a profile snapshot", "export", "e", "profile the leader, write a folder"),
             ("Quit", "leave", "q", "asks whether trading continues"),
         ):
             yield SystemCommand(title, f"{self._key(action, key)}: {text}", getattr(self, f"action_{action}"))
-        save = f"{self._key('save', 'Y')}: the one where the keys of tables act"
+        save = f"{self._key('save', 'Y')}: saves the focused table"
         yield SystemCommand("Save the table as CSV", save, self.action_save_table)
-        report = "the command that writes one"
+        report = "shows the command to run"
         yield SystemCommand("How to write a report, as text or HTML", report, self.action_report)
         bind = "the setting `keys`, such as inject_fault=F"
         yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
         if not self.is_web:
-            alert = "the setting `on_alert`: who is told of a halt, a lost node, a refused order"
+            alert = "the setting `on_alert`: where to report halts, lost nodes and refused orders"
             yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
         yield SystemCommand("Tour", "the screen in one page", self.action_tour)
-        yield SystemCommand("Theme: dark, light or 16 colours", "is remembered", self.action_change_theme)
+        yield SystemCommand("Theme: dark, light or 16 colours", "your choice is saved", self.action_change_theme)

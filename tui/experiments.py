@@ -1,4 +1,4 @@
-"""The experiments of one sitting: the one that runs, and those that ended."""
+"""The running and finished experiments of one monitor."""
 
 from __future__ import annotations
 

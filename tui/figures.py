@@ -1,4 +1,4 @@
-"""Numbers and outside text as the screen writes them: fixed precision, so that columns stand still."""
+"""Formats numbers and external text for the screen. Fixed precision keeps columns from shifting."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def quantity(value: float) -> str:
 
 
 def decimal_places(prices: Iterable[float]) -> int:
-    """As many as the prices have, 2 at the least: a tick may be far below a cent."""
+    """Return the decimal places that the prices need, at least 2. A tick can be far smaller than a cent."""
     written = ((f"{price:.8f}" if price >= 1e-3 else f"{price:.12f}").rstrip("0") for price in prices)
     return max((2, *(len(price.partition(".")[2]) for price in written)))
 

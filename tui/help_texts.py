@@ -8,16 +8,16 @@ from typing import Final, NamedTuple
 class Key(NamedTuple):
     key: str
     short: str
-    """For the columns of `?`, in up to 20 characters."""
+    """Label in the key overview of `?`; at most 20 characters."""
     text: str
     names: str
-    """Of what it does, for the setting `keys`; with blanks between them where the row tells of several keys."""
+    """Action names for the setting `keys`, separated by spaces if the row describes several keys."""
 
 
 KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
     "Toggles": (
         Key("b", "batching",
-            "batching: one message for each proposal, or all of a cycle in one message and one round", "batching"),
+            "batching: one message per proposal, or one message and one round for the whole cycle", "batching"),
         Key("s", "serialization", "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns",
             "serialization"),
         Key("m", "consensus",
@@ -27,7 +27,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "optimistic execution: build the order while the vote runs; nothing is sent before the certificate",
             "optimistic_execution"),
         Key("x", "multiplexing",
-            "stream multiplexing: one ordered QUIC stream for each peer, or one for each message kind and round",
+            "stream multiplexing: one ordered QUIC stream per peer, or one per message kind and round",
             "stream_multiplexing"),
         Key("z", "0-RTT", "0-RTT: a full handshake at each reconnect, or a resumed connection with early data",
             "zero_rtt"),
@@ -37,82 +37,82 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba",
             "dtw_kernel"),
-        Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
-        Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
+        Key("0", "all off", "apply the baseline preset; the DTW kernel is unchanged", "preset_0"),
+        Key("9", "all on", "apply the optimised preset; the DTW kernel is unchanged", "preset_9"),
         Key("t–w", "your own switches",
-            "the switches of your own strategy, where it has any (docs/strategy.md)",
+            "the switches that your own strategy defines, if any (docs/strategy.md)",
             "switch_t switch_u switch_v switch_w"),
     ),
     "Look": (
         Key("1–6", "screens", "screens: monitor, compare, swarm, orders, profile, cycle",
             "screen_monitor screen_compare screen_swarm screen_orders screen_profile screen_cycle"),
-        Key("tab", "next pane", "the next of those panels that share a place, where there is no room for all",
-            "next_pane"),
+        Key("tab", "next pane", "show the next pane, where several share one area of a small window", "next_pane"),
         Key("h l", "other panel",
-            "the panel before or after; the colour of its title says where the keys of tables act",
+            "focus the previous or next panel; table keys act on the panel whose title is highlighted",
             "panel_before next_panel"),
-        Key("Z", "zoom", "this panel over the whole screen, or all of them again", "zoom"),
-        Key("[ ]", "before, next",
-            "orders: the previous or next instrument; profile: the latency of the previous or next span",
+        Key("Z", "zoom", "enlarge the focused panel to the whole screen, or show all panels again", "zoom"),
+        Key("[ ]", "previous, next",
+            "orders screen: show the previous or next instrument; profile screen: the previous or next span",
             "one_before next_one"),
-        Key("- +", "chart steps", "orders: show twice as many market steps on the chart, or half as many",
+        Key("- +", "chart steps", "orders screen: double or halve the number of market steps on the chart",
             "more_steps fewer_steps"),
-        Key("D", "denials", "the latest decisions that the nodes denied, why, and who voted no", "denied"),
+        Key("D", "denials", "list the latest denied decisions, with the reason and the nodes that voted no", "denied"),
         Key("space", "freeze",
-            "freeze the figures, or continue; the swarm trades on, and toggles and warnings stay live", "freeze"),
+            "freeze or unfreeze the figures; the swarm keeps trading, and toggles and warnings stay live", "freeze"),
         Key("← →", "look back",
-            "look back over what this monitor has seen: the last four minutes second by second, before that in longer"
-            " steps; with shift ten steps at a time;"
-            " ctrl+home and ctrl+end go to the start and to the present, and so do home and end"
-            " while no row has the cursor. `tradetui replay` shows what came before this monitor opened",
+            "step through this monitor's history: second by second for the last four minutes, in longer steps before"
+            " that. Hold shift for ten steps at a time. ctrl+home and ctrl+end jump to the start and to the present,"
+            " as do home and end if no row is selected. Use `tradetui replay` for the time before this monitor opened",
             "earlier later much_earlier much_later start present"),
-        Key("?", "help", "this help, for the screen that is shown; / searches it", "help"),
-        Key("^p", "all commands", "search all commands, colour themes among them", ""),
-        Key("q", "leave", "leave; asks whether trading continues", "leave"),
+        Key("?", "help", "show the help for the current screen; / searches it", "help"),
+        Key("^p", "all commands", "search all commands, including colour themes", ""),
+        Key("q", "quit", "quit the monitor; asks whether trading should continue", "leave"),
     ),
     "Act": (
         Key("K K", "kill switch",
-            "kill switch, pressed twice within 5 seconds: no further order is sent and open ones are cancelled, at"
-            " once. Every operator may, also while another is in control", "halt"),
+            "kill switch (press twice within 5 seconds): immediately stop sending orders and cancel open ones. Any"
+            " operator can use it, even while another is in control", "halt"),
         Key("R R", "resume trading",
-            "resume trading, pressed twice; `tradetui resume` does the same. Every operator may, also while another is"
-            " in control", "resume"),
+            "resume trading (press twice), like `tradetui resume`. Any operator can use it, even while another is in"
+            " control", "resume"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
         Key("enter", "accept",
-            "compare screen: keep the setting that is certainly faster; a running experiment ends with that", ""),
+            "compare screen: keep the setting that is significantly faster, and end the experiment if it is running",
+            ""),
         Key("e", "profile snapshot",
-            "profile the leader for 2 s and write profile, spans, toggles and this picture to a folder in profiles,"
-            " where the monitor was started, with a page that says what opens each file. On the compare screen: profile"
-            " both settings of the last experiment, with the cost of each function per decision in each", "profile"),
+            "profile the leader for 2 s. Writes the profile, spans, toggles, a screenshot and an index of these files"
+            " to a folder under `profiles` in the monitor's working directory. On the compare screen: profile both"
+            " settings of the last experiment and compare each function's cost per decision", "profile"),
         Key("f", "inject a fault",
-            "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; every figure then says so",
-            "inject_fault"),
+            "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; figures are labelled with"
+            " the fault", "inject_fault"),
         Key("C", "control",
-            "take control, or give it up. Only one operator at a time may switch toggles, compare, profile and inject"
-            " faults, and the nodes enforce that; the name stands at the top right. Whoever loses control is told",
-            "control"),
+            "take or release control. The nodes let only one operator at a time switch toggles, run experiments,"
+            " profile and inject faults. That operator's name is shown at the top right, and an operator who loses"
+            " control is notified", "control"),
         Key("S", "settings",
-            "edit the configuration file: every changed value is checked, and the file is written only if all are"
-            " valid. Its setting `keys` binds each key of your own", "settings"),
+            "edit the configuration file; it is saved only if every changed value is valid. Use the setting `keys` to"
+            " rebind keys", "settings"),
     ),
     "Tables": (
         Key("↑ ↓ k j", "rows",
-            "the row before or after; so do the wheel and a click. The cursor stays on its row when rows change places",
+            "select the previous or next row, or use the mouse. The cursor follows its row when the order changes",
             "row_before next_row"),
-        Key("pgup pgdn", "pages", "a page up or down", "page_up page_down"),
-        Key("home end", "first row, last", "the first row, and the last", "first_row last_row"),
-        Key("enter", "details", "all there is to tell of the row; so does a double click", "details"),
-        Key("/", "filter", "show only rows that have the words you type, and no !word; esc shows all again", "filter"),
+        Key("pgup pgdn", "pages", "move one page up or down", "page_up page_down"),
+        Key("home end", "first row, last", "go to the first or last row", "first_row last_row"),
+        Key("enter", "details", "show the details of the selected row; a double click does the same", "details"),
+        Key("/", "filter", "show only rows that contain the words you type; !word excludes rows; esc clears the filter",
+            "filter"),
         Key("< >", "sort",
-            "sort by the column before or after, with the cursor on the first row; so does a click on its head",
+            "sort by the previous or next column and select the first row; clicking a column header also sorts",
             "sort_before sort_next"),
-        Key("r", "turn the order", "the other way round", "turn_order"),
-        Key(".", "hide small spans", "hide spans whose own time is under 1 % of the cycle, or show them again",
-            "hide_small"),
-        Key("y", "copy the row", "copy the row, where the terminal lets programs do so (OSC 52)", "copy_row"),
-        Key("Y", "save as CSV", "save the table as a CSV file in the session's folder `tables`", "save_table"),
-        Key("esc", "back", "back, step by step: from messages, filter, order, cursor, zoom and frozen figures", ""),
+        Key("r", "reverse the order", "reverse the sort order", "turn_order"),
+        Key(".", "hide small spans", "hide or show spans whose own time is under 1 % of the cycle", "hide_small"),
+        Key("y", "copy the row", "copy the row to the clipboard, if the terminal supports OSC 52", "copy_row"),
+        Key("Y", "save as CSV", "save the table as a CSV file in the session's `tables` folder", "save_table"),
+        Key("esc", "back", "clear one thing per press: messages, filter, sort order, selection, zoom, frozen figures",
+            ""),
     ),
 }  # fmt: skip
 
@@ -120,165 +120,168 @@ Rows = tuple[tuple[str, str], ...]
 
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
-        ("Time per cycle", "Each row is a span of the trading cycle, indented below the span that contains it. The "
-         "solid bar is the span's own time; the thin line extends it to the p50 with everything nested in it; the "
-         "upright tick is the p99. The column “own” is the span's share of the cycle: all rows add up to 100 %, with "
-         "“untimed” for what no span covers. The largest is highlighted. “+3” means that three nested spans are folded "
-         "into the row. “Behind” is work that continued after the cycle had ended. The figures cover the last 200 "
-         "cycles that ran under the present toggles and never mix two settings."),
-        ("Throughput", "Cycles a second and the median cycle time, now and for every past second."),
-        ("Consensus", "The protocol in force, its epoch and term (view, in Byzantine mode), and how long a round of "
-         "votes takes; rounds that run at the same time count as one. For every node: its role, its commit index, its "
-         "lag (how many entries it was behind the leader when it last reported), and the round trip from the leader. "
-         "● leads, ○ follows, ! has no link, × is unreachable."),
-        ("Toggles", "Each key with its present value and, after the arrow, the value that pressing it gives. A change "
-         "takes effect at the next cycle, on every node. Its first cycles are compared with the last ones before it at "
-         "once; “3 → 12 cycles” says how many count. The ratio is the time before divided by the time after, so "
-         "above 1 a cycle is faster now. With 30 cycles on either side it is one of medians, with an interval (block "
-         "bootstrap) that is made anew after 60, 120 and 240 cycles and holds at 95 % over all four. A ratio stays "
-         "grey while the machine itself may have changed its speed by as much; an experiment (a) can tell. Another "
-         "change, another leader, a fault or a profile ends the comparison."),
+        ("Time per cycle", "Each row is a span of the trading cycle, indented below its parent. The solid bar is the "
+         "span's own time; the thin line extends it to the p50 including nested spans; the vertical tick is the p99. "
+         "The column “own” is the span's share of the cycle: all rows add up to 100 %, with “untimed” for time that "
+         "no span covers. The largest share is highlighted. “+3” means that three nested spans are folded into the "
+         "row. “Async” marks work that continued after the cycle ended. The figures cover the last 200 cycles under "
+         "the current toggles and never mix two settings."),
+        ("Throughput", "Cycles per second and the median cycle time, now and for each past second."),
+        ("Consensus", "The active protocol, its epoch and term (view, in Byzantine mode), and the duration of a "
+         "voting round; concurrent rounds count as one. Each node has its role, commit index, lag (entries behind "
+         "the leader at its last report) and round-trip time from the leader. ● leader, ○ follower, ! no link, × "
+         "unreachable."),
+        ("Toggles", "Each key with its current value and, after the arrow, the value that pressing it selects. A "
+         "change takes effect on every node at the next cycle. The cycles after the change are compared with those "
+         "just before it; “3 → 12 cycles” gives the two sample sizes. The ratio is the time before divided by the "
+         "time after, so above 1 means faster now. With 30 cycles on each side it becomes a ratio of medians with a "
+         "confidence interval (block bootstrap). The interval is recomputed after 60, 120 and 240 cycles, with 95 % "
+         "coverage across all four. A ratio stays grey while a change in the machine's own speed could explain it; "
+         "run an experiment (a) to find out. Another toggle change, a new leader, a fault or a profile ends the "
+         "comparison."),
     ),
     "compare": (
-        ("Experiment", "It runs the two values of a toggle in turn, in blocks A B B A or B A A B of 8 cycles, and "
-         "drops the first 2 cycles of each block. Each replicate gives one ratio first / second, in which a steady "
-         "drift of the machine cancels out; above 1 the second value is faster. What a "
-         "toggle brings is told from off to on, also where it was on at first. It stops when the 95 % interval "
-         "is within ±2.5 %, or within 15 % of a larger effect. If it is still wider after 300 replicates, the answer "
-         "is that it cannot tell. “What-if” is the upper limit that Amdahl's law gives before the run."),
-        ("While it runs", "The interval narrows with each replicate. It is wider than the one at the end, because it "
-         "stays right however often you look. Once it leaves out 1, one setting is certainly faster: enter then ends "
-         "the experiment and keeps that setting. Without any difference this comes about in at most 5 of 100 "
-         "experiments. The p99 is compared from the twelfth replicate on."),
-        ("Several toggles", "They make a factorial design with main effects and interactions. From four toggles on "
-         "only a fraction of the combinations runs, and interactions joined by “=” share one figure."),
-        ("Spans", "“Alone” is how many times as fast the cycle would be if only that span's own time had changed "
-         "(Amdahl); of 30 intervals, one or two miss by chance."),
+        ("Experiment", "Alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or B A A B, and "
+         "discards the first 2 cycles of each block. Each replicate gives one ratio, first / second, in which steady "
+         "drift of the machine cancels out; above 1 the second value is faster. The effect is always reported from "
+         "off to on, even if the toggle was on at the start. The experiment stops when the 95 % interval is within "
+         "±2.5 %, or within 15 % of a larger effect. If the interval is still wider after 300 replicates, the result "
+         "is “cannot tell”. “What-if” is the upper bound that Amdahl's law gives before the run."),
+        ("While it runs", "The interval narrows with each replicate. It is wider than the final interval so that it "
+         "stays valid however often you look. Once it excludes 1, one setting is significantly faster: press enter "
+         "to end the experiment and keep that setting. If there is no real difference, this happens in at most 5 of "
+         "100 experiments. The p99 is compared from the twelfth replicate on."),
+        ("Several toggles", "Selecting several toggles runs a factorial design with main effects and interactions. "
+         "With four or more toggles only a fraction of the combinations runs, and interactions joined by “=” share "
+         "one estimate."),
+        ("Spans", "“Alone” is the speed-up of the whole cycle if only that span's own time had changed (Amdahl's "
+         "law). Of 30 intervals, expect one or two to miss the true value by chance."),
     ),
     "swarm": (
-        ("Nodes", "A bar shows where a node's log ends. ● leads, ○ follows, × is unreachable, ! was caught lying."),
-        ("The last minutes", "Where there is room: messages a second, and how far each node was behind the leader, a "
-         "column a second. A gap is a second in which the node could not be reached."),
-        ("Links", "Round trips in ms, as the node in the row sees them; z means that the connection was resumed by "
-         "0-RTT. They are the connection's own: an injected fault holds back messages, and does not show in them. "
-         "Below are messages that were dropped under load, and connections that were refused, with the reason."),
-        ("Faults", "What nodes hold against one another, with proof or on suspicion."),
+        ("Nodes", "The bar shows where each node's log ends. ● leader, ○ follower, × unreachable, ! caught lying."),
+        ("Recent history", "Shown if there is room: each node's messages per second and its lag behind the leader, "
+         "one column per second. A gap means that the node was unreachable."),
+        ("Links", "Round-trip times in ms, measured by the node in that row; z marks a connection resumed with "
+         "0-RTT. The times come from the connection itself, so they exclude delays from injected faults. Below are "
+         "the messages dropped under load and the refused connections, with the reason."),
+        ("Faults", "Misbehaviour that nodes report about each other, either proven or suspected."),
     ),
     "orders": (
-        ("Price", "The closing prices of one instrument, a column a market step, as of the last second; ▲ bought and ▼ "
-         "sold mark our fills, ┄ is the average price of what is held. Under it is the equity of the whole account, "
-         "from the lowest to the highest value shown. On a new lap of a recording prices begin anew."),
-        ("Life cycle", "The latest orders by state, with the reasons; those that the gateway denied were never sent. "
-         "Below are decisions that became no orders, as the nodes denied them. D, on any screen, "
-         "lists the latest with what each node thought of them."),
-        ("Orders", "The latest 200 and the chosen one, which chart and book follow. "
-         "The totals are of the whole session. Unfilled are those that the venue rejected, "
-         "and those that ended before they were filled."),
-        ("Profit", "Since the session began; drawdown is the largest fall from an earlier high."),
-        ("Book", "The venue's, read once a second; ● marks our own part of a level."),
+        ("Price", "The closing prices of one instrument, one column per market step, updated every second. ▲ bought "
+         "and ▼ sold mark our fills; ┄ is the average price of the position. Below is the equity of the whole "
+         "account, scaled from the lowest to the highest value shown. Prices start again with each lap of a "
+         "recording."),
+        ("Life cycle", "The latest orders by state, with reasons. Orders denied by the gateway were never sent. "
+         "Below are the decisions that the nodes denied, which never became orders. Press D on any screen to list "
+         "the latest, with each node's opinion."),
+        ("Orders", "The latest 200 orders, plus the selected one; the chart and the book follow the selection. "
+         "Totals cover the whole session. “Unfilled” counts orders that the venue rejected or that ended before they "
+         "were filled."),
+        ("Profit", "Measured from the start of the session. Drawdown is the largest fall from an earlier high."),
+        ("Book", "The venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
-        ("Ranking", "Spans by own time. Percentiles come from HDR histograms of every cycle since this monitor opened "
-         "that ran under the present toggles, whichever node led. “÷2” and “gone” say how much faster the whole cycle "
-         "would be if the span took half its time, or none (Amdahl). A span stalls where its p99.9 is at least five "
-         "times its p50."),
-        ("Over time", "One span's latency, a column a second, darker for more cycles."),
-        ("Flame view", "The last profile snapshot (e): a row for each depth of calls, as wide as its share of the "
-         "samples. The time in which the leader waited is left out."),
+        ("Ranking", "Spans ranked by own time. Percentiles come from HDR histograms of all cycles under the current "
+         "toggles since this monitor opened, whichever node was leader. “÷2” and “gone” give the speed-up of the "
+         "whole cycle if the span took half its time, or no time (Amdahl's law). A span is marked “stalls” if its "
+         "p99.9 is more than five times its p50."),
+        ("Over time", "One span's latency, one column per second; darker cells contain more cycles."),
+        ("Flame view", "The last profile snapshot (e): one row per call depth, each function as wide as its share of "
+         "the samples. The leader's idle time is excluded."),
     ),
     "cycle": (
-        ("The last cycle", "On one time axis: the leader's spans, then when the other nodes judged its proposals and "
-         "handled its consensus messages, then when gateway and venue worked on its orders. A gap in all rows is "
-         "waiting, for the network, the disk or a processor core. Refreshed every two seconds."),
+        ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work on its proposals and "
+         "consensus messages, then the gateway's and the venue's work on its orders. A gap across all rows is time "
+         "spent waiting for the network, the disk or a CPU core. Refreshed every two seconds."),
     ),
 }  # fmt: skip
-"""By mode: its panels."""
+"""The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
-    ("first line", "The market with its step and lap; at the right who is in control and whether the swarm trades. Of "
-     "a live market how old the last price is, and “budget”: the part of a step's time that the last cycle took. An "
-     "order is denied as too old once it is a whole step behind its prices. Waiting for prices and for the gateway "
-     "counts too, so that can happen far below 100 %."),
-    ("red and yellow lines", "What needs a person, the worst first, above every dialog too. Each vanishes by itself "
-     "when it is over; only what a node was caught at stays, as its signatures prove it. The setting on_alert (S) "
-     "sends such alerts to a command or a web address."),
-    ("with", "Settings that apply to every figure on the screen, and faults that were injected."),
+    ("first line", "Left: the market, step and lap. Right: who is in control and whether the swarm is trading. A "
+     "live market also shows the age of the last price and “budget”, the share of a step's duration that the last "
+     "cycle took. An order is denied as too old once its prices are a whole step old. Time spent waiting for prices "
+     "and for the gateway counts too, so this can happen with a budget far below 100 %."),
+    ("red and yellow lines", "Alerts that need your attention, most severe first, shown above dialogs too. An alert "
+     "disappears when its cause ends, except for misbehaviour proven by a node's signatures, which stays. The "
+     "setting on_alert (S) sends alerts to a command or a URL."),
+    ("with", "Settings that affect every figure on the screen, and any injected faults."),
 )  # fmt: skip
 
 DETAILS: Final[Rows] = (
-    ("a span", "What it measures; its time in the last cycles, with p50, p99 and share of the cycle under each of the "
-     "last settings; then the toggles that save time in it, with what each was measured to bring. Their keys work "
-     "here."),
-    ("an order", "Its way, with the time of each step: who proposed it and why, what the first nodes to answer "
-     "thought of it, its entry in the log, gateway, venue and fills; or where it ended, and why."),
-    ("a node", "What it does, its memory and processor time, its place in the log, its links, and what it told last."),
-    ("an instrument", "Its chart and its book."),
-    ("an event", "The whole text."),
+    ("a span", "What the span measures and its time in recent cycles, with p50, p99 and share of the cycle for each "
+     "recent toggle setting. Below are the toggles that speed it up, each with its measured effect. Their keys work "
+     "on this page."),
+    ("an order", "Its history, with the time of each step: which node proposed it and why, the opinions of the first "
+     "nodes to respond, its log entry, the gateway, the venue and its fills. If it ended early, where and why."),
+    ("a node", "Its activity, memory and CPU use, log position, links and latest events."),
+    ("an instrument", "Its price chart and order book."),
+    ("an event", "The full text."),
 )  # fmt: skip
 """What Enter opens on a row."""
 
 REFUSALS: Final[dict[str, str]] = {
-    "price band": "the limit price is too far from the last one",
+    "price band": "the limit price is too far from the last price",
     "position limit": "the position would become too large",
-    "exposure limit": "all positions together would become too large",
-    "notional limit": "the order is worth too much",
-    "stale data": "the node's own prices have not come that far",
-    "memory": "when prices moved like this before, the node's trades on this side lost money",
-    "duplicate": "this step was decided before",
-    "stale state": "it was held against the limits too long ago",
+    "exposure limit": "the total of all positions would become too large",
+    "notional limit": "the order's value is too high",
+    "stale data": "the node has no prices for that step yet",
+    "memory": "after similar price moves, the node's trades on this side lost money",
+    "duplicate": "this step was already decided",
+    "stale state": "the limits were checked against an outdated state",
     "halted": "the kill switch is on",
-    "reducing": "only what makes a position smaller is ordered",
-    "order rate": "too many orders a second",
-    "var budget": "the value at risk would be beyond its budget",
-    "daily loss": "the loss of the day is beyond its limit",
+    "reducing": "only orders that reduce a position are allowed",
+    "order rate": "too many orders per second",
+    "var budget": "the value at risk would exceed its budget",
+    "daily loss": "the day's loss exceeds its limit",
     "clock skew": "the clocks of two nodes are too far apart",
-    "short sale": "it would sell more than may be sold short",
-    "bar differs": "the node's exchange told it other prices",
+    "short sale": "the order would sell more than may be sold short",
+    "bar differs": "the node received different prices from the exchange",
 }
-"""Why a node, or the swarm's rules, denies a decision: by the name of each `core.model.proposals.Veto`."""
+"""Why a node or the swarm's rules deny a decision, keyed by the name of each `core.model.proposals.Veto`."""
 
 GLOSSARY: Final[Rows] = (
-    ("0-RTT", "a connection that is resumed with data in its first packet, without waiting for a handshake"),
-    ("Amdahl's law", "what the whole gains if a part becomes faster: little, if the part is small"),
-    ("basis point", "a hundredth of a per cent"),
-    ("batch", "several proposals in one message and one round of votes"),
-    ("budget", "of a live market: the part of a step's time that a cycle took"),
-    ("Byzantine", "of consensus: safe even if some nodes lie; 4 nodes bear one liar, 7 bear two"),
-    ("certificate", "the signatures by which nodes have agreed; without one the gateway sends no order"),
-    ("checkpoint", "a state that the nodes certified, so that the log before it can go"),
-    ("commit index", "the last entry of the log that is agreed on"),
-    ("cycle", "one pass from the market step to its orders"),
+    ("0-RTT", "resuming a connection with data in the first packet, without waiting for a handshake"),
+    ("Amdahl's law", "speeding up one part helps the whole only as far as that part's share of the time allows"),
+    ("basis point", "one hundredth of a per cent"),
+    ("batch", "several proposals in one message and one voting round"),
+    ("budget", "on a live market, the share of a step's duration that a cycle took"),
+    ("Byzantine", "consensus that stays safe even if some nodes lie; 4 nodes tolerate one faulty node, 7 tolerate two"),
+    ("certificate", "the signatures that prove the nodes agreed; the gateway sends no order without one"),
+    ("checkpoint", "a state certified by the nodes, so that earlier log entries can be deleted"),
+    ("commit index", "the index of the last log entry that the nodes agreed on"),
+    ("cycle", "one pass from a market step to its orders"),
     ("decision", "a proposal after the vote: accepted or denied"),
     ("drawdown", "how far equity fell from an earlier high"),
-    ("drift", "cycles that became slower, though toggles and leader are the same"),
-    ("DTW", "dynamic time warping: how alike two price curves are, if one may run faster for a while"),
-    ("epoch", "the time during which the same nodes vote by the same protocol"),
-    ("equity", "cash and all positions at their last prices"),
+    ("drift", "a slowdown of the cycles although the toggles and the leader are unchanged"),
+    ("DTW", "dynamic time warping: the similarity of two price curves, allowing either to be stretched in time"),
+    ("epoch", "a period with the same voting nodes and the same protocol"),
+    ("equity", "cash plus all positions at their last prices"),
     ("equivocate", "to sign two statements that contradict each other"),
     ("gateway", "the only process that holds the venue's keys and sends orders"),
-    ("inclusive time", "of a span, with everything that is nested in it"),
-    ("interval", "where the true figure lies, 95 times out of 100"),
-    ("lag", "how many entries of the log a node is behind the leader"),
-    ("lap", "one pass through a recording; then it begins again"),
-    ("leader", "the node that runs the trading cycle; if it dies, another one takes over"),
-    ("lot, tick", "the smallest step of a quantity, and of a price"),
-    ("mark", "the last price, by which a position is valued"),
-    ("microprice", "the middle of the best prices, nearer to the side where less is on offer"),
-    ("order flow", "what came to the bid or left the ask, less what did the opposite; above 0, buyers press"),
-    ("own time", "of a span, without what is nested in it; all own times add up to the cycle"),
-    ("p50, p95, p99", "half of all cycles are faster than the p50 (the median), 95 and 99 of 100 than the others"),
+    ("inclusive time", "a span's time including its nested spans"),
+    ("interval", "the 95 % confidence interval: the range that contains the true value 95 times out of 100"),
+    ("lag", "the number of log entries by which a node is behind the leader"),
+    ("lap", "one pass through a recording, which then starts again"),
+    ("leader", "the node that runs the trading cycle; if it fails, another node takes over"),
+    ("lot, tick", "the smallest increment of a quantity, and of a price"),
+    ("mark", "the last price, used to value a position"),
+    ("microprice", "the mid price weighted by size: closer to the side of the book with less quantity"),
+    ("order flow", "net quantity added to the best bid or removed from the best ask; above 0 means buying pressure"),
+    ("own time", "a span's time excluding its nested spans; all own times add up to the cycle"),
+    ("p50, p95, p99", "percentiles: 50 % (the median), 95 % and 99 % of cycles are faster than these times"),
     ("proposal", "buy, sell or hold, with size and price; the leader makes one for each instrument"),
-    ("Raft", "a consensus that trusts its nodes, and needs fewer messages"),
-    ("realised", "profit of what was closed again, after fees; unrealised: of what is still held"),
-    ("replicate", "one run of all settings of an experiment; more of them make the interval narrower"),
-    ("Retry", "QUIC's request that a caller prove its address; usual while many connect at once"),
-    ("round", "one vote of the nodes"),
-    ("round trip", "the time until an answer is back"),
-    ("shed", "of a message: dropped, since its receiver was away or too slow; consensus sends again what is needed"),
+    ("Raft", "a consensus protocol that assumes honest nodes and needs fewer messages"),
+    ("realised", "profit on closed positions, after fees; unrealised profit is on open positions"),
+    ("replicate", "one run of every setting in an experiment; more replicates narrow the interval"),
+    ("Retry", "QUIC's request that a client prove its address; normal when many clients connect at once"),
+    ("round", "one vote among the nodes"),
+    ("round trip", "the time from sending a request to receiving its response"),
+    ("shed", "a message is shed (dropped) if its receiver is down or too slow; consensus resends what it needs"),
     ("span", "a timed part of the cycle"),
-    ("term, view", "the time of one leader; Byzantine consensus calls it a view"),
+    ("term, view", "one leader's period in office: a term in Raft, a view in Byzantine consensus"),
     ("toggle", "an optimisation that can be switched while the swarm trades"),
-    ("untimed", "the part of a cycle that no span covers; shown, never hidden"),
-    ("value at risk", "a loss that is exceeded in 2.5 % of all steps"),
-    ("venue", "where orders are matched: the embedded exchange, or another"),
-    ("veto", "a node's signed word against a proposal, with the reason"),
+    ("untimed", "the part of a cycle that no span covers; always shown"),
+    ("value at risk", "the loss that is exceeded in 2.5 % of steps"),
+    ("venue", "where orders are matched: the embedded exchange or an external one"),
+    ("veto", "a node's signed rejection of a proposal, with the reason"),
 )

@@ -1,4 +1,4 @@
-"""Past views for scrubbing: one a second at first, thinned as the sitting grows, so that memory is bounded."""
+"""Past views for scrubbing: one per second at first, thinned as the history grows, so that memory is bounded."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ViewHistory:
             return
         shown = view.snapshot
         snapshot = replace(shown, cycles=shown.cycles[-1:], orders=shown.orders[:ORDERS_KEPT])
-        only = "shown of the present only"
+        only = "not available for past views"
         # The prices up to then can be asked for again.
         past = replace(
             view,

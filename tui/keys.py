@@ -1,6 +1,6 @@
-"""The monitor's keys: those of every screen, one's own in their place, and what one says that does nothing here.
+"""The monitor's global key bindings, the user's overrides, and hints for keys that do nothing on a screen.
 
-One's own are as the setting `keys` has them: `inject_fault=F, next_row=down n`.
+Overrides use the format of the setting `keys`: `inject_fault=F, next_row=down n`.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ BINDINGS: Final = (
         for mode, key in KEY_OF_SCREEN.items()
     ),
     Binding("a", "experiment", "interleaved experiment", show=False, id="experiment"),
-    Binding("C", "control", "take control, or give it up", show=False, id="control"),
+    Binding("C", "control", "take or release control", show=False, id="control"),
     Binding("D", "denied", "denied decisions", show=False, id="denied"),
     Binding("S", "settings", "settings", show=False, id="settings"),
-    Binding("f", "fault", "fault on purpose", show=False, id="inject_fault"),
+    Binding("f", "fault", "inject a fault", show=False, id="inject_fault"),
     Binding("space", "freeze", "freeze or continue", show=False, id="freeze"),
     Binding("left", "scrub(-1)", "earlier", show=False, id="earlier"),
     Binding("right", "scrub(1)", "later", show=False, id="later"),
     Binding("shift+left", "scrub(-10)", "much earlier", show=False, id="much_earlier"),
     Binding("shift+right", "scrub(10)", "much later", show=False, id="much_later"),
-    Binding("home,ctrl+home", "scrub_to_start", "the start of the sitting", show=False, id="start"),
+    Binding("home,ctrl+home", "scrub_to_start", "start of the history", show=False, id="start"),
     Binding("end,ctrl+end", "live", "the present", show=False, id="present"),
-    Binding("left_square_bracket", "choose(-1)", "the one before", show=False, id="one_before"),
-    Binding("right_square_bracket", "choose(1)", "the next one", show=False, id="next_one"),
+    Binding("left_square_bracket", "choose(-1)", "previous", show=False, id="one_before"),
+    Binding("right_square_bracket", "choose(1)", "next", show=False, id="next_one"),
     Binding("minus", "zoom_chart(1)", "more steps on the chart", show=False, id="more_steps"),
     Binding("plus,equals_sign", "zoom_chart(-1)", "fewer steps on the chart", show=False, id="fewer_steps"),
     Binding("question_mark", "help", "help", show=False, id="help"),
@@ -59,7 +59,7 @@ BINDINGS: Final = (
     Binding("ctrl+q,ctrl+c", "leave", "quit", show=False, priority=True),
     Binding("escape", "close_messages", "close messages", show=False, priority=True),
 )
-"""Those that act on every screen, each with the name that the setting `keys` has for it."""
+"""Bindings active on every screen. Each `id` is the action's name in the setting `keys`."""
 
 _KNOWN: Final = {key.value for key in Keys} | {f"f{number}" for number in range(1, 25)}
 _WITH: Final = re.compile(r"(ctrl\+|alt\+|shift\+)+")
@@ -85,10 +85,10 @@ def parse_keys(text: str) -> dict[str, str]:
         name, _, keys = (each.strip() for each in part.partition("="))
         if name not in names:
             nearest = get_close_matches(name, names, 3, 0.5)
-            hint = f"did you mean {' or '.join(nearest)}?" if nearest else f"there are {', '.join(names)}"
-            raise ConfigError(f"keys = {text!r}: no action is called {name!r}; {hint}")
+            hint = f"did you mean {' or '.join(nearest)}?" if nearest else f"valid actions: {', '.join(names)}"
+            raise ConfigError(f"keys = {text!r}: unknown action {name!r}; {hint}")
         if not keys:
-            raise ConfigError(f"keys = {text!r}: {name} has no key; want NAME=KEY, with blanks between several keys")
+            raise ConfigError(f"keys = {text!r}: {name} has no key; expected NAME=KEY, with spaces between keys")
         found[name] = ",".join(_key(key, text) for key in keys.split())
     taken = {key: name for name, keys in found.items() for key in keys.split(",")}
     if "D" in taken:  # stored settings may have it for something else, and must still open
@@ -100,7 +100,7 @@ def parse_keys(text: str) -> dict[str, str]:
             rival = taken[key] if taken[key] != name else other and (other.id or other.description)
             if rival:
                 raise ConfigError(
-                    f"keys = {text!r}: {shown(key)} would be the key of {name} and of {rival}; give one of them another"
+                    f"keys = {text!r}: {shown(key)} is bound to both {name} and {rival}; rebind one of them"
                 )
     return found
 
@@ -114,7 +114,7 @@ def keys_file() -> Path:
 
 
 def remembered_keys(file: Path | None) -> str:
-    """As the setting has them; empty where there are none. `own_keys` reports a file beyond the limit."""
+    """Return the saved value of the setting `keys`, or "". `own_keys` reports a file beyond the limit."""
     try:
         return _read_keys(file)
     except ConfigError:
@@ -131,7 +131,7 @@ def _read_keys(file: Path | None) -> str:
 
 
 def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
-    """Of whoever looks at a swarm that another may have started: what the environment says, else the file `config`,
+    """Return this user's key overrides, whoever started the swarm: from the environment, else the file `config`,
     else `keys_file`, else `otherwise`. Raises ConfigError."""
     text = os.environ.get(f"{ENVIRONMENT_PREFIX}KEYS")
     if text is None and config is not None:
@@ -149,18 +149,18 @@ def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
 
 
 def _key(key: str, text: str) -> str:
-    """As Textual names it: `question_mark` for `?`, `f9` for `F9`."""
+    """Return Textual's name for a key: `question_mark` for `?`, `f9` for `F9`."""
     if len(_WITH.sub("", key)) > 1:
         key = key.lower()
     (binding,) = Binding.make_bindings([Binding(key, "")])
     plain = _WITH.sub("", key)
     if len(plain) > 1 and plain not in _KNOWN and key_to_character(plain) is None:
-        raise ConfigError(f"keys = {text!r}: there is no key {key!r}; want a character, or such as f5, ctrl+k, pageup")
+        raise ConfigError(f"keys = {text!r}: unknown key {key!r}; expected a character or a name like f5 or ctrl+k")
     return binding.key
 
 
 def shown(key: str) -> str:
-    """As screens write it."""
+    """Format a key for display."""
     return format_key(key).replace("ctrl+", "^")
 
 
@@ -225,7 +225,7 @@ class KeyHints(MonitorBase):
             event.prevent_default()  # else the key would act on the row at once
             self._say(self.screen.lead_to_rows())
         elif bound is None:
-            self._say(f"{format_key(event.key)} does nothing here: ? has the keys of this screen")
+            self._say(f"{format_key(event.key)} does nothing here: ? lists the keys for this screen")
         elif event.key in FORMER and event.key not in self._told and bound.binding.action != FORMER[event.key][0]:
             self._told |= {event.key}
             self._say(FORMER[event.key][1])

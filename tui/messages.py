@@ -1,4 +1,4 @@
-"""What the monitor's workers tell the app. Each carries plain values and is never changed after it was made."""
+"""Messages from the monitor's workers to the app. Each carries plain values and is never modified."""
 
 from __future__ import annotations
 

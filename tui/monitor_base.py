@@ -1,4 +1,4 @@
-"""What the parts of the monitor's app share: the link to the swarm, what is shown now, and how a person is told."""
+"""State shared by the parts of the monitor's app: the swarm client, the current view and notifications."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class MonitorBase(App[bool]):
         self._answered_ns: int | None = None
         """When the last toggle key was answered."""
         self._was_in_control = False
-        """As of the last tick."""
+        """Whether this monitor was in control at the last tick."""
         self._note = ""
         self._note_until_ns = 0
         self.own_keys: dict[str, str] = {}
@@ -130,15 +130,15 @@ class MonitorBase(App[bool]):
     def on_not_back(self, message: NotBack) -> None:
         if message.sentence in self._untold:
             self._untold.remove(message.sentence)
-        self.notify(message.sentence, title="other toggles than before", severity="error", timeout=60, markup=False)
+        self.notify(message.sentence, title="toggles not restored", severity="error", timeout=60, markup=False)
 
     def _toggles_unknown(self) -> str:
         """Why the toggles on the screen may not be those that the keys before this one brought; empty if they are."""
         if self._asked:
-            return f"{self._asked[-1]} has no answer yet"
+            return f"no response to {self._asked[-1]} yet"
         since = self._live.snapshot.taken_ns
         if self._answered_ns is not None and since - self._answered_ns < NEWS_NS:
-            return "the swarm has not told yet what the last key brought"
+            return "the last toggle change is not confirmed yet"
         return ""
 
     def on_noted(self, message: Noted) -> None:

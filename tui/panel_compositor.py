@@ -1,4 +1,4 @@
-"""Writes the changed rows of panels to the terminal, past Textual's compositor where that has nothing to compose.
+"""Writes the changed rows of panels to the terminal, bypassing Textual's compositor where nothing overlaps.
 
 Textual (8.2.8) cuts every line with a change at the edges of all widgets, and works out those of each container behind
 it too. Of a panel that nothing lies over, the rows are what the terminal shows: they are written as they are.

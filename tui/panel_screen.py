@@ -35,8 +35,8 @@ class PanelScreen(Screen[None]):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab", "app.next_tab", "next pane", show=False, id="next_pane"),
         Binding("l", "go(1)", "next panel", show=False, id="next_panel"),
-        Binding("h", "go(-1)", "panel before", show=False, id="panel_before"),
-        Binding("Z", "zoom", "this panel alone, or all", show=False, id="zoom"),
+        Binding("h", "go(-1)", "previous panel", show=False, id="panel_before"),
+        Binding("Z", "zoom", "zoom the panel", show=False, id="zoom"),
         Binding("escape", "show_all", "all panels", show=False),
     ]
     MODE: ClassVar[str] = ""
@@ -107,10 +107,10 @@ class PanelScreen(Screen[None]):
         tables = [panel for panel in (self.focused, *self._in_reach()) if isinstance(panel, TablePanel)]
         table = next((panel for panel in tables if panel.table.rows), None)
         if table is None:
-            return "that key is for the rows of tables: there are none here yet"
+            return "that key acts on table rows, and there are none here yet"
         self.set_focus(table, scroll_visible=False)
         table.action_move(0)
-        return "a row is marked now: press the key again"
+        return "a row is now selected: press the key again"
 
     def action_zoom(self) -> None:
         """The panel with the focus over the whole screen, or all of them again."""

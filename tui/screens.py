@@ -67,7 +67,7 @@ class MonitorScreen(PanelScreen):
 
 class CompareScreen(PanelScreen):
     MODE = "compare"
-    BINDINGS: ClassVar = [Binding("enter", "app.accept_experiment", "accept what is certain", show=False)]
+    BINDINGS: ClassVar = [Binding("enter", "app.accept_experiment", "keep the faster setting", show=False)]
 
     def panels(self) -> Iterable[Widget]:
         yield Vertical(ExperimentPanel(), ResultsPanel(), id="experiments")

@@ -1,4 +1,4 @@
-"""What the monitor needs of a swarm: the client is handed in, so that tests drive the same screens with a fake."""
+"""The swarm client interface that the monitor uses. It is injected, so tests can drive the screens with a fake."""
 
 from __future__ import annotations
 

@@ -1,9 +1,8 @@
-"""What Textual (8.2.8) gets wrong: in option lists and dialogs, where quick keys and tiny windows lead, and when the
-terminal is gone; and the styles that it works out more often than a screen needs them, which took most of the time
-until a monitor was drawn.
+"""Workarounds for Textual (8.2.8): bugs in option lists and dialogs with fast typing or tiny windows, bugs when the
+terminal is gone, and redundant style computation, which dominated the monitor's start-up time.
 
-Textual makes such widgets too (the list of themes, the command palette), so that a subclass would not reach them all.
-What is mended through private methods is mended on known versions only.
+Textual creates such widgets itself (the theme list, the command palette), so a subclass would not cover them all.
+Private methods are patched on known versions only.
 """
 
 from __future__ import annotations

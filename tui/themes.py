@@ -1,4 +1,4 @@
-"""The monitor's own colours, those of a person's own, and which of all themes was chosen last."""
+"""Built-in and user-defined colour themes, and the saved choice of theme."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ FILES_MAX: Final = 500
 
 
 def own_themes(folder: Path) -> tuple[list[Theme], list[str]]:
-    """Those that a person has put into `folder`, a TOML file each, and what is wrong with the files left out."""
+    """Load the user's themes from the TOML files in `folder`. Return them with an error for each skipped file."""
     themes, problems = [], []
     files = sorted(folder.glob("*.toml"))
     if len(files) > FILES_MAX:
@@ -96,11 +96,11 @@ def _theme(name: str, values: dict[str, Any]) -> Theme:
         raise ValueError(f"dark = {dark!r} must be true or false")
     for colour, value in values.items():
         if colour not in COLOURS:
-            raise ValueError(f"there is no colour {colour!r}; there are {', '.join(COLOURS)}, and dark")
+            raise ValueError(f"unknown colour {colour!r}; expected {', '.join(COLOURS)} or dark")
         try:
             Color.parse(str(value))
         except ColorParseError:
-            raise ValueError(f"{colour} = {value!r} is no colour; want one such as '#4fc3b0'") from None
+            raise ValueError(f"{colour} = {value!r} is not a colour; expected a value like '#4fc3b0'") from None
     base = CALM if dark else LIGHT
     border = values.pop("border", base.variables["border"])
     return replace(base, name=name, **values, variables=base.variables | {"border": border})

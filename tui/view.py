@@ -117,7 +117,7 @@ class View:
     instrument: str = ""
     """Whose book is shown; empty while nothing is traded."""
     ladder: BookLadder | None = None
-    """As of the last answer; asked for only while a screen shows it."""
+    """The latest order book received; polled only while a screen shows it."""
     quotes: QuoteReading | None = None
     """What the ladder's best quotes say, with those before it."""
     ladder_note: str = ""
@@ -128,7 +128,7 @@ class View:
     chart_note: str = ""
     """Why there is none."""
     steps_a_column: int = 1
-    """Of the chart."""
+    """Market steps per column of the price chart."""
     profile: ProfileShown | None = None
     """The last profile snapshot of this sitting."""
     heat: SpanHeat | None = None

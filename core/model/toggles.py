@@ -93,7 +93,7 @@ TOGGLE_KEYS = (*ANY_FIELD_OF_KEY, "0", "9")
 
 @dataclass(frozen=True, slots=True)
 class OwnSwitch:
-    """A switch that the user's own strategy has, in its own words."""
+    """A switch defined by the user's strategy, with the strategy's labels for it."""
 
     key: str
     name: str
@@ -145,7 +145,7 @@ _SPOKEN = {
 
 
 def differences(toggles: Toggles, other: Toggles, switches: Sequence[OwnSwitch] = ()) -> list[str]:
-    """What `toggles` have that `other` have not, for a person who knows no key: `batching on`, `consensus Raft`."""
+    """Describe in words how `toggles` differ from `other`: `batching on`, `consensus Raft`."""
     found = []
     for key, name in ANY_FIELD_OF_KEY.items():
         if (value := getattr(toggles, name)) != getattr(other, name):
@@ -184,7 +184,7 @@ def pressed(toggles: Toggles, key: str) -> Toggles:
 
 
 def with_preset(toggles: Toggles, preset: Toggles) -> Toggles:
-    """`preset`, which leaves alone the DTW kernel and the switches of a strategy."""
+    """Apply `preset`, keeping the current DTW kernel and strategy switches."""
     kept = {name: getattr(toggles, name) for name in ("dtw_kernel", *SWITCH_OF_KEY.values())}
     return replace(preset, **kept)
 

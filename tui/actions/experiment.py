@@ -35,15 +35,15 @@ class ExperimentActions(MonitorBase):
         if self._experiments.running is not None:
             self._end_experiment()
         elif self._client.read_only:
-            self._say("nothing can be compared here: this monitor changes nothing")
+            self._say("cannot run an experiment: this monitor is read-only")
         elif self._profiling:
-            self._say("nothing is compared while a profile is taken: it slows the leader")
+            self._say("cannot run an experiment while profiling slows the leader")
         elif not self._live.started:
             self._say("nothing to compare: no cycle has run yet")
         elif self._live.is_experiment_elsewhere:
-            self._say("somebody else's experiment runs: nothing else is compared meanwhile")
+            self._say("another operator's experiment is running: wait for it to end")
         elif unknown := self._toggles_unknown():
-            self._say(f"nothing is compared yet: {unknown}; a again")
+            self._say(f"not started: {unknown}; press a again")
         elif not isinstance(self.screen, ExperimentDialog):
             live = self._live
             chosen = (key,) if key else _suggested(live.change)
@@ -55,7 +55,7 @@ class ExperimentActions(MonitorBase):
         if not keys:
             return
         if unknown := self._toggles_unknown():  # the palette lies over the dialog, and presses keys too
-            self._say(f"nothing is compared yet: {unknown}; a again")
+            self._say(f"not started: {unknown}; press a again")
             return
         started = self._experiments.start(self._live, keys, self._clock_ns())
         self._experiment_work = self._experiment(started)
@@ -73,7 +73,7 @@ class ExperimentActions(MonitorBase):
             try:
                 self._client.keep_experiment(to_dict(self._experiments.end(self._clock_ns())))
             except OSError as error:
-                reason = f"the result is not kept with the session: {error}"
+                reason = f"could not save the result in the session: {error}"
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
@@ -82,16 +82,16 @@ class ExperimentActions(MonitorBase):
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
             self._keep(faster)
         elif running is None:
-            self._say("no experiment runs: a starts one")
+            self._say("no experiment is running: press a to start one")
         elif running.experiment.finished:
             self._say("the experiment is over: the toggles are being set")
         elif len(running.experiment.design.cells) != 2:
-            self._say("several toggles are compared: let it end, or a stops it")
+            self._say("cannot accept early with several toggles: wait, or press a to stop")
         elif running.experiment.accept():
             kept = in_words(running.experiment.toggles_after, running.switches)
-            self._say(f"the experiment ends: the swarm goes on with {kept}")
+            self._say(f"ending the experiment: the swarm continues with {kept}")
         else:
-            self._say("nothing is certain yet")
+            self._say("no significant difference yet")
 
     @work(group="keys", exit_on_error=False)
     async def _keep(self, toggles: Toggles) -> None:
@@ -104,7 +104,7 @@ class ExperimentActions(MonitorBase):
     def _end_experiment(self) -> None:
         if self._experiment_work is not None:
             self._experiment_work.cancel()
-        self._say("the experiment ends: the toggles go back to what they were")
+        self._say("ending the experiment: restoring the previous toggles")
 
     def on_experiment_ended(self, message: ExperimentEnded) -> None:
         state = self._experiments.states()[-1]
@@ -114,7 +114,7 @@ class ExperimentActions(MonitorBase):
             text = "\n".join(map(_sentence, state.result.main_effects))
             if state.accepted is not None:
                 kept = in_words(state.accepted, own_switches(self._live.snapshot.nodes))
-                text += f"\nended early, as that was certain; the swarm goes on with {kept}"
+                text += f"\nended early with a significant result; the swarm continues with {kept}"
             self.notify(text, title=state.label, timeout=15, markup=False)
         self.tick()
 
@@ -137,7 +137,7 @@ class ExperimentActions(MonitorBase):
         _, pending = await asyncio.wait(ends, timeout=SETTLE_S) if ends else ((), ())
         untold, self._untold = self._untold, []
         if pending:
-            untold.append(f"the swarm has not gone back to the toggles that it had in {SETTLE_S:g} s: look at them")
+            untold.append(f"the previous toggles were not restored within {SETTLE_S:g} s: check them")
         return untold
 
 

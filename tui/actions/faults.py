@@ -1,4 +1,4 @@
-"""`f`: faults on purpose, from the dialog to the node."""
+"""`f`: opens the fault dialog and sends the chosen fault to the node."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ class FaultActions(MonitorBase):
     def action_fault(self) -> None:
         snapshot = self._live.snapshot
         if self._client.read_only or not snapshot.nodes:
-            why = "this monitor only looks on" if self._client.read_only else "no node is here"
-            self._say(f"{why}: no fault is injected")
+            why = "this monitor is read-only" if self._client.read_only else "no node is available"
+            self._say(f"cannot inject a fault: {why}")
             return
         faults = [caption for caption in snapshot.captions if caption.startswith("fault")]
         live = any(node.market is not None for node in snapshot.nodes)
@@ -47,5 +47,5 @@ class FaultActions(MonitorBase):
         self._say(message.sentence)
 
     def on_fault_failed(self, message: FaultFailed) -> None:
-        self.notify(message.reason, title="fault not switched", severity="error", timeout=10, markup=False)
+        self.notify(message.reason, title="fault injection failed", severity="error", timeout=10, markup=False)
         self.tick()

@@ -1,4 +1,4 @@
-"""What is asked of the swarm only while a screen shows it: traces of cycles, the venue's book, prices."""
+"""Polls the swarm for cycle traces, the venue's book and prices, but only while a screen shows them."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Asking(MonitorBase):
             self.tick()
 
     def _ask_for_chart(self, now_ns: int) -> None:
-        """As for the book, whose instrument it is; for a view of the past once, up to its step."""
+        """Poll the prices of the book's instrument. For a past view, request them once, up to that view's step."""
         wanted, shown = self._book.instrument, self._frozen
         steps, until = self.size.width * self._steps_a_column, None
         if shown is not None:
@@ -116,7 +116,7 @@ class Asking(MonitorBase):
             self._ask_anew()
             self.tick()
         else:
-            self._say("- and + are for the chart of the screen “orders”")
+            self._say("- and + zoom the chart on the “orders” screen")
 
     def _ask_anew(self) -> None:
         """For the prices of a view that stands still."""
@@ -147,5 +147,5 @@ class Asking(MonitorBase):
         elif isinstance(self.front, ProfileScreen):
             self._heat_of = NAMES[(NAMES.index(self._heat_of) + steps) % len(NAMES)]
         else:
-            self._say("[ and ] choose an instrument on the screen “orders”, and a span on “profile”")
+            self._say("[ and ] choose an instrument on the “orders” screen and a span on “profile”")
         self.tick()

@@ -1,4 +1,4 @@
-"""`e`: the profile snapshot, of the leader as it is or in A and in B."""
+"""`e`: takes a profile snapshot of the leader, under the current toggles or under both settings of an experiment."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ class ProfileActions(MonitorBase):
             self._say("nothing to profile: no cycle has run yet")
             return
         if not self._may_export:
-            self._say("no profile is taken from this page: its files would lie on the server")
+            self._say("cannot profile from a browser: the files would be on the server")
             return
         if self._profiling:
             self._say("already profiling: one at a time")
             return
         pair = self._pair()
         if pair is not None and self._experiments.running is not None:
-            self._say("nothing is profiled while an experiment runs: a stops it")
+            self._say("cannot profile during an experiment: press a to stop it")
             return
         if pair is not None and (unknown := self._toggles_unknown()):
-            self._say(f"nothing is profiled yet: {unknown}; e again")
+            self._say(f"not profiling: {unknown}; press e again")
             return
         self._profiling, self._pairing = True, pair is not None
         self._export_work = self._export(self.export_screenshot(title="tradetui", simplify=True), pair)
@@ -76,7 +76,7 @@ class ProfileActions(MonitorBase):
             for screen in self.screen_stack:
                 if isinstance(screen, ProfileScreen):
                     screen.show_tab("flame")
-        said = f"{message.folder}\n{INDEX_FILE} in it says what opens each file."
+        said = f"{message.folder}\n{INDEX_FILE} explains how to open each file."
         self.notify(said, title="profile snapshot written to", timeout=15, markup=False)
         self.tick()
 

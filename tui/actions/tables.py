@@ -17,16 +17,16 @@ class TableActions(MonitorBase):
     """What tables ask of the app."""
 
     def action_save_table(self) -> None:
-        """As `Y` does, where the keys of tables act."""
+        """Save the focused table as CSV, like the `Y` key."""
         focused = next(each for each in reversed(self.screen_stack) if not isinstance(each, CommandPalette)).focused
         if isinstance(focused, TablePanel):
             focused.action_save()
         else:
-            self._say("this panel is no table: l goes to the next one")
+            self._say("this panel is not a table: l goes to the next panel")
 
     def on_table_panel_saved(self, message: TablePanel.Saved) -> None:
         if not self._may_export:
-            self._say("no table is saved from this page: its file would lie on the server")
+            self._say("cannot save from a browser: the file would be on the server")
             return
         self._save_table(message)
 

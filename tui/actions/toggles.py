@@ -1,4 +1,4 @@
-"""Keys that change the running swarm: toggles and control. Each is sent, answered, and told."""
+"""Keys that change the running swarm: toggles and control. Sends each and shows the response."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ class ToggleActions(TradingActions):
 
     def action_press(self, key: str) -> None:
         if len(self._asked) >= KEYS_WAITING:
-            self._say(f"{key} was not sent: {KEYS_WAITING} keys are still waiting for an answer")
+            self._say(f"{key} ignored: {KEYS_WAITING} keys are still waiting for a response")
             return
         if self._pairing:
-            self._say(f"{key} was not sent: a profile is taken under two settings")
+            self._say(f"{key} ignored: an A/B profile is running")
             return
         if self._experiments.running is not None:
-            self._say(f"{key} was not sent: an experiment sets the toggles; a stops it")
+            self._say(f"{key} ignored: an experiment sets the toggles; press a to stop it")
             return
         if key in SWITCH_OF_KEY and all(key != each.key for each in own_switches(self._live.snapshot.nodes)):
-            self._say(f"{key} is for a switch of your own strategy; docs/strategy.md")
+            self._say(f"{key} is for a switch of your own strategy; see docs/strategy.md")
             return
         self._asked.append(key)
         self._send_key(key)
@@ -79,7 +79,7 @@ class ToggleActions(TradingActions):
         """Whoever loses control to another is told: the keys of this monitor are refused from then on."""
         mine = holder is not None and holder.operator == self._client.operator
         if self._was_in_control and holder is not None and not mine:
-            said = f"{holder} has taken control: toggles, experiments and faults are refused here until C takes it back"
+            said = f"{holder} has taken control: press C to take it back before using toggles, experiments or faults"
             self.notify(said, title="no longer in control", severity="warning", timeout=15, markup=False)
         self._was_in_control = mine
 

@@ -1,4 +1,4 @@
-"""`K` and `R`: the kill switch, and its end. Each acts when it is pressed twice."""
+"""`K` and `R`: halt and resume trading. Each key must be pressed twice."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tui.dialogs.confirm import YES, AgainScreen
 from tui.monitor_base import MonitorBase, said_of
 
 _SAID: Final = {
-    "halted": ("HALT?", "K", "no further order leaves, and open ones are cancelled"),
-    "reducing": ("REDUCE?", YES, "only orders that reduce a position leave"),
+    "halted": ("HALT?", "K", "stop sending orders and cancel open ones"),
+    "reducing": ("REDUCE?", YES, "send only orders that reduce a position"),
     "active": ("RESUME?", "R", "the swarm sends orders again"),
 }
 """By trading state: in large letters, the key, and what the second press does."""
@@ -29,7 +29,7 @@ class TradingActions(MonitorBase):
             if asking.state == state:
                 self.action_trading(state)
         elif self._client.read_only:
-            self._say("this monitor only looks on: it neither halts nor resumes trading")
+            self._say("this monitor is read-only: it cannot halt or resume trading")
         else:
             word, key, does = _SAID[state]
             key = self.own_keys.get(f"app.twice('{state}')", key)

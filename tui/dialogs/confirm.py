@@ -1,4 +1,4 @@
-"""What stands over everything after a key that must be pressed twice: what it does, in letters that nobody misses."""
+"""The prominent confirmation shown after the first press of a key that must be pressed twice."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class AgainScreen(ModalScreen[None]):
         self.state = state
         self._key = key
         self._page = Text("\n".join("  ".join(row) for row in zip(*(_LETTERS[c] for c in word), strict=True)))
-        self._page.append(f"\n\n{key} within {AGAIN_S:g} s: {does}\nany other key: nothing changes")
+        self._page.append(f"\n\n{key} within {AGAIN_S:g} s: {does}\nany other key: cancel")
 
     def compose(self) -> ComposeResult:
         with Vertical(classes=f"-{self.state}"):

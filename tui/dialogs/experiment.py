@@ -70,10 +70,10 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         projection = self._project(self._chosen)
         cells = len(design.cells)
         kind = "A/B" if cells == 2 else f"factorial, {cells} settings"
-        page.append(f"{kind}: blocks of {BLOCK_CYCLES} cycles there and back, ")
+        page.append(f"{kind}: blocks of {BLOCK_CYCLES} cycles, alternating, ")
         page.append(f"{REPLICATES_MIN} to {REPLICATES_MAX} times\n")
         if cells == 2 and goes_back(*design.cells):
-            return page.append("on already: the result says what that brings, from off to on")
+            return page.append("already on: the effect is reported from off to on")
         how = projection.assumption if len(design.keys) == 1 else "by Amdahl's law"
         return page.append(f"what-if: at most {projection.ratio:.2f}× ({how})")
 

@@ -1,4 +1,4 @@
-"""`f`: what a node is to do wrong, on purpose. First the node, then the fault."""
+"""`f`: the dialog for choosing a node and the fault to inject into it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAULTS: dict[str, tuple[str, str]] = {
     "s": (Fault.SLOW, f"send {SLOW_MS:g} ms late to other nodes"),
     "x": (Fault.SILENT, "stay silent: receive everything, send nothing"),
     "e": (Fault.EQUIVOCATING, "equivocate: vote both ways, in Byzantine rounds only"),
-    "l": (Fault.LYING, "lie: sign the opposite of what it judges"),
+    "l": (Fault.LYING, "lie: sign the opposite of its own verdict"),
     "o": (Fault.OVERLIMIT, "propose orders outside the limits while it leads"),
     "r": (Fault.NONE, "restore: end the fault"),
 }
@@ -78,7 +78,7 @@ class FaultDialog(ModalScreen[Ordered | None]):
             page.append(f" {key} ", "reverse" if self._node is not None else "dim")
             page.append(f"  {words}\n", "" if self._node is not None else "dim")
         page.append("\n")
-        page.append("\n".join(self._faults) or "no fault is on")
+        page.append("\n".join(self._faults) or "no active faults")
         return page
 
     def action_node(self, node: int) -> None:

@@ -67,7 +67,7 @@ def found_page(mode: str, words: str, groups: Groups = KEY_GROUPS) -> Group:
         if chosen:
             found.append((title, chosen))
     if not found:
-        return Group(Text(f"\nNothing here has “{words}” in it.", "dim"))
+        return Group(Text(f"\nNo matches for “{words}”.", "dim"))
     return Group(*_parts(found, wanted))
 
 

@@ -1,4 +1,4 @@
-"""`q`: the monitor owns nothing, so leaving is a question about the swarm."""
+"""`q`: the quit dialog, which asks whether the swarm should keep running."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class QuitDialog(ModalScreen[Answer]):
                 yield Static("The swarm was stopped: nothing trades any more.")
                 goes_on = "`tradetui attach` starts it again"
             elif self._owns_swarm:
-                yield Static("This command started the swarm. What becomes of it?")
+                yield Static("This command started the swarm. Keep it running?")
             else:
                 yield Static("This monitor is attached to a swarm that others may be using.")
             choices = [Option(f"{keep:<20}{goes_on}", "keep")]

@@ -73,7 +73,7 @@ class SettingsScreen(ModalScreen[str]):
     def _explain(self, error: ConfigError | OSError) -> str:
         """An error about the file can quote any value in it."""
         if self._withheld and isinstance(error, ConfigError):
-            return "S in a terminal on the server shows the cause"
+            return "press S in a terminal on the server to see the cause"
         return str(error)
 
     def compose(self) -> ComposeResult:
@@ -126,7 +126,7 @@ class SettingsScreen(ModalScreen[str]):
     def _edit(self) -> None:
         name = self._chosen()
         if name in self._withheld:
-            self._say(f"{name} is neither shown nor changed in a browser; use a terminal on the server")
+            self._say(f"{name} cannot be viewed or changed in a browser; use a terminal on the server")
         else:
             self._type(_shown(getattr(self._settings, name)))
 
@@ -194,7 +194,7 @@ class SettingsScreen(ModalScreen[str]):
             self._leave_the_value()
         elif self._changes and self._changes != self._warned_of:
             self._warned_of = self._changes
-            self._say("not written yet: ^s writes the changes, escape again drops them")
+            self._say("not written yet: ^s writes the changes, escape again discards them")
         else:
             self.dismiss("")
 
@@ -211,11 +211,11 @@ class SettingsScreen(ModalScreen[str]):
         except (ConfigError, OSError) as error:
             self._say(f"not written: {self._explain(error)}" if self._withheld else str(error))
             return
-        but = f", but for what the environment says otherwise: {', '.join(variables)}" if variables else ""
-        said = f"{', '.join(changes)} written; a swarm started with --config {self._path} runs under it{but}"
+        but = f", except where the environment overrides it: {', '.join(variables)}" if variables else ""
+        said = f"{', '.join(changes)} written; a swarm started with --config {self._path} uses it{but}"
         if "keys" in changes:
             self._bind(self._settings.keys)
-            bound = "your keys hold now, and in the monitors that you open later"
+            bound = "your keys apply now and in monitors that you open later"
             said = f"{said}; {bound}" if len(changes) > 1 else f"{bound}{but}"
         self.dismiss(said + self._alert_from_now_on(changes))
 
@@ -227,8 +227,8 @@ class SettingsScreen(ModalScreen[str]):
         try:
             write_changes(self._session_file, alerts)
         except (ConfigError, OSError) as error:
-            return f"; this swarm alerts as before: {error}"
-        return "; this swarm alerts so from now on"
+            return f"; this swarm keeps its previous alert settings: {error}"
+        return "; this swarm now uses the new alert settings"
 
 
 def _shown(value: object) -> str:

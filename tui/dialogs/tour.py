@@ -1,4 +1,4 @@
-"""What a person sees once, on the first start: the screen in one page. Any key closes it."""
+"""The one-page tour shown on the first start. Any key closes it."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 PAGE = (
-    ("Left", "where a cycle's time goes: the largest highlighted"),
-    ("Right", "how the nodes agree; the toggles, with what pressing gives"),
+    ("Left", "where a cycle's time goes; the largest span is highlighted"),
+    ("Right", "consensus, and each toggle's current and next value"),
     ("Above", "what needs your attention, and who is in control"),
-    ("Below", "settings that the figures were made under, and faults"),
+    ("Below", "settings and faults that affect the figures"),
     ("", ""),
     ("b … d", "switch one optimisation while the swarm trades"),
-    ("9 0", "all of them on, all off"),
-    ("a", "run an experiment: does a toggle help, and how sure is that?"),
+    ("9 0", "all optimisations on, all off"),
+    ("a", "run an experiment: measure whether a toggle helps"),
     ("1-6", "screens: monitor, compare, swarm, orders, profile, cycle"),
-    ("↓ enter", "choose a row; all there is to tell of it"),
+    ("↓ enter", "select a row and show its details"),
     ("f", "inject a fault into a node and watch the others cope"),
     ("K", "kill switch, pressed twice: no further order is sent"),
     ("?", "every span and key in plain words; ^p finds commands by name"),
-    ("q", "leave; trading continues unless you say otherwise"),
+    ("q", "quit; trading continues unless you stop the swarm"),
 )
 KEY_CELLS = 7
 

@@ -1,4 +1,4 @@
-"""Enter on a row: all that is known of it, on a page over the screen."""
+"""The details page that Enter opens for a table row."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ FOLLOW_S: Final = 1.0
 
 
 class DetailsPanel(Panel):
-    """As high as its page is long: what lies around it scrolls."""
+    """A panel as tall as its page; the enclosing container scrolls."""
 
     def __init__(self, page: Page, view: View) -> None:
         super().__init__()
@@ -157,4 +157,4 @@ def _event(view: View, width: int, key: str) -> list[Row]:
         if f"{event.time_ns} {event.source} {event.text}" == key:
             head = f"{clock(event.time_ns)}  {plain(event.source)}, {event.severity}"
             return [(Part(head, "muted"),), *fold((Part(plain(event.text)),), width, 0)]
-    return [(Part("It is too long ago.", "muted"),)]
+    return [(Part("This item is too old: its details are no longer kept.", "muted"),)]

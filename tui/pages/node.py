@@ -1,4 +1,4 @@
-"""A node in full: what it does, its place in the log, its links, and the latest lines of its log."""
+"""The details page of a node: activity, log position, links and latest events."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _node_rows(status: NodeStatus, uses: str, view: View, width: int) -> list[Ro
     events = [each for each in view.snapshot.events if _is_about(each, status.node)]
     if events:
         lines = event_rows(replace(view.snapshot, events=tuple(events)), width, EVENTS_SHOWN)
-        rows += [(), (Part("What it told, and what others told of it; the newest last", "muted"),), *lines]
+        rows += [(), (Part("Events from and about this node, newest last", "muted"),), *lines]
     return rows
 
 
@@ -73,7 +73,7 @@ def _is_about(event: EventRow, node: int) -> bool:
 
 def _doing(status: NodeStatus, uses: str, view: View) -> Row:
     if not status.reachable:
-        return (Part("It cannot be reached; this is what it told last.", "error"),)
+        return (Part("The node is unreachable; this is its last report.", "error"),)
     parts = [Part(plain(status.activity) or "starting", "strong")]
     if view.snapshot.leader == status.node:
         parts.append(Part(" and runs the trading cycle", "muted"))

@@ -1,4 +1,4 @@
-"""An order's way from the proposal to its last fill: each step with its time, and where and why it ended."""
+"""The details page of an order: each step from proposal to last fill with its time, and how the order ended."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ENDED: Final = {
     OrderState.REJECTED: ("rejected by the venue", "error"),
     OrderState.EXPIRED: ("expired", "warning"),
     OrderState.CANCELLED: ("cancelled", "warning"),
-    OrderState.UNKNOWN: ("in doubt: the venue gave no answer yet", "warning"),
+    OrderState.UNKNOWN: ("in doubt: no response from the venue yet", "warning"),
 }
 _HEAD_CELLS: Final = 30
 
@@ -74,7 +74,7 @@ def _way(history: OrderHistory, order: OrderRow, started_ns: int, nodes: int, wi
         for opinion in decision.opinions:
             yield from _step(0, f"  node {opinion.node}", _opinion(opinion, order.side), width)
         if len(decision.opinions) + 1 < nodes:
-            yield from _step(0, "", (Part("a quorum had answered: no other node was waited for", "muted"),), width)
+            yield from _step(0, "", (Part("quorum reached: did not wait for the other nodes", "muted"),), width)
     place = f"entry {history.index:,} of the log, epoch {history.epoch}"
     yield from _step(0, "agreed on", (Part(place),), width)
     if history.received_ns:
@@ -82,7 +82,7 @@ def _way(history: OrderHistory, order: OrderRow, started_ns: int, nodes: int, wi
         yield from _step(history.received_ns, "gateway", (Part(text, "muted"),), width)
     if history.sent_ns:
         took_ms = (history.answered_ns - history.sent_ns) / 1e6
-        said = f"the venue answered after {took_ms:.2f} ms" if history.answered_ns else "no answer yet"
+        said = f"the venue responded after {took_ms:.2f} ms" if history.answered_ns else "no response yet"
         yield from _step(history.sent_ns, "sent", (Part(f"{history.time_in_force}; {said}", "muted"),), width)
     for change in history.changes:
         yield from _step(change.time_ns, str(change.state), _change(change), width)
@@ -101,7 +101,7 @@ def _proposal(decision: Decision) -> Row:
     return (
         Part(f"by node {decision.proposer}, because of "),
         Part(plain(decision.agent), "strong"),
-        Part(f"; confidence {decision.confidence:.2f}, to hold {held} afterwards", "muted"),
+        Part(f"; confidence {decision.confidence:.2f}, target position {held}", "muted"),
     )
 
 
@@ -112,7 +112,7 @@ def _opinion(opinion: PeerOpinion, side: str) -> Row:
         return (Part(f"refused it, {plain(opinion.veto)}", "error"), Part(meaning, "muted"))
     if opinion.side == side:
         return (Part("agreed", "good"), Part(f", confidence {opinion.confidence:.2f}", "muted"))
-    return (Part("let it pass"), Part(f", though its own agents say {plain(opinion.side)}", "muted"))
+    return (Part("did not veto"), Part(f", though its own agents say {plain(opinion.side)}", "muted"))
 
 
 def _change(change: OrderChange) -> Row:

@@ -1,4 +1,4 @@
-"""A span in full: what it measures, how long it took lately, and which toggles save time in it."""
+"""The details page of a span: what it measures, its recent timings, and which toggles save time in it."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _meaning(name: str, width: int) -> list[Row]:
     inside = [child for child in NAMES if PARENT.get(child) == name]
     rows = fold((Part(f"{text[0].upper()}{text[1:]}."),), width)
     if inside and name != ROOT:
-        rows += fold((Part("Has in it ", "muted"), Part(", ".join(inside), "muted")), width)
+        rows += fold((Part("Contains ", "muted"), Part(", ".join(inside), "muted")), width)
     return [*rows, ()]
 
 
@@ -101,7 +101,7 @@ def _setting(table: SpanTable, name: str) -> Row | None:
 
 
 def _toggles(view: View, name: str, width: int) -> list[Row]:
-    """Those that save time in the span or in something nested in it, with what each was measured to bring."""
+    """Return rows for the toggles that speed up the span or its nested spans, each with its measured effect."""
     own = own_switches(view.snapshot.nodes)
     keys = _keys(view, name)
     if not keys:
@@ -152,6 +152,6 @@ def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
         return (Part(f"since the key was pressed a cycle takes {times}", "muted"),)
     limit = project(view, (key,)).ratio
     if limit <= 1.0:
-        return (Part("in use; what it brings was not measured yet", "muted"),)
+        return (Part("in use; effect not measured yet", "muted"),)
     most = f"; it could make a cycle {limit:.2f}× as fast at most" if isfinite(limit) else ""
     return (Part(f"not measured yet{most}", "muted"),)

@@ -1,4 +1,4 @@
-"""The lines around the panels: status, banner, captions, keys, and what stands in their place while starting."""
+"""The lines around the panels: status, banner, captions, keys, and the start-up progress display."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def trading_word(view: View) -> str:
     if view.snapshot.phase.startswith(("stopping", "stopped", "failed")):
         return view.snapshot.phase.partition(":")[0].partition(";")[0]
     if view.silent_s > STALE_AFTER_S:
-        return "no news"
+        return "no updates"
     if view.snapshot.trading != TradingState.ACTIVE:
         return view.snapshot.trading
     if view.snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):

@@ -66,7 +66,7 @@ class ExperimentPanel(Panel):
             foot += fold((Part(f"ended early: {state.failure}", "warning"),), width)
         elif state.accepted is not None:
             kept = words[state.cells.index(state.accepted)]
-            foot += fold((Part(f"ended early by enter: {kept} was certain, and stays", "strong"),), width)
+            foot += fold((Part(f"ended early by enter: keeping {kept}, which is faster", "strong"),), width)
         elif state.running:
             foot.append(_keys(state, words))
         out += found[0]
@@ -104,7 +104,7 @@ def _keep(setting: str) -> Row:
 _NOTHING_YET: tuple[Row, ...] = (
     (Part(" a ", "key", "app.experiment"), Part(" compare a toggle, on and off in turn", "plain", "app.experiment")),
     (Part("blocks of cycles A B B A, until the 95 % interval is tight", "muted"),),
-    (Part("or it says that it cannot tell", "muted"),),
+    (Part("otherwise the result is “cannot tell”", "muted"),),
 )
 
 
@@ -171,7 +171,7 @@ def _picture(ratio: PairedRatio, width: int) -> Row:
 
 def _slowest(result: Result) -> Row:
     if result.p99_ratio is None:
-        return (Part(f"p99: not before {P99_LOOKS[0]} replicates", "muted"),)
+        return (Part(f"p99: needs {P99_LOOKS[0]} replicates", "muted"),)
     first, second = result.p99_ms
     ratio = result.p99_ratio
     word, style = ("faster", "good") if ratio.low > 1.0 else ("as fast", "error")
@@ -211,7 +211,7 @@ class SpanRatiosPanel(TablePanel):
 
 
 def _cells(result: Result, height: int, own: Sequence[OwnSwitch]) -> list[Row]:
-    rows = [(Part("median cycle ms  the first setting, and what differs from it", "muted"),)]
+    rows = [(Part("median cycle ms  the first setting, then changes from it", "muted"),)]
     return rows + [
         (
             Part(f"{milliseconds(ms):>15}  "),
@@ -231,7 +231,7 @@ def _figure(shown: ShownRatio, name: str) -> float | None:
 
 
 def _first_figure(state: ExperimentState, name: str) -> float | None:
-    """Of the main effect, or the first of several."""
+    """Return the field `name` of the first contrast's ratio, or None without a result."""
     return None if state.result is None else float(getattr(state.result.contrasts[0].ratio, name))
 
 

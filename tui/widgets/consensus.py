@@ -97,7 +97,7 @@ def _rounds(view: View, width: int) -> Row:
     long = width >= 40
     latency = milliseconds(view.round_p50_ms) if view.round_p50_ms else "–"
     parts = [Part(rate(view.rounds_per_s)), Part(" rounds/s  ", "muted"), Part(latency)]
-    parts.append(Part(" ms a round" if long else " ms each", "muted"))
+    parts.append(Part(" ms/round" if long else " ms each", "muted"))
     if long and view.round_p99_ms:
         parts += [Part("  p99 ", "muted"), Part(milliseconds(view.round_p99_ms))]
     return tuple(parts)
@@ -109,9 +109,9 @@ def _proof(snapshot: SwarmSnapshot) -> Row:
     voting = len(voters(snapshot))
     needed = quorum(voting, Consensus.BFT) if voting else 0
     if mode == "raft":
-        text = "proof: the leader's word (nodes are trusted)"
+        text = "proof: leader's signature (nodes trusted)"
     elif mode == "auto":
-        text = f"proof: leader's word; critical: {needed} signatures"
+        text = f"proof: leader signs; critical: {needed} signatures"
     else:
         text = f"proof: {needed} signatures of {voting}"
     return (Part(text, "muted"),)
@@ -179,7 +179,7 @@ def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:
         for news in witness.news
         if news.node == node and news.age_s < HEARD_LATELY_S
     ]
-    return f" (node {min(ages)[1]} hears it)" if ages else ""
+    return f" (node {min(ages)[1]} reaches it)" if ages else ""
 
 
 def _outside(snapshot: SwarmSnapshot) -> Row:

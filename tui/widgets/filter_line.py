@@ -1,4 +1,4 @@
-"""`/`: the line in which a person types what the rows of a table must have in them."""
+"""`/`: the input line for filtering a table's rows."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ class FilterLine(Input):
         Binding("enter", "to_rows(0)", "into the table", show=False),
         Binding("down", "to_rows(1)", "into the table", show=False),
         Binding("up", "to_rows(-1)", "into the table", show=False),
-        Binding("escape", "drop", "without a filter", show=False),
+        Binding("escape", "drop", "clear the filter", show=False),
     ]
 
     def __init__(self) -> None:
-        super().__init__(placeholder="words that a row must have, !word must not · enter keeps · escape ends it")
+        super().__init__(placeholder="words to match, !word to exclude · enter applies · escape clears")
         self.cursor_blink = False
         self._panel: TablePanel | None = None
 

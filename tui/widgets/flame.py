@@ -29,14 +29,14 @@ class FlamePanel(Panel):
         if profile is None:
             return "Flame view"
         work_s, sampled_s = _at_work(profile.flame).total_us / 1e6, profile.flame.total_us / 1e6
-        return f"Flame view of {profile.title}: {work_s:.1f} s at work of {sampled_s:.1f} s, width is time"
+        return f"Flame view of {profile.title}: {work_s:.1f} s busy of {sampled_s:.1f} s, width is time"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         profile = view.profile
         if profile is None:
             return [
                 (Part(" e ", "key", "app.export"), Part(" samples the leader's loop and shows it here", "muted")),
-                (Part("it slows the leader meanwhile; those cycles are in no statistic", "muted"),),
+                (Part("profiling slows the leader; statistics exclude those cycles", "muted"),),
             ]
         return [tuple(line) for line in _lines(_cut(_at_work(profile.flame)), width, height)]
 
@@ -124,7 +124,7 @@ class FunctionsPanel(TablePanel):
         super().draw(view)
 
     def heading(self, view: View) -> str:
-        return "By function, self time a decision under the profiler, µs"
+        return "By function, self time per decision under the profiler, µs"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         pair = view.profile.pair if view.profile is not None else None

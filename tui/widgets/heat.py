@@ -1,4 +1,4 @@
-"""A heat map over time: one span's latency, a column a second, a row a range of times, darker for more cycles."""
+"""A heat map of one span's latency, one column per second, one row per latency range, darker for more cycles."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, row_of
 
 SHADES = " ░▒▓█"
-"""Of the cycles of one second: none, up to a tenth, a quarter, a half, more. Told apart without colour."""
+"""Shades for the share of one second's cycles: none, up to 10 %, 25 %, 50 %, more. Readable without colour."""
 _SHARES = np.array([0.0, 0.1, 0.25, 0.5])
 LABEL_CELLS = 9
 
@@ -30,7 +30,7 @@ class HeatPanel(Panel):
         heat = view.heat
         seconds = max(0, width - LABEL_CELLS)
         if heat is None or not heat.counts[-seconds:].any():
-            return [keys, (Part("no cycle of it yet", "muted"),)]
+            return [keys, (Part("this span has not run yet", "muted"),)]
         lines = heat_lines(heat, seconds, max(1, height - 2))
         room = LABEL_CELLS - 1
         out: list[Row] = [(Part(f"{label:>{room}} ", "muted"), Part(cells, "time")) for label, cells in lines]

@@ -25,7 +25,7 @@ def reasons(orders: Iterable[OrderRow]) -> Counter[str]:
 
 
 class LifeCyclePanel(Panel):
-    """Of the latest orders the count in each state, and why some were refused."""
+    """Shows how many of the latest orders are in each state, and the reasons for refusals."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("enter", "app.denied", "denied decisions", show=False)]
     TICKS_A_DRAW = 5

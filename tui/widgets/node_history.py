@@ -1,4 +1,4 @@
-"""What each node did in the last minutes: messages a second, and how far it was behind the leader."""
+"""What each node did in the last minutes: messages per second, and how far it was behind the leader."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class NodeHistoryPanel(Panel):
     TICKS_A_DRAW = 5
 
     def heading(self, view: View) -> str:
-        return "The last minutes: consensus messages a second, and entries behind the leader"
+        return "Recent history: consensus messages per second, and entries behind the leader"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         nodes = [node.node for node in view.snapshot.nodes]

@@ -101,7 +101,7 @@ class _Frame(NamedTuple):
     """What does not change from row to row."""
 
     outer: Size
-    """Of the panel; a frame for another size is out of date."""
+    """The panel's outer size; a frame built for another size is stale."""
     content: Region
     """Within the panel."""
     left: Strip

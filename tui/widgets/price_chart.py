@@ -16,7 +16,7 @@ from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, row_of
 
 _DOTS: Final = np.array([[0x01, 0x08], [0x02, 0x10], [0x04, 0x20], [0x40, 0x80]], np.int64)
-"""Of a braille character, by row and column: together they are its place behind U+2800."""
+"""The bit of each braille dot, by row and column. Their sum is the character's offset from U+2800."""
 _STYLES: Final = ("plain", "muted", "own", "good", "loss")
 _DAY_NS: Final = 86_400_000_000_000
 Labels = dict[int, Part]
@@ -173,7 +173,7 @@ def _last(window: Window, places: int) -> tuple[Part, ...]:
 
 def _position(held: PositionRow | None, places: int) -> tuple[Part, ...]:
     if held is None or not held.quantity:
-        return (Part("nothing held", "muted"),)
+        return (Part("no position", "muted"),)
     style = "good" if held.unrealised > 0.0 else "loss" if held.unrealised < 0.0 else "muted"
     text = f"{quantity(held.quantity)} at ┄ {held.average_price:,.{places}f}  "
     return Part(text, "muted"), Part(money(held.unrealised), style)
@@ -186,7 +186,7 @@ def _axis(window: Window, width: int) -> Row:
     first, last = (_time(int(at), apart_ns, int(times[-1] - times[0])) for at in (times[0], times[-1]))
     count = window.steps_a_column
     keys = (Part(" - ", "key", "app.zoom_chart(1)"), Part(" + ", "key", "app.zoom_chart(-1)"))
-    text = f"  {count} steps a column" if count > 1 else "  a step a column"
+    text = f"  {count} steps per column" if count > 1 else "  1 step per column"
     return row_of((Part(f"{first} to {last}  ", "muted"), *keys, Part(text, "muted")), (), width)
 
 

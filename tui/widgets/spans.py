@@ -39,7 +39,7 @@ _STRATEGY = frozenset(INDEX[name] for name in family("strategy_execution"))
 
 
 HIDDEN_SHARE = 0.01
-"""Of the cycle. Spans with less own time can be hidden."""
+"""Spans whose own time is below this share of the cycle can be hidden."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def all_spans(table: SpanTable) -> list[ShownSpan]:
 
 
 def shown_spans(table: SpanTable, rows: int) -> list[ShownSpan]:
-    """As many spans as `rows` allow, in the order of the cycle, `untimed` last and always there."""
+    """Return as many spans as fit in `rows`, in cycle order. `untimed` is always included, last."""
     spans = table.rows
     own = _own_rows(spans, rows - _ALWAYS)
     families = _families(rows - len(own))
@@ -174,7 +174,7 @@ class SpansPanel(TablePanel):
         )
 
     def all_rows(self) -> Sequence[ShownSpan]:
-        """Those that are folded away too."""
+        """Return all rows, including folded spans."""
         return self.table.rows if self.table.is_arranged or self._view is None else all_spans(self._view.table)
 
     @property
@@ -262,7 +262,7 @@ def _span_row(span: ShownSpan, columns: _Columns, scale_ms: float, cycles: int, 
     if row.depth == 0:
         return tuple(parts)
     if row.background_ms > 0.0 and row.inclusive_ms == 0.0:
-        parts.append(Part(f"{milliseconds(row.background_ms / cycles)} ms behind", "muted"))
+        parts.append(Part(f"{milliseconds(row.background_ms / cycles)} ms async", "muted"))
     else:
         parts += bar(span.exclusive_ms / cycles, row.p50_ms, row.p99_ms, scale_ms, columns.bar, largest)
     return tuple(parts)

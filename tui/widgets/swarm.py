@@ -144,7 +144,7 @@ def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int,
         return (Part(text, "muted"),)
     if leader.mode is Mode.BFT:
         # Told with beats, which come about once a second: what was written since is not missing, so there is no bar.
-        return (Part(text, "muted"), Part(f"  at {matched:,} by its last beat", "muted"))
+        return (Part(text, "muted"), Part(f"  at {matched:,} (last heartbeat)", "muted"))
     label = f"  matched {matched:,} "
     room = width - bar_from
     bar = log_bar(matched, matched, last, room) if room >= 6 else []
@@ -227,7 +227,7 @@ class FaultsPanel(TablePanel):
                 out.append(Part(f"× node {node.node} is unreachable", "error"))
             for each in node.accusations:
                 word = "proof" if each.proven else "suspicion"
-                text = f"{word} of node {node.node} against node {each.culprit}: {plain(each.reason)} ({each.count}×)"
+                text = f"{word} from node {node.node} against node {each.culprit}: {plain(each.reason)} ({each.count}×)"
                 out.append(Part(text, "error" if each.proven else "warning"))
             for peer, index in node.disagreements:
                 out.append(Part(f"× node {node.node} and {peer} differ after entry {index:,}", "error"))

@@ -1,4 +1,4 @@
-"""What a person does with the rows of a table: a cursor that stays on its row, another order, a filter.
+"""The state of a table: a cursor that follows its row, the sort order and the filter.
 
 Knows nothing of the screen; `tui.widgets.table_panel` gives it keys and the mouse.
 """
@@ -27,7 +27,7 @@ class RowKey(NamedTuple):
 class Column(NamedTuple, Generic[Item]):
     name: str
     value: Callable[[Item], Value]
-    """As sorted, copied and saved: a number stays one. None where there is none."""
+    """Returns the raw value used to sort, copy and save: numbers stay numbers, and a missing value is None."""
     letters_min: int = 1
     """A shorter word of a filter is not looked for here: a random id would have it by chance."""
 
@@ -94,8 +94,8 @@ class Table(Generic[Item]):
     def show(
         self, items: Sequence[Item], line: int, room: int, lines_of: Callable[[Item], int] = lambda item: 1
     ) -> Sequence[Item]:
-        """Those of `items` that are to be drawn from line `line` of the panel on, in `room` lines; with a cursor, the
-        part where it stands. `lines_of` says how many lines an item takes."""
+        """Return the items that fit in `room` lines starting at panel line `line`, scrolled to the cursor if there
+        is one. `lines_of` says how many lines an item takes."""
         items = self._with_chosen(items)
         self._count = len(items)
         self.rows = rows = self._sorted(self._filtered(items))

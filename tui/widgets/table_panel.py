@@ -21,21 +21,21 @@ class TablePanel(Panel):
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("down,j", "move(1)", "next row", show=False, id="next_row"),
-        Binding("up,k", "move(-1)", "row before", show=False, id="row_before"),
+        Binding("up,k", "move(-1)", "previous row", show=False, id="row_before"),
         Binding("pagedown", "page(1)", "a page down", show=False, id="page_down"),
         Binding("pageup", "page(-1)", "a page up", show=False, id="page_up"),
         Binding("home", "edge(-1)", "first row", show=False, id="first_row"),
         Binding("end", "edge(1)", "last row", show=False, id="last_row"),
         Binding("enter", "open", "details of the row", show=False, id="details"),
         Binding("greater_than_sign", "sort_next(1)", "sort by the next column", show=False, id="sort_next"),
-        Binding("less_than_sign", "sort_next(-1)", "sort by the column before", show=False, id="sort_before"),
-        Binding("r", "turn", "the other way round", show=False, id="turn_order"),
+        Binding("less_than_sign", "sort_next(-1)", "sort by the previous column", show=False, id="sort_before"),
+        Binding("r", "turn", "reverse the order", show=False, id="turn_order"),
         # before others: what is typed right behind it belongs to the filter
         Binding("slash", "screen.search", "filter", show=False, priority=True, id="filter"),
         Binding("full_stop", "hide_small", "hide spans under 1 %", show=False, id="hide_small"),
         Binding("y", "copy_row", "copy the row", show=False, id="copy_row"),
         Binding("Y", "save", "save the table", show=False, id="save_table"),
-        Binding("escape", "leave", "without filter and cursor", show=False),
+        Binding("escape", "leave", "clear filter and selection", show=False),
     ]
 
     class Opened(Message):
@@ -166,11 +166,11 @@ class TablePanel(Panel):
         if self.table.cursor is not None:
             self.action_edge(-1)
         by = self.table.sorted_by
-        self._say(f"sorted by {by}" if by else "in the table's own order: > sorts by the next column")
+        self._say(f"sorted by {by}" if by else "default order: > sorts by the next column")
 
     def action_hide_small(self) -> None:
         if self.table.is_small is None:
-            self._say("here is nothing to hide: only spans have a share of the cycle")
+            self._say("nothing to hide here: this key only hides small spans")
             return
         self.table.hides_small = not self.table.hides_small
         self.draw_again()
@@ -185,11 +185,11 @@ class TablePanel(Panel):
     def action_copy_row(self) -> None:
         row = self.table.chosen()
         if row is None:
-            self._say("no row is chosen: ↓ chooses one")
+            self._say("no row is selected: press ↓ to select one")
             return
         cells = [as_cell(value) for value in self.table.values(row)]
         self.app.copy_to_clipboard("\t".join(cells))
-        self._say(f"copied, if your terminal lets programs copy: {' '.join(filter(None, cells))}")
+        self._say(f"copied, if your terminal supports it: {' '.join(filter(None, cells))}")
 
     def action_save(self) -> None:
         table, rows = self.table, self.all_rows()

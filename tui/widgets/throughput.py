@@ -25,7 +25,7 @@ class ThroughputPanel(Panel):
         speeds = sparkline([float(second.cycles) for second in view.seconds], room, tall)
         times = sparkline([second.cycle_ms for second in view.seconds], room, tall)
         cycle = view.table.root
-        unit = (" cycles/s", " ms a cycle") if width >= 40 else (" cycles/s", " ms/cycle")
+        unit = (" cycles/s", " ms per cycle") if width >= 40 else (" cycles/s", " ms/cycle")
         out: list[Row] = []
         for figure, name, lines, style in (
             (rate(view.cycles_per_s), unit[0], speeds, "rate"),
@@ -67,7 +67,7 @@ def _totals(view: View, width: int) -> Row:
 def _counts(view: View) -> Row:
     return (
         Part(f"{view.decisions_per_cycle:>5.1f}"),
-        Part(" decisions a cycle  ", "muted"),
+        Part(" decisions/cycle  ", "muted"),
         Part(f"{view.orders_per_cycle:.1f}"),
-        Part(" orders a cycle", "muted"),
+        Part(" orders/cycle", "muted"),
     )

@@ -177,7 +177,7 @@ def effect_rows(change: Change | None, width: int, own: Sequence[OwnSwitch] = ()
         return [head, tuple(parts)]
     if not change.is_sure:
         told = f"{found.ratio:.2f}× {interval}" if width >= 40 else f"{found.ratio:.2f}×"
-        return [head, (Part(f"{told}, perhaps the machine", "muted"),)]
+        return [head, (Part(f"{told}, may be machine noise", "muted"),)]
     word = "faster" if found.verdict == "faster" else "as fast"
     parts = [Part(f"{found.ratio:.2f}× {word}", _STYLE[found.verdict]), Part(f" {interval}", "plain")]
     if width >= 40:

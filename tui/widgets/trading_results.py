@@ -1,4 +1,4 @@
-"""What trading has come to: drawdown, fees, turnover and how many trades won, as rows of the profit panel."""
+"""Trading results: drawdown, fees, turnover and how many trades won, as rows of the profit panel."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tui.widgets.panel import Part, Row
 
 
 def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
-    """As many figures on a row as fit `width` cells; none before anything was heard."""
+    """Return the results with as many figures per row as fit in `width` cells; no rows until results arrive."""
     found = snapshot.results
     if found is None:
         return []
