@@ -24,11 +24,11 @@ def test_keys_of_ones_own_are_parsed_and_none_has_two_meanings(tmp_path, monkeyp
     assert parse_keys("filter=?,help=/") == {"filter": "question_mark", "help": "slash"}, "two may change places"
     assert parse_keys("help=D") == {"help": "D", "denied": "ctrl+d"}
     for text, said in (
-        ("fault=F", "no action is called 'fault'; did you mean halt or inject_fault"),
+        ("fault=F", "unknown action 'fault'; did you mean halt or inject_fault"),
         ("help=", "help has no key"),
-        ("help=F99", "there is no key 'f99'"),
-        ("help=b", "b would be the key of help and of batching"),
-        ("help=G,leave=G", "G would be the key of"),
+        ("help=F99", "unknown key 'f99'"),
+        ("help=b", "b is bound to both help and batching"),
+        ("help=G,leave=G", "G is bound to both"),
     ):
         with pytest.raises(ConfigError, match=said):
             parse_keys(text)
@@ -82,9 +82,9 @@ def test_a_key_that_moved_or_does_nothing_says_so():
         await pilot.press("i")
         assert "i does nothing here" in await settle(app, pilot)
         await pilot.press("minus")
-        assert "are for the chart of the screen “orders”" in await settle(app, pilot)
+        assert "zoom the chart on the “orders” screen" in await settle(app, pilot)
         await pilot.press("left_square_bracket")
-        assert "on the screen “orders”, and a span on “profile”" in await settle(app, pilot)
+        assert "on the “orders” screen and a span on “profile”" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 
@@ -92,13 +92,13 @@ def test_a_key_that_moved_or_does_nothing_says_so():
 def test_a_key_of_tables_leads_to_a_row_where_none_is_chosen():
     async def body(app, client, pilot):
         await pilot.press("enter")
-        assert "a row is marked now: press the key again" in await settle(app, pilot)
+        assert "a row is now selected: press the key again" in await settle(app, pilot)
         panel = app.screen.focused
         assert panel.table.cursor.name == "trading_cycle_total"
         await pilot.press("escape", "l", "l", "l")
         assert not isinstance(app.screen.focused, TablePanel)
         await pilot.press("Y")
-        assert "a row is marked now: press the key again" in await settle(app, pilot)
+        assert "a row is now selected: press the key again" in await settle(app, pilot)
         assert app.screen.focused is panel
 
     drive(SIZES[1], body)
@@ -151,6 +151,6 @@ def test_a_monitor_that_looks_on_says_why_it_injects_no_fault():
     async def body(app, client, pilot):
         client.read_only = True
         await pilot.press("f")
-        assert "only looks on" in await settle(app, pilot)
+        assert "this monitor is read-only: it cannot" in await settle(app, pilot)
 
     drive(SIZES[0], body)

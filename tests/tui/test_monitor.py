@@ -14,7 +14,7 @@ from textual.widget import Widget
 
 from core.model.records import Accusation, EventRow, Severity, StrategyStatus, VenueState
 from core.model.spans import NAMES
-from core.model.toggles import FIELD_OF_KEY, OPTIMISED, SWITCH_OF_KEY, TOGGLE_KEYS, OwnSwitch, pressed
+from core.model.toggles import FIELD_OF_KEY, OPTIMISED, SWITCH_OF_KEY, TOGGLE_KEYS, DtwKernel, OwnSwitch, pressed
 from tests.support.tui import fixtures
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, monitor, screen_text, settle
@@ -46,7 +46,7 @@ def test_every_toggle_key_reaches_the_swarm_and_shows_its_new_value(size):
             assert "asked…" not in text
             client.session.advance(3)
         assert client.pressed == list(KEYS)
-        assert client.session.toggles == OPTIMISED or client.session.toggles.batching
+        assert client.session.toggles == replace(OPTIMISED, dtw_kernel=DtwKernel.TOPK)
 
     drive(size, body)
 
@@ -365,7 +365,7 @@ def test_the_kill_switch_acts_when_pressed_twice_and_stays_unmissable_until_trad
         calm = await settle(app, pilot)
         await pilot.press("K")
         await pilot.pause()
-        assert "K again within 5 s: no further order leaves" in screen_text(app)
+        assert "K again within 5 s: stop sending orders" in screen_text(app)
         await pilot.press("b")
         assert client.session.trading == "active"
         assert client.pressed == [], "any other key only closes it"
@@ -423,7 +423,7 @@ def test_different_states_are_an_alarm_that_names_the_odd_node():
 def test_gossip_tells_of_a_node_that_the_monitor_cannot_reach():
     async def body(app, client, pilot):
         client.session.unreachable = {1}
-        assert "unreachable (node 0 hears it)" in await settle(app, pilot)
+        assert "unreachable (node 0 sees it)" in await settle(app, pilot)
 
     drive(SIZES[2], body)
 
@@ -466,7 +466,7 @@ def test_a_swarm_that_was_stopped_is_not_said_to_trade():
             assert "gateway is away" not in text
             client.fixed = replace(client.fixed, phase="")
             app._clock_ns = lambda: client.session.now_ns + 7_000_000_000
-            assert (await settle(app, pilot)).split("\n")[0].rstrip().endswith("no news"), "one of another machine"
+            assert (await settle(app, pilot)).split("\n")[0].rstrip().endswith("no updates"), "one of another machine"
 
     asyncio.run(session())
 
@@ -563,7 +563,7 @@ def test_a_monitor_that_only_looks_on_writes_no_file_of_settings():
     async def body(app, client, pilot):
         client.read_only = True
         await pilot.press("S")
-        assert "no settings are written here" in await settle(app, pilot)
+        assert "cannot edit settings" in await settle(app, pilot)
         assert not isinstance(app.screen, SettingsScreen)
 
     drive(SIZES[0], body)
@@ -579,7 +579,7 @@ def test_a_page_that_only_looks_on_writes_no_profile_on_the_server(web, read_onl
         client.read_only = read_only
         await pilot.press("e")
         text = await settle(app, pilot)
-        assert ("no profile is taken from this page" in text) == (web and read_only)
+        assert ("cannot profile from a browser" in text) == (web and read_only)
         assert bool(client.exports) != (web and read_only)
         assert (" e " in text.split("\n")[-1]) != (web and read_only)
 

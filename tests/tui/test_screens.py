@@ -80,7 +80,7 @@ def test_what_a_byzantine_leader_knows_of_its_peers_is_old_and_is_not_drawn_as_m
             await pilot.press(KEY_OF_SCREEN["swarm"])
             return (await settle(app, pilot)).split("\n")
 
-    rows = [line for line in asyncio.run(swarm(BASELINE)) if "by its last beat" in line]
+    rows = [line for line in asyncio.run(swarm(BASELINE)) if "(last heartbeat)" in line]
     assert len(rows) == 3
     assert not any("█" in row or "·" in row for row in rows)
     rows = [line for line in asyncio.run(swarm(replace(BASELINE, consensus=Consensus.RAFT))) if " matched " in line]
@@ -227,7 +227,7 @@ def test_enter_ends_an_experiment_with_what_is_certain_and_the_better_setting_st
             await pilot.press("a", "b", "enter")
             await pilot.pause()
             await pilot.press("enter")
-            assert "nothing is certain yet" in await settle(app, pilot)
+            assert "no significant difference yet" in await settle(app, pilot)
             deadline = time.monotonic() + 60
             while app._experiments.running.experiment.certain is None:
                 assert time.monotonic() < deadline
@@ -239,7 +239,7 @@ def test_enter_ends_an_experiment_with_what_is_certain_and_the_better_setting_st
                 client.session.advance(1)
                 await pilot.pause(0.02)
             text = await settle(app, pilot)
-            assert "ended early by enter: on was certain, and stays" in " ".join(first_panel(text).split())
+            assert "ended early by enter: keeping on, which is faster" in " ".join(first_panel(text).split())
             assert client.session.toggles == pressed(BASELINE, "b")
             (kept,) = client.kept
             assert (kept["failure"], kept["accepted"]["batching"]) == ("", True)
@@ -569,9 +569,9 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             await pilot.press("e")
             assert "profiling 4 s" in await settle(app, pilot)
             await pilot.press("s")
-            assert "s was not sent: a profile is taken" in await settle(app, pilot)
+            assert "s ignored: an A/B profile is running" in await settle(app, pilot)
             await pilot.press("a")
-            assert "nothing is compared while" in await settle(app, pilot)
+            assert "cannot run an experiment while" in await settle(app, pilot)
             assert client.pressed == []
             client.export_gate.set()
             while "_transmit quic.py:260" not in await settle(app, pilot):
@@ -676,7 +676,7 @@ def test_somebody_elses_experiment_is_told_and_measured_by_nobody_else():
             assert "experiment…" in text.split("\n")[0]
             assert "so far" not in text
             await pilot.press("a")
-            assert "somebody else's experiment runs" in await settle(app, pilot)
+            assert "another operator's experiment is running" in await settle(app, pilot)
             client.session.advance(60)
             assert "sets the toggles" not in await settle(app, pilot)
 

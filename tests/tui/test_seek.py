@@ -84,7 +84,7 @@ def test_the_arrows_step_from_the_frozen_picture():
 def test_looking_back_says_where_it_ends_and_what_goes_further():
     async def body(app, client, pilot):
         await pilot.press("home")
-        assert "this monitor opened here" in await settle(app, pilot)
+        assert "start of this monitor's history" in await settle(app, pilot)
         await pilot.press("left", "left")
         assert (await settle(app, pilot)).count("tradetui replay 20251115-143000") == 1
 
@@ -111,7 +111,7 @@ def test_a_replay_has_the_experiments_of_its_session(tmp_path, monkeypatch):
 def test_a_picture_of_the_past_does_not_wait_for_a_trace():
     history = ViewHistory()
     history.add(ViewBuilder().build(FakeSession(cycles=5).snapshot(), START_NS))
-    assert history.at(0).trace_note == "shown of the present only"
+    assert history.at(0).trace_note == "not available for past views"
 
 
 def test_the_older_part_of_a_long_sitting_is_thinned_evenly(monkeypatch):

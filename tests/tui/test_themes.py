@@ -77,7 +77,7 @@ def test_a_theme_of_ones_own_can_be_chosen_and_a_wrong_one_says_why(tmp_path: Pa
     (sand,) = themes
     assert (sand.accent, sand.background, sand.variables["border"]) == ("#2aa198", LIGHT.background, "#93a1a1")
     assert len(problems) == 4
-    for words in ("no colour 'accnt'", "'sea' is no colour", "worst.toml: ", "must be true or false"):
+    for words in ("unknown colour 'accnt'", "'sea' is not a colour", "worst.toml: ", "must be true or false"):
         assert any(words in problem for problem in problems)
 
     async def chosen() -> str:
@@ -88,7 +88,7 @@ def test_a_theme_of_ones_own_can_be_chosen_and_a_wrong_one_says_why(tmp_path: Pa
             await settle(app, pilot)
             return text
 
-    assert "a theme was left out" in asyncio.run(chosen())
+    assert "theme not loaded" in asyncio.run(chosen())
     assert monitor(tmp_path / "theme").theme == "sand"
 
 

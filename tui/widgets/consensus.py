@@ -179,7 +179,7 @@ def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:
         for news in witness.news
         if news.node == node and news.age_s < HEARD_LATELY_S
     ]
-    return f" (node {min(ages)[1]} reaches it)" if ages else ""
+    return f" (node {min(ages)[1]} sees it)" if ages else ""
 
 
 def _outside(snapshot: SwarmSnapshot) -> Row:

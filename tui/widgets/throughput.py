@@ -25,7 +25,7 @@ class ThroughputPanel(Panel):
         speeds = sparkline([float(second.cycles) for second in view.seconds], room, tall)
         times = sparkline([second.cycle_ms for second in view.seconds], room, tall)
         cycle = view.table.root
-        unit = (" cycles/s", " ms per cycle") if width >= 40 else (" cycles/s", " ms/cycle")
+        unit = (" cycles/s", " ms/cycle")
         out: list[Row] = []
         for figure, name, lines, style in (
             (rate(view.cycles_per_s), unit[0], speeds, "rate"),

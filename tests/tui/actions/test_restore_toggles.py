@@ -135,7 +135,7 @@ def test_who_leaves_waits_no_longer_than_is_sensible(monkeypatch):
             client.answer = "no node leads at present"
             app.exit(False)
         (sentence,) = await app.settle()
-        assert "has not gone back to the toggles" in sentence
+        assert "the previous toggles were not restored" in sentence
 
     asyncio.run(session())
 
@@ -150,8 +150,8 @@ def test_an_experiment_that_cannot_put_the_toggles_back_says_so_on_the_screen(im
             await pilot.press("a")
             while app._experiments.running is not None:
                 await pilot.pause(0.02)
-            assert "other toggles than before" in await settle(app, pilot)
-            (told,) = (each.message for each in app._notifications if each.title == "other toggles than before")
+            assert "toggles not restored" in await settle(app, pilot)
+            (told,) = (each.message for each in app._notifications if each.title == "toggles not restored")
             assert "no node leads at present" in told
             assert await app.settle() == [], "told once"
 
@@ -167,11 +167,11 @@ def test_no_experiment_begins_before_the_key_that_was_pressed_before_it_has_come
             client.freeze_snapshot()  # news come later than the key takes
             client.may_answer.clear()
             await pilot.press("p", "a")
-            assert "nothing is compared yet: p has no answer yet" in await settle(app, pilot)
+            assert "not started: no response to p yet" in await settle(app, pilot)
             client.may_answer.set()
             await settle(app, pilot)
             await pilot.press("a")
-            assert "the swarm has not told yet what the last key brought" in await settle(app, pilot)
+            assert "the last toggle change is not confirmed yet" in await settle(app, pilot)
             client.fixed = None
             client.session.advance(10)
             await settle(app, pilot)
@@ -197,7 +197,7 @@ def test_no_pair_is_profiled_while_a_key_has_no_answer():
             await settle(app, pilot)
             client.may_answer.clear()
             await pilot.press("9", "e")
-            assert "nothing is profiled yet: 9 has no answer yet" in await settle(app, pilot)
+            assert "not profiling: no response to 9 yet" in await settle(app, pilot)
             client.may_answer.set()
             await settle(app, pilot)
             assert client.session.toggles == OPTIMISED

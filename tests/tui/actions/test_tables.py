@@ -255,7 +255,7 @@ def test_a_row_is_copied_and_a_table_saved_as_text(tmp_path):
         orders[0] = replace(orders[0], reason='=HYPERLINK("x")')
         app.screen.query_one(OrdersPanel).focus()
         await pilot.press("y")
-        assert "no row is chosen" in await settle(app, pilot)
+        assert "no row is selected" in await settle(app, pilot)
         await pilot.press("down", "y")
         assert app.clipboard.split("\t")[-2:] == ["'" + orders[0].reason, orders[0].client_order_id]
         await pilot.press("Y")

@@ -38,7 +38,7 @@ def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
         assert "This screen" not in text
         await pilot.press(*"xyz")
         await pilot.pause()
-        assert "Nothing here has “amdahlxyz” in it." in screen_text(app)
+        assert "No matches for “amdahlxyz”." in screen_text(app)
         await pilot.press("escape")
         await pilot.pause()
         assert "This screen: orders" in screen_text(app)

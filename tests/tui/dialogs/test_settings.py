@@ -80,7 +80,7 @@ def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_a
             assert "Injected delay of every" in screen_text(app)
             await pilot.press("slash", *"keys", "enter", "enter", *"freeze=F99", "enter")
             await pilot.pause()
-            assert "there is no key" in screen_text(app), "no monitor would start with it"
+            assert "unknown key" in screen_text(app), "no monitor would start with it"
             await pilot.press("backspace", "enter", "ctrl+s")
             assert " f9  freeze" in await settle(app, pilot)
 
@@ -167,7 +167,7 @@ def test_a_change_that_the_environment_overrides_is_named(tmp_path, monkeypatch)
             await settle(app, pilot)
             (told,) = (each.message for each in app._notifications)
             assert told.startswith("nodes, cycles written")
-            assert told.endswith("but for what the environment says otherwise: TRADETUI_NODES")
+            assert told.endswith("except where the environment overrides it: TRADETUI_NODES")
 
     asyncio.run(session())
     assert path.read_text(encoding="utf-8").count("= 8") == 1
@@ -216,7 +216,7 @@ def test_the_tour_is_one_screen_and_any_key_closes_it(size, tmp_path):
                 await pilot.pause()
             text = await settle(app, pilot)
             assert "nothing here is made up" in text
-            assert "leave; trading continues" in text, "all of it is on the screen"
+            assert "quit; trading continues" in text, "all of it is on the screen"
             await pilot.press("b")
             await settle(app, pilot)
             assert not isinstance(app.screen, TourScreen)

@@ -96,19 +96,19 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
             "expired: [b]not[/b] filled at once",
             "proposed by node 2, because of momentum; confidence 0.71",
             "node 0 agreed, confidence 0.65",
-            "node 1 let it pass, though its own agents say hold",
-            "node 3 refused it, price band: the limit price is too far from the last one",
+            "node 1 did not veto, though its own agents say hold",
+            "node 3 refused it, price band: the limit price is too far from the last price",
             "entry 8,412 of the log, epoch 1",
-            "IOC; the venue answered after 0.90 ms",
+            "IOC; the venue responded after 0.90 ms",
             "partially filled 15 at 125.67, fee 1.89",
         ):
             assert words in text
-        assert "a quorum had answered" not in text, "all did"
+        assert "quorum reached" not in text, "all did"
         await pilot.press("escape")
         few = replace(HISTORY.decision, opinions=HISTORY.decision.opinions[:2])
         client.histories[order.client_order_id] = replace(HISTORY, decision=few)
         text = await opened(app, pilot, "order", order.client_order_id)
-        assert "a quorum had answered: no other node was waited for" in text
+        assert "quorum reached: did not wait for the other nodes" in text
 
     drive(size, body)
 
@@ -128,7 +128,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         ]
         await pilot.press("D")
         text = " ".join((await settle(app, pilot)).split())
-        assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last one" in text
+        assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last price" in text
         assert "refused by node 3, not by node 0 and node 1" in text
         assert "buy 1,000,000 PEPE[b] at 0.00001234 exposure limit" in text
         assert "refused by the rules of the swarm, not by node 0" in text
@@ -176,7 +176,7 @@ def test_a_node_shows_its_place_its_links_and_what_was_said_of_it(size):
         client.session.unreachable = {3}
         app.tick()
         text = await opened(app, pilot, "node", 3)
-        assert "It cannot be reached" in text
+        assert "The node is unreachable" in text
         assert "lost node 3: [red]timeout" in text
         assert "node 13" not in text
         await pilot.press("escape")
@@ -200,7 +200,7 @@ def test_enter_opens_the_row_that_the_cursor_is_on():
         app.screen.open_details("instrument", instrument)
         assert f"Book of {instrument}" in await settle(app, pilot)
         app.screen.open_details("stage", "gateway")
-        assert "nothing more to tell" in await settle(app, pilot)
+        assert "this row has no details" in await settle(app, pilot)
         client.session.event("node 1", "a long [b]text[/b] " * 30)
         app.tick()
         event = client.session.events[-1]

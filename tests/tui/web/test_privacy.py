@@ -62,7 +62,7 @@ def test_no_setting_that_names_code_a_file_or_an_address_is_listed():
 @pytest.mark.slow
 def test_withheld_settings_are_neither_shown_nor_edited(on_page):
     async def body(app, pilot):
-        assert "neither shown nor changed" in await edit(app, pilot, "on_alert", "enter")
+        assert "cannot be viewed or changed" in await edit(app, pilot, "on_alert", "enter")
         listed = app.screen.query_one(OptionList)
         assert SECRET not in "".join(str(option.prompt) for option in listed.options)
         listed.highlighted = listed.get_option_index("pace")
@@ -94,10 +94,10 @@ def test_errors_quote_no_withheld_value(on_page):
 
     async def invalid_file(app, pilot):
         assert await edit(app, pilot, "nodes") == (
-            "the file is not valid, defaults are shown: S in a terminal on the server shows the cause"
+            "the file is not valid, defaults are shown: press S in a terminal on the server to see the cause"
         )
         message = await edit(app, pilot, "nodes", "enter", "5", "ctrl+s")
-        assert message == "not written: S in a terminal on the server shows the cause"
+        assert message == "not written: press S in a terminal on the server to see the cause"
 
     on_page(conflicting, f"{CONFIG}fast_path = true\n")
     on_page(invalid_file, f'on_alert = "tell {SECRET} > file"\n')
