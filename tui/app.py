@@ -283,7 +283,7 @@ class MonitorApp(
     def action_settings(self, name: str = "") -> None:
         """`name`: the setting to begin at."""
         if self._client.read_only:
-            self._say("cannot edit settings: this monitor is read-only")
+            self._say("cannot edit settings: read-only monitor")
         elif not isinstance(self.screen, SettingsScreen):
             keys = remembered_keys(self._keys_file)
             running = self._client.snapshot().settings

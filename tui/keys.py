@@ -225,7 +225,7 @@ class KeyHints(MonitorBase):
             event.prevent_default()  # else the key would act on the row at once
             self._say(self.screen.lead_to_rows())
         elif bound is None:
-            self._say(f"{format_key(event.key)} does nothing here: ? lists the keys for this screen")
+            self._say(f"{format_key(event.key)} does nothing here: ? lists the keys")
         elif event.key in FORMER and event.key not in self._told and bound.binding.action != FORMER[event.key][0]:
             self._told |= {event.key}
             self._say(FORMER[event.key][1])

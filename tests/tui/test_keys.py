@@ -151,6 +151,6 @@ def test_a_monitor_that_looks_on_says_why_it_injects_no_fault():
     async def body(app, client, pilot):
         client.read_only = True
         await pilot.press("f")
-        assert "this monitor is read-only: it cannot" in await settle(app, pilot)
+        assert "no fault injected: read-only monitor" in await settle(app, pilot)
 
     drive(SIZES[0], body)

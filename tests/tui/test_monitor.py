@@ -307,7 +307,7 @@ def test_no_dialog_hides_that_trading_stopped(key):
             await pilot.pause()
         first, second, *_ = screen_text(app).split("\n")
         assert first.rstrip().endswith("halted")
-        assert "HALTED, from a shell: no order leaves" in second
+        assert "HALTED, from a shell: no orders are sent" in second
         client.session.trading = "active"
         assert "HALTED" not in await settle(app, pilot)
 
@@ -342,7 +342,7 @@ def test_trouble_is_unmissable_and_vanishes(size):
         assert "venue is down: trading is paused; it resumes by itself when the venue is back" in text
         assert "paused" in text.split("\n")[0]
         session.venue, session.gateway_connected = VenueState.CONNECTED, False
-        assert "gateway is away" in await settle(app, pilot)
+        assert "gateway is unreachable" in await settle(app, pilot)
         session.gateway_connected, session.unreachable = True, {1}
         assert "node 1 is unreachable: 3 of 4 go on (3 needed to agree)" in await settle(app, pilot)
         session.unreachable = {1, 3}
@@ -371,7 +371,7 @@ def test_the_kill_switch_acts_when_pressed_twice_and_stays_unmissable_until_trad
         assert client.pressed == [], "any other key only closes it"
         await pilot.press("K", "K")
         text = await settle(app, pilot)
-        assert "HALTED, from the monitor: no order leaves; R or `tradetui resume` ends it" in text
+        assert "HALTED, from the monitor: no orders are sent; R or `tradetui resume` ends it" in text
         assert text.split("\n")[0].rstrip().endswith("halted")
         assert client.session.trading == "halted"
         app.clear_notifications()
@@ -449,7 +449,7 @@ def test_silence_of_the_swarm_is_said():
 
     async def session():
         async with app.run_test(size=SIZES[0]) as pilot:
-            assert "no news from the swarm for 7 s" in await settle(app, pilot)
+            assert "no update from the swarm for 7 s" in await settle(app, pilot)
 
     asyncio.run(session())
 
@@ -463,7 +463,7 @@ def test_a_swarm_that_was_stopped_is_not_said_to_trade():
             text = await settle(app, pilot)
             assert text.split("\n")[0].rstrip().endswith("stopped")
             assert "the swarm was stopped" in text
-            assert "gateway is away" not in text
+            assert "gateway is unreachable" not in text
             client.fixed = replace(client.fixed, phase="")
             app._clock_ns = lambda: client.session.now_ns + 7_000_000_000
             assert (await settle(app, pilot)).split("\n")[0].rstrip().endswith("no updates"), "one of another machine"

@@ -35,13 +35,13 @@ class ExperimentActions(MonitorBase):
         if self._experiments.running is not None:
             self._end_experiment()
         elif self._client.read_only:
-            self._say("cannot run an experiment: this monitor is read-only")
+            self._say("no experiment started: read-only monitor")
         elif self._profiling:
-            self._say("cannot run an experiment while profiling slows the leader")
+            self._say("cannot run an experiment while profiling")
         elif not self._live.started:
             self._say("nothing to compare: no cycle has run yet")
         elif self._live.is_experiment_elsewhere:
-            self._say("another operator's experiment is running: wait for it to end")
+            self._say("another operator's experiment is running: wait")
         elif unknown := self._toggles_unknown():
             self._say(f"not started: {unknown}; press a again")
         elif not isinstance(self.screen, ExperimentDialog):
@@ -86,10 +86,10 @@ class ExperimentActions(MonitorBase):
         elif running.experiment.finished:
             self._say("the experiment is over: the toggles are being set")
         elif len(running.experiment.design.cells) != 2:
-            self._say("cannot accept early with several toggles: wait, or press a to stop")
+            self._say("several toggles: wait for the end, or a stops it")
         elif running.experiment.accept():
             kept = in_words(running.experiment.toggles_after, running.switches)
-            self._say(f"ending the experiment: the swarm continues with {kept}")
+            self._say(f"ending the experiment: keeping {kept}")
         else:
             self._say("no significant difference yet")
 
@@ -104,7 +104,7 @@ class ExperimentActions(MonitorBase):
     def _end_experiment(self) -> None:
         if self._experiment_work is not None:
             self._experiment_work.cancel()
-        self._say("ending the experiment: restoring the previous toggles")
+        self._say("ending the experiment: restoring the toggles")
 
     def on_experiment_ended(self, message: ExperimentEnded) -> None:
         state = self._experiments.states()[-1]

@@ -19,8 +19,8 @@ class FaultActions(MonitorBase):
     def action_fault(self) -> None:
         snapshot = self._live.snapshot
         if self._client.read_only or not snapshot.nodes:
-            why = "this monitor is read-only" if self._client.read_only else "no node is available"
-            self._say(f"cannot inject a fault: {why}")
+            why = "read-only monitor" if self._client.read_only else "no node available"
+            self._say(f"no fault injected: {why}")
             return
         faults = [caption for caption in snapshot.captions if caption.startswith("fault")]
         live = any(node.market is not None for node in snapshot.nodes)

@@ -29,7 +29,7 @@ class TradingActions(MonitorBase):
             if asking.state == state:
                 self.action_trading(state)
         elif self._client.read_only:
-            self._say("this monitor is read-only: it cannot halt or resume trading")
+            self._say("cannot halt or resume: read-only monitor")
         else:
             word, key, does = _SAID[state]
             key = self.own_keys.get(f"app.twice('{state}')", key)

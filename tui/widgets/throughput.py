@@ -25,11 +25,10 @@ class ThroughputPanel(Panel):
         speeds = sparkline([float(second.cycles) for second in view.seconds], room, tall)
         times = sparkline([second.cycle_ms for second in view.seconds], room, tall)
         cycle = view.table.root
-        unit = (" cycles/s", " ms/cycle")
         out: list[Row] = []
         for figure, name, lines, style in (
-            (rate(view.cycles_per_s), unit[0], speeds, "rate"),
-            (milliseconds(cycle.p50_ms) if view.table.cycles else "–", unit[1], times, "time"),
+            (rate(view.cycles_per_s), " cycles/s", speeds, "rate"),
+            (milliseconds(cycle.p50_ms) if view.table.cycles else "–", " ms/cycle", times, "time"),
         ):
             for i, line in enumerate(lines):
                 last = i == len(lines) - 1

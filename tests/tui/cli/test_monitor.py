@@ -112,7 +112,7 @@ def test_who_leaves_is_told_how_to_come_back(
     assert f"`tradetui attach {place}` shows it again, `tradetui stop {place}` ends it" in shown.said.getvalue()
     monkeypatch.setattr("core.runtime.session.is_alive", lambda *_: False)
     shown.command("attach", elsewhere.directory)
-    assert shown.said.getvalue().endswith(f"a place does not run any more; `tradetui attach {place}` starts it again\n")
+    assert shown.said.getvalue().endswith(f"a place is no longer running; `tradetui attach {place}` starts it again\n")
 
 
 def test_who_leaves_a_swarm_elsewhere_is_told_how_it_was_last_seen() -> None:
@@ -121,7 +121,7 @@ def test_who_leaves_a_swarm_elsewhere_is_told_how_it_was_last_seen() -> None:
     assert left_elsewhere("desk:7000", replace(last, trading="halted")) == "trading is halted at desk:7000"
     gone = replace(last, nodes=tuple(replace(node, reachable=False) for node in last.nodes))
     for silent in (gone, replace(last, nodes=())):
-        assert left_elsewhere("desk:7000", silent).startswith("no node of the swarm at desk:7000 answered")
+        assert left_elsewhere("desk:7000", silent).startswith("no node of the swarm at desk:7000 responds")
 
 
 def test_two_swarms_at_one_address_share_no_experiments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,6 +6,7 @@ from core.runtime.settings import Settings
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
 from tui.cli.reference import monitor_page, reference
+from tui.cli.settings_flags import SETTINGS_FLAGS
 
 DOCS = REPOSITORY / "docs"
 
@@ -24,3 +25,24 @@ def test_every_command_and_setting_is_in_it():
     assert [row.split(" | ")[0] for row in rows] == [f"| `{name}`" for name in Settings.model_fields]
     assert "%%" not in text
     assert "/root" not in text and "/home" not in text  # noqa: PT018
+
+
+def test_every_table_row_is_on_one_line():
+    for block in reference().split("\n\n"):
+        if block.startswith("|"):
+            assert [row for row in block.splitlines() if not (row.startswith("|") and row.endswith("|"))] == []
+
+
+def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_take_them():
+    text = reference()
+    sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
+    for name in SETTINGS_FLAGS:
+        assert f"| `--{name.replace('_', '-')}" in sections["Flags for settings"]
+    assert text.count("`--venue-keys ") == 1
+    assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {
+        "tradetui",
+        "tradetui run",
+        "tradetui bench monitor",
+        "tradetui experiment",
+        "tradetui doctor",
+    }
