@@ -119,7 +119,7 @@ def test_who_leaves_is_told_where_the_toggles_are_not_back(keys, impatient):
             client.answer = "no node leads at present"
             app.exit(False)
         (sentence,) = await app.settle()
-        assert f"went back to {BASELINE.label()}" in sentence
+        assert f"did not confirm that it restored {BASELINE.label()}" in sentence
         assert "no node leads at present" in sentence
 
     asyncio.run(session())
