@@ -42,7 +42,7 @@ def test_the_given_files_are_read_and_replaced(tmp_path: Path, name: str) -> Non
 )
 def test_nothing_else_is_reached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, statement: str) -> None:
     monkeypatch.chdir(tmp_path)
-    Path("other.txt").write_text("private")
+    Path("other.txt").write_text("private", encoding="utf-8")
     connect(Path("a.duckdb")).close()
     database = None if kind == "memory" else Path("a.duckdb")
     with connect(database, read_only=kind == "read-only") as connection, pytest.raises(duckdb.Error) as refusal:

@@ -39,7 +39,7 @@ def test_a_column_name_is_never_run(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     )
     names = [sql, "{}", "read_json(?, format = 'newline_delimited', columns = {"]
     rows = (json.dumps({sql: 1.5, "date": day} | dict.fromkeys(names, 1.5)) for day in DAYS[:200])
-    Path("m.jsonl").write_text("\n".join(rows))
+    Path("m.jsonl").write_text("\n".join(rows), encoding="utf-8")
     assert set(load_market("m.jsonl").spec.symbols) == {name.strip() for name in names}
     assert not Path("marker.csv").exists()
 

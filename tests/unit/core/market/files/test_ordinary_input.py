@@ -23,7 +23,7 @@ DAYS = [f"{datetime(2020, 1, 1) + timedelta(step):%F}" for step in range(200)]
 
 
 def write(path: Path, header: str, rows: Iterable[str]) -> Path:
-    path.write_text("\n".join([header, *rows]) + "\n")
+    path.write_text("\n".join([header, *rows]) + "\n", encoding="utf-8")
     return path
 
 
