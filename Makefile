@@ -3,9 +3,9 @@ PYTHON ?= python3
 BIN := .venv/bin
 READY := .venv/.ready
 TESTS_READY := .venv/.ready-tests
-# Where it is set, each of the hundreds of processes that tests start compiles our modules anew.
+# If it is set, each of the hundreds of processes that tests start compiles our modules again.
 unexport PYTHONDONTWRITEBYTECODE
-# An environment that runs another folder's code, or none since the checkout was moved, is made anew.
+# An environment that runs another folder's code, or none since the checkout was moved, is rebuilt.
 RUNS_THIS = import os, sys, tui; sys.exit(not os.path.samefile(tui.__path__[0], "tui"))
 $(if $(wildcard $(READY)),$(shell $(BIN)/python -I -c '$(RUNS_THIS)' 2>/dev/null || rm -f $(READY)))
 
@@ -52,7 +52,7 @@ bench: $(TESTS_READY)
 	$(BIN)/tradetui bench all $(FORM) --json docs/bench.json
 	$(BIN)/tradetui bench table docs/bench.json --md docs/bench.md --readme README.md
 
-# Keeps the baseline anew: on a quiet machine.
+# Measures the baseline again. Run it on a quiet machine.
 baseline: $(READY)
 	@rm -rf $(SCRATCH)
 	$(BASELINE_RUN) $(SCRATCH)
@@ -71,7 +71,7 @@ screenshots: $(TESTS_READY)
 prove: $(TESTS_READY)
 	$(BIN)/pytest -q -m "prove or not prove" --timeout=3600
 
-# Both locks anew, by uv from PATH or .venv. Pins stay unless pyproject.toml forces them; UPGRADE=--upgrade takes the newest.
+# Regenerates both locks with uv from PATH or .venv. Pins stay unless pyproject.toml forces them; UPGRADE=--upgrade takes the newest.
 LOCK = PATH="$$PATH:$(BIN)" UV_PYTHON_DOWNLOADS=never uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-header $(UPGRADE) pyproject.toml
 lock:

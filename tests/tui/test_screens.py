@@ -1,6 +1,6 @@
 """Every screen at three sizes against its stored text, and the keys that lead to them and through an experiment.
 
-`UPDATE_SNAPSHOTS=1 pytest tests/tui/test_screens.py` writes the texts anew; look at what changed before keeping it.
+`UPDATE_SNAPSHOTS=1 pytest tests/tui/test_screens.py` rewrites the texts; look at what changed before keeping it.
 """
 
 from __future__ import annotations

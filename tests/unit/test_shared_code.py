@@ -31,6 +31,12 @@ def test_nothing_imports_a_test_file() -> None:
     assert {path: names for path, names in found.items() if names} == {}, "move shared code to tests/support/"
 
 
+def test_no_script_inside_a_test_imports_a_test_file() -> None:
+    line = re.compile(r"^(?:from|import) tests[\w.]*\.test_\w+", re.MULTILINE)
+    files = (REPOSITORY / "tests").rglob("*.py")
+    assert [path.name for path in files if line.search(path.read_text(encoding="utf-8"))] == []
+
+
 @pytest.mark.parametrize(
     "source",
     [

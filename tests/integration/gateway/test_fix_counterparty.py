@@ -61,7 +61,7 @@ class Broker:
             connection.send("j", [(45, message.sequence), (372, message.kind), (380, 1), (58, "I know of none")])
 
     def report(self, order: FixMessage, kind: str, status: str, filled: int = 0, last: int = 0, **more: str) -> None:
-        """Of an order of 3 lots. Each fill is at 100.005, half a tick better than a price can be."""
+        """The order has 3 lots. Each fill is at 100.005, half a tick better than a price can be."""
         assert self.link is not None
         name = order.get(41) or order.text(11)
         self.standing[name] = (status, filled)

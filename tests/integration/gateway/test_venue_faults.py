@@ -58,7 +58,7 @@ def run_cuts(directory: Path, cuts: list[tuple[bool, int]]) -> None:
 
 
 ENTRY_BYTES = {True: 2_900, False: 7_000}
-"""Of one entry, each way: the cuts are spread over so many."""
+"""The cuts are spread over this many of one entry, in each direction."""
 
 
 def test_a_link_cut_anywhere_loses_and_doubles_nothing(tmp_path: Path) -> None:

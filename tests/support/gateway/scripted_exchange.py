@@ -52,7 +52,7 @@ class ScriptedExchange:
             {"filterType": "LOT_SIZE", "minQty": "1", "maxQty": "90000000", "stepSize": "1.00000000"},
         ]
         self.own_filters: dict[str, list[dict[str, Any]]] = {}
-        """Of symbols that have others than `filters`."""
+        """Filters by symbol, for symbols that do not use `filters`."""
         self.statuses: dict[str, str] = {}
         self.prices: dict[str, str] = {f"S{i}": "1.00" for i in range(INSTRUMENTS)}
         self.links: list[ServerConnection] = []

@@ -19,7 +19,7 @@ from tests.support.venue.exchange_session import refuse_other_addresses
 
 MINUTE_MS = 60_000
 ROWS_MAX = 720
-"""Of one answer: the newest."""
+"""A response holds this many, the newest ones."""
 Row = tuple[int, float, float, float, float, float]
 """Opening in Unix milliseconds, open, high, low, close and volume."""
 

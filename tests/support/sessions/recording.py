@@ -37,5 +37,5 @@ def record(path: Path, ticks: int = 12, bytes_max: int = 10**9) -> list[SwarmSna
 
 
 def storage_version(path: Path) -> int:
-    """Of the format of DuckDB's file; release 1.4 reads up to 67."""
+    """Return the format version of a DuckDB file; release 1.4 reads up to 67."""
     return int.from_bytes(path.read_bytes()[12:20], "little")

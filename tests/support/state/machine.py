@@ -35,7 +35,7 @@ ROLES = {GATEWAY_ID: "gateway", OPERATOR_ID: "operator"}
 PAYLOADS: dict[int, bytes] = {}
 """Payload by log index, of the test that runs."""
 CONTEXT = b"c" * 32
-"""Of the epoch that `committed` puts every entry in."""
+"""Identifies the epoch in which `committed` puts every entry."""
 SPEC = MarketSpec(
     name="two",
     title="two instruments",

@@ -7,8 +7,10 @@ from typing import Any
 
 from core.market.load import load_market
 from core.model.toggles import BASELINE
+from core.runtime.settings import Settings
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
+from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
 
 DATA = load_market("us-stocks")
@@ -25,3 +27,10 @@ def tracer_of_a_cycle() -> CycleTracer:
     tracer = CycleTracer()
     tracer.begin()
     return tracer
+
+
+def trader_in(folder, said=None, **settings):
+    """Return a trader of the shipped stocks without positions. Its events are appended to `said`."""
+    events = [] if said is None else said
+    state = state_of(len(DATA.spec.symbols))
+    return Trader(Settings(**settings), DATA, state, folder, lambda severity, text: events.append(text))

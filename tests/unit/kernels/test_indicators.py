@@ -52,7 +52,7 @@ def plain_ema(values: list[float], span: int) -> list[float]:
 
 
 def plain_wilder(values: list[float], period: int) -> list[float]:
-    """Of values that begin at step 1."""
+    """The values begin at step 1."""
     out = [NAN] * len(values)
     for t in range(period, len(values)):
         out[t] = (

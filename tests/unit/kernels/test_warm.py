@@ -75,7 +75,7 @@ TRADE = """
 import asyncio, sys, tempfile
 from pathlib import Path
 from core.model.toggles import DtwKernel
-from tests.unit.core.strategy.test_trader import trader_in, tracer_of_a_cycle
+from tests.support.state.trader import trader_in, tracer_of_a_cycle
 
 def functions():
     modules = [module for name, module in sys.modules.items() if name.startswith("kernels.")]

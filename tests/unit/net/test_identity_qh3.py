@@ -13,7 +13,7 @@ from net import identity
 from net.identity import Identity, is_surely_signed, quick_signature, verify_signature
 
 ORDER = 2**252 + 27742317777372353535851937790883648493
-"""Of the group in which keys and signatures belong."""
+"""The order of the group to which keys and signatures belong."""
 ORDER_8 = bytes.fromhex("26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05")
 KEY = SigningKey(bytes(range(32)))
 

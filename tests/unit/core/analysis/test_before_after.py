@@ -152,7 +152,7 @@ def test_keys_pressed_in_quick_succession_are_reported_together():
 
 
 def verdicts_over_all_looks(toggles: int, cost: float) -> tuple[float, float]:
-    """Of so many seeded toggles that make a cycle take `cost` times as long: the share that some look calls faster or
+    """For seeded toggles that make a cycle take `cost` times as long: the share that some look calls faster or
     slower, and the share that the last one does. Noise: cycle times of a real swarm, drawn one by one.
     """
     recorded = recorded_ms()

@@ -95,7 +95,7 @@ def test_a_switch_or_another_leader_starts_it_again():
 
 
 def test_noise_alone_is_seldom_called_a_drift():
-    """Of 40 seeded sittings of six windows each."""
+    """Uses 40 seeded sessions of six windows each."""
     called = 0
     for seed in range(40):
         look = DriftTracker(60, seed).update(cycles_of(noise(WARM_UP_CYCLES + 7 * 60, seed)))

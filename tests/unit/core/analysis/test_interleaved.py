@@ -69,7 +69,7 @@ def test_kernels_that_never_compile_end_the_experiment():
 
 
 def verdicts(cost_b: float, repeats: int) -> Counter[SpeedVerdict]:
-    """Of so many seeded repeats on recorded noise, where the second setting costs `cost_b` times the first."""
+    """Run seeded repeats on recorded noise, where the second setting costs `cost_b` times the first."""
     found: Counter[SpeedVerdict] = Counter()
     for seed in range(repeats):
         experiment = run(DESIGN, drawn_ms(10_000, seed), lambda toggles: cost_b if toggles.batching else 1.0, seed)

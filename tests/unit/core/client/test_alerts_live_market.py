@@ -18,7 +18,7 @@ LEADER = 2
 
 
 def snapshot(cycle_ms: float = 400.0, **by_node: MarketStatus) -> SwarmSnapshot:
-    """Of four nodes that follow a market; `n1=` is what node 1 sees of it."""
+    """Four nodes follow a market; `n1=` is what node 1 sees of it."""
     taken = FakeSession(cycles=3).snapshot()
     nodes = tuple(replace(node, market=by_node.get(f"n{node.node}", WELL)) for node in taken.nodes)
     cycles = (*taken.cycles[:-1], replace(taken.cycles[-1], wall_ms=cycle_ms))

@@ -33,7 +33,7 @@ class Wire:
         return True
 
     def events(self) -> list[str]:
-        """Of the pushes since the last call."""
+        """Only counts the pushes since the last call."""
         read: dict[int, Any] = {Telemetry.STATUS: node_report, Telemetry.GATEWAY: gateway_report}
         reports = [read[message.kind](message.body) for message in self.sent]
         self.sent.clear()

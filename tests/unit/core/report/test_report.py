@@ -328,7 +328,7 @@ def test_a_recommendation_names_the_faults_that_it_was_measured_under(session):
 
 
 def test_roi_is_share_times_speed_up_by_days(report):
-    """Of a projection: its speed-up of the share that it acts on is what Amdahl's law was given."""
+    """A projection's speed-up of the share that it acts on is the one given to Amdahl's law."""
     parallel = next(each for each in report.optimisations if each.key == "p")
     assert parallel.roi == pytest.approx(parallel.share * 100 * 8 / 2.5, rel=1e-6)
 
@@ -501,7 +501,7 @@ def test_days_are_refused_whole():
 
 
 def test_intervals_cover_what_they_should():
-    """Of 200 series of correlated times, the interval of a share holds the true one about 95 % of the time."""
+    """In 200 series of correlated times, the interval of a share holds the true one about 95 % of the time."""
     random = np.random.default_rng(3)
     held = 0
     for seed in range(200):

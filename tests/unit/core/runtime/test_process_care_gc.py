@@ -13,7 +13,7 @@ from core.runtime.process_care import SCREENS
 CHANGES_OF_SCREENS = """
 import asyncio, gc, sys
 from core.runtime.process_care import SELDOM, SCREENS, tune_garbage_collection
-from tests.tui.test_monitor import monitor
+from tests.support.tui.pilot import monitor
 from tui.screens import SCREENS as MODES
 
 async def sitting():

@@ -29,14 +29,7 @@ from core.strategy.sizing import RiskConfig, var_calculation
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTimes
 from tests.support.market.recordings import panel
-from tests.support.state.trader import CASH, DATA, state_of, tracer_of_a_cycle
-
-
-def trader_in(folder: Path, said: list[str] | None = None, **settings: Any) -> Trader:
-    """On the shipped stocks, flat; what it says goes into `said`."""
-    told = [] if said is None else said
-    state = state_of(len(DATA.spec.symbols))
-    return Trader(Settings(**settings), DATA, state, folder, lambda severity, text: told.append(text))
+from tests.support.state.trader import CASH, DATA, state_of, tracer_of_a_cycle, trader_in
 
 
 @pytest.mark.slow
