@@ -160,7 +160,7 @@ class Connector(Protocol):
     """One venue account over one link."""
 
     captions: tuple[str, ...]
-    """What the venue says must stand beside its results."""
+    """Captions that the venue requires to be shown with its results."""
     replays: bool
     """The venue plays a recording, whose clock we move."""
 

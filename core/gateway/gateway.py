@@ -401,7 +401,8 @@ class Gateway(Generic[CertificateT]):
             raise InvalidOrder(f"client order id {request.client_order_id!r} has characters that venues do not accept")
         if not 0 <= request.instrument < len(self._scale.instruments):
             raise InvalidOrder(
-                f"order {request.client_order_id}: instrument {request.instrument} of {len(self._scale.instruments)}"
+                f"order {request.client_order_id}: instrument {request.instrument} is out of range; the session "
+                f"has {len(self._scale.instruments)} instruments"
             )
 
 

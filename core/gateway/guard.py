@@ -133,11 +133,14 @@ class OrderGuard:
         epoch, mode = committed.epoch, committed.certificate.mode
         known = self._modes.get(epoch)
         if known is None and epoch > max(self._modes) and mode is not Mode.BFT:
-            raise UnknownEpochError(f"epoch {epoch} in mode {mode.name.lower()}: too few nodes have reported it yet")
+            raise UnknownEpochError(
+                f"cannot verify a certificate of epoch {epoch} in mode {mode.name.lower()}: too few nodes have "
+                "reported it yet"
+            )
         if known is not None and mode is not known:
             raise GuardError(
-                f"entry {committed.entry.index}: a certificate of mode {mode.name.lower()}, epoch {epoch} is of mode "
-                f"{known.name.lower()}"
+                f"entry {committed.entry.index}: consensus mode mismatch: received a certificate of mode "
+                f"{mode.name.lower()}, epoch {epoch} is of mode {known.name.lower()}"
             )
 
     def _refuse_unknown_rules(self, committed: Committed) -> None:
@@ -148,7 +151,7 @@ class OrderGuard:
         """
         epoch, running = committed.epoch, max(self._modes)
         if epoch > running:
-            raise UnknownEpochError(f"epoch {epoch}: too few nodes have reported it yet")
+            raise UnknownEpochError(f"cannot verify an entry of epoch {epoch}: too few nodes have reported it yet")
         try:
             check_known(self._rules.get(epoch, self._rules.get(running, FIRST_RULES)))
         except UnknownRulesError as error:
@@ -256,10 +259,13 @@ class OrderGuard:
         """
         rows = batch.proposals
         if (rows["step"] != batch.step).any() or np.unique(rows["instrument"]).size != rows.size:
-            raise GuardError(f"entry {index}: the swarm decided nothing, its decisions are not well formed")
+            raise GuardError(
+                f"entry {index}: the swarm decided nothing, because the entry's decisions are not well formed"
+            )
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
             raise GuardError(
-                f"entry {index}: the swarm denied it, judged on a stale state (entry {batch.judged_index})"
+                f"entry {index}: the swarm denied the order because it was judged on a stale state (entry "
+                f"{batch.judged_index})"
             )
         for request in requests:
             stated = batch.limit_vetoes[request.position] if batch.limit_vetoes else Veto.NONE
@@ -277,7 +283,7 @@ class OrderGuard:
         except (PayloadError, PayloadBatchError) as error:
             raise GuardError(str(error)) from error
         if not found:
-            raise GuardError("the payload holds no decisions")
+            raise GuardError("cannot create orders: the payload holds no decisions")
         return found
 
     def _decisions(self, payload: bytes) -> DecisionBatch:
@@ -286,7 +292,7 @@ class OrderGuard:
         except PayloadError as error:
             raise GuardError(str(error)) from error
         if not isinstance(batch, DecisionBatch):
-            raise GuardError("the payload holds no decisions")
+            raise GuardError("cannot create orders: the payload holds no decisions")
         if batch.proposals.size and int(batch.proposals["instrument"].max()) >= self._portfolio.instruments:
             raise GuardError("a decision names an instrument that is not traded")
         return batch

@@ -59,7 +59,7 @@ class TradingGate:
         not, OSError where it cannot be kept (it is obeyed all the same).
         """
         if not change.is_signed(self._keys):
-            raise ValueError(f"a change of the trading state by {change.signer}, who may not make such changes")
+            raise ValueError(f"refused a change of the trading state by {change.signer}, who may not make such changes")
         if STRICTNESS[change.state] <= STRICTNESS[self.state]:
             return False
         self.uncommitted = change
@@ -102,7 +102,8 @@ class TradingGate:
             self._keep(obeyed)
         if strangers:
             raise ValueError(
-                f"a change of the trading state by {', '.join(map(str, strangers))}, who may not make such changes"
+                f"refused a change of the trading state by {', '.join(map(str, strangers))}, who may not make "
+                "such changes"
             )
         return self.state is not before
 
@@ -152,7 +153,7 @@ class LimitsGate:
         Raises ValueError where the signer may not, OSError where it cannot be kept (then it is not obeyed).
         """
         if not change.is_signed(self._operators):
-            raise ValueError(f"a change of the limits by {change.signer}, who may not make such changes")
+            raise ValueError(f"refused a change of the limits by {change.signer}, who may not make such changes")
         if change.signed_ns <= self._signed_ns:
             return False
         replace_file(self._file, encode_limits(change), durable=True)

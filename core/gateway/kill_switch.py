@@ -145,7 +145,7 @@ class KillSwitch:
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)
         if not isinstance(message, CommittedEntries) or len(message.entries) != 1:
-            raise GuardError("the proof is not one committed entry")
+            raise GuardError("invalid operator command: the proof is not one committed entry")
         entry = message.entries[0]
         self._guard.verify_certificate(entry)
         if entry.certificate.mode is Mode.AUTO and entry.witness is None:

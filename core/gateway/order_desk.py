@@ -73,7 +73,9 @@ class OrderDesk:
             if requests:
                 self._trace.add(Stage.PREPARE, start_ns, requests[0].step)
         except Exception as error:
-            self._feed.event(Severity.WARNING, f"nothing prepared for node {sender}: {_said(error)}")
+            self._feed.event(
+                Severity.WARNING, f"order preparation failed, nothing prepared for node {sender}: {_said(error)}"
+            )
 
     def execute(self, sender: int, values: dict[str, Any], step: int) -> None:
         """Send the orders of a decided entry, and answer JOURNALED or REFUSED. `step`: that of the message."""
@@ -123,7 +125,7 @@ class OrderDesk:
         """Check, journal and send what is new. Orders that are known already keep their outcome."""
         proof = decode(bytes(values["proof"]))
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
-            raise GuardError("the proof is not one committed entry")
+            raise GuardError("invalid order request: the proof is not one committed entry")
         committed = proof.entries[0]
         positions, part = [int(position) for position in values["positions"]], int(values["part"])
         office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])
@@ -131,7 +133,7 @@ class OrderDesk:
         self._guard.verify(committed)
         requests = self._guard.requests_at(committed, positions, part)
         if [request.client_order_id for request in requests] != names:
-            raise GuardError("the client order ids are not those of the decisions")
+            raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
         self._remember(sender, names)
         fresh = [request for request in requests if self._is_new(request.client_order_id)]
         if not fresh:

@@ -254,7 +254,8 @@ class GatewayProcess:
         voters = ", ".join(map(str, self._members.membership.voters))
         self._feed.event(
             Severity.INFO,
-            f"accepts signatures of nodes {voters} from epoch {epoch} on, {mode.name.lower()}, rules {rules}",
+            f"the gateway accepts signatures of nodes {voters} from epoch {epoch} on (mode "
+            f"{mode.name.lower()}, rules {rules})",
         )
 
     def _answer_reports(self, sender: int, sequence: int) -> None:

@@ -33,7 +33,7 @@ def number_by_time(name: object, unix_ms: int) -> int:
     """
     ms = unix_ms - _EPOCH_MS
     if not 0 < ms < 1 << 40:
-        raise ValueError(f"trade {name} has time {unix_ms}; without one it cannot be numbered")
+        raise ValueError(f"trade {name} has a missing or invalid timestamp ({unix_ms}), so it cannot be numbered")
     return _BY_TIME | ms << _HASH_BITS | _hash(name) >> (64 - _HASH_BITS)
 
 

@@ -119,7 +119,7 @@ class FixParser:
         waiting = self._waiting
         begin = waiting.find(b"8=FIX")
         if begin < 0 and len(waiting) > STRANGE_BYTES_MAX:
-            raise FixError(f"no FIX message: {bytes(waiting[:20])!r}")
+            raise FixError(f"the received data contains no FIX message: {bytes(waiting[:20])!r}")
         if begin > 0:
             del waiting[:begin]
         length = _LENGTH.match(waiting)

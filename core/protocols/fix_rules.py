@@ -62,26 +62,28 @@ def check(message: FixMessage, agreed: Set[int] = frozenset()) -> None:
     """Raises TagError for the first field that breaks a rule. `agreed`: tags beyond the standard that are known."""
     kind, seen, is_body, has_groups = message.kind, set[int](), False, False
     if not _KINDS.fullmatch(kind):
-        raise TagError(None, NO_SUCH_KIND, f"there is no MsgType {kind}")
+        raise TagError(None, NO_SUCH_KIND, f"unknown MsgType {kind}")
     for tag, raw in message.pairs:
         value = raw.decode("latin-1")
         if not 0 < tag <= LAST_TAG and tag not in agreed:
-            raise TagError(tag, NO_SUCH_TAG, f"there is no tag {tag}")
+            raise TagError(tag, NO_SUCH_TAG, f"unknown tag {tag}")
         _check_value(tag, value)
         if tag in seen and not has_groups:
             raise TagError(tag, REPEATED, f"tag {tag} appears twice")
         seen.add(tag)
         if tag in _HEADER:
             if is_body:
-                raise TagError(tag, OUT_OF_ORDER, f"tag {tag} belongs into the header")
+                raise TagError(tag, OUT_OF_ORDER, f"tag {tag} belongs in the header, but appears in the body")
             continue
         is_body = True
         has_groups = has_groups or (tag in _GROUPS and value != "0")
         if tag not in _ADMINISTRATIVE.get(kind, seen) and tag not in _TRAILER:
-            raise TagError(tag, NOT_OF_THIS_KIND, f"tag {tag} is none of MsgType {kind}")
+            raise TagError(tag, NOT_OF_THIS_KIND, f"tag {tag} is not defined for MsgType {kind}")
     for count in _GROUPS.keys() & seen:
         if message.integer(count) != sum(tag == _GROUPS[count] for tag, _ in message.pairs):
-            raise TagError(count, WRONG_COUNT, f"tag {count} does not count its group")
+            raise TagError(
+                count, WRONG_COUNT, f"tag {count} does not match the number of entries in its repeating group"
+            )
 
 
 def _check_value(tag: int, value: str) -> None:
@@ -90,4 +92,4 @@ def _check_value(tag: int, value: str) -> None:
     if tag in _FORMATS and not _FORMATS[tag].fullmatch(value):
         raise TagError(tag, BAD_FORMAT, f"tag {tag} = {value:.40} is badly formed")
     if tag in _VALUES and not _VALUES[tag].fullmatch(value):
-        raise TagError(tag, BAD_VALUE, f"tag {tag} = {value:.40} is no value of it")
+        raise TagError(tag, BAD_VALUE, f"tag {tag} = {value:.40} is not an allowed value for this tag")

@@ -281,7 +281,9 @@ class FixSession:
             raise FixError(f"BeginString {message.get(8)} is not FIX.4.4")
         names = message.text(49), message.text(56)
         if names != (self._identity.target, self._identity.sender):
-            raise TagError(None, COMP_ID_PROBLEM, f"CompID problem: {names[0]} to {names[1]}")
+            raise TagError(
+                None, COMP_ID_PROBLEM, f"CompID problem: unexpected SenderCompID {names[0]} or TargetCompID {names[1]}"
+            )
         sent_s = message.time(52)
         if abs(sent_s - now) > CLOCK_TOLERANCE_S:
             raise TagError(None, SENDING_TIME, "SendingTime accuracy problem")
@@ -311,7 +313,9 @@ class FixSession:
             return self._in_order(message, LOGON, sequence, now) if sequence == self._store.next_in else []
         heartbeat_s = message.integer(108, self._heartbeat_s)
         if heartbeat_s < 0:
-            raise TagError(108, BAD_VALUE, f"HeartBtInt {heartbeat_s} is below 0")
+            raise TagError(
+                108, BAD_VALUE, f"HeartBtInt {heartbeat_s} is below 0; the heartbeat interval must not be negative"
+            )
         is_answer = initiates and not self.is_logged_on
         if reset and not (is_answer and self._identity.reset_on_logon):
             self._reset(now, is_answer)
@@ -340,7 +344,9 @@ class FixSession:
         """SequenceReset without GapFill: the other side gives up what is missing, whatever its own number."""
         following = message.integer(36)
         if following < self._store.next_in:
-            raise TagError(36, BAD_VALUE, f"NewSeqNo {following} is below {self._store.next_in}")
+            raise TagError(
+                36, BAD_VALUE, f"NewSeqNo {following} is below {self._store.next_in}, the next expected sequence number"
+            )
         self._store.received(following)
         return []
 
@@ -376,7 +382,9 @@ class FixSession:
         if kind == SEQUENCE_RESET:
             following = message.integer(36)
             if following <= sequence:
-                raise TagError(36, BAD_VALUE, f"NewSeqNo {following} of a gap fill at {sequence} does not go on")
+                raise TagError(
+                    36, BAD_VALUE, f"NewSeqNo {following} of a gap fill must be greater than its MsgSeqNum {sequence}"
+                )
         elif kind == TEST_REQUEST:
             effects.append(self._admin(HEARTBEAT, [(112, message.text(112))], now))
         elif kind == RESEND_REQUEST:

@@ -198,7 +198,7 @@ class Exchange(ExchangeState):
             raise rejects.duplicate_order()
         self._refuse_executed(order, quantity_lots)
         if (price_ticks, quantity_lots) == (order.price_ticks, order.quantity_lots):
-            raise rejects.amend_rejected("it changes nothing")
+            raise rejects.amend_rejected("the amendment changes nothing: price and quantity are the same")
         keeps_place = price_ticks == order.price_ticks and quantity_lots < order.quantity_lots
         if not keeps_place:
             self._refuse_bad_terms(order.instrument, price_ticks or -1, quantity_lots)
@@ -254,7 +254,10 @@ class Exchange(ExchangeState):
         if step <= self.step:
             return False
         if len(closes) != len(self.scale.instruments) or any(close < 1 for close in closes):
-            raise ValueError(f"closes {closes!r} of step {step}: must be one positive number of ticks per instrument")
+            raise ValueError(
+                f"invalid closes (closing prices) {closes!r} at step {step}: must be one positive number of "
+                "ticks per instrument"
+            )
         self._emit(StepAdvanced(self.events_total + 1, now_ms, step, tuple(closes)))
         self._price_number += 1
         for instrument in self.resting_instruments():
@@ -340,7 +343,9 @@ class Exchange(ExchangeState):
     @staticmethod
     def _refuse_executed(order: VenueOrder, quantity_lots: int) -> None:
         if quantity_lots <= order.executed_lots:
-            raise rejects.amend_rejected(f"{order.executed_lots} lots are executed already")
+            raise rejects.amend_rejected(
+                f"{order.executed_lots} lots are executed already; the new quantity must be larger than that"
+            )
 
     def _refuse_replacement(self, order: VenueOrder, price: int, leaves: int) -> None:
         """Money, and post-only, with the old terms taken out of the account meanwhile."""

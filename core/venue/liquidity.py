@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 BPS = 10_000
 MODELLED = "modelled liquidity"
-"""The caption that must stand beside every result made against a modelled book."""
+"""The caption that is shown with every result made against a modelled book."""
 
 Level = tuple[int, int]
 """(price in ticks, lots)."""

@@ -354,7 +354,7 @@ def _live_prices(session: Session, data: MarketData) -> LivePrices:
     source = source_for(market, Pause(session.pause_file))
 
     def event(text: str) -> None:
-        session.add_event(Severity.WARNING, "venue", f"no books: {text}")
+        session.add_event(Severity.WARNING, "venue", f"cannot get live order books: {text}")
 
     books = LiveBooks(source, len(market.traded.symbols), BOOK_LEVELS, market.step_ms, event)
     last = data.layout.first_trading_row

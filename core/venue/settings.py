@@ -105,7 +105,7 @@ class Injection:
                 raise ValueError(f"venue: {name} = {getattr(self, name)}; must be 0 to 1")
 
     def captions(self) -> tuple[str, ...]:
-        """What must stand beside every result."""
+        """Return the captions to show with every result."""
         found = []
         if self.latency_ms:
             found.append(f"venue latency {self.latency_ms:g} ms (injected)")
@@ -208,7 +208,7 @@ class VenueSettings:
     """The key written at the first start is an Ed25519 key, not a shared secret."""
 
     def captions(self, has_depth: bool) -> tuple[str, ...]:
-        """What must stand beside every result of this venue."""
+        """Return the captions to show with every result of this venue."""
         found = [] if has_depth else ["modelled liquidity"]
         found += self.injection.captions()
         if self.cancel_on_disconnect:

@@ -254,7 +254,7 @@ class ExchangeState:
         Raises JournalError, and memory then still holds everything; ValueError without an archive.
         """
         if self._archive is None:
-            raise ValueError("an exchange without an archive has no checkpoints")
+            raise ValueError("cannot write a checkpoint: the exchange was created without an archive")
         still_open = {number: order for number, order in self._orders.items() if order.is_open}
         ended = Ended(
             [order for order in self._orders.values() if not order.is_open],

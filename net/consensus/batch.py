@@ -59,7 +59,9 @@ class Batcher(Generic[T]):
     def __init__(self, policy: BatchPolicy, max_items: int = 20, max_wait_s: float = 0.005) -> None:
         """Raises ValueError for a size below 1 or a negative time."""
         if max_items < 1 or max_wait_s < 0:
-            raise ValueError(f"batcher: {max_items} items, {max_wait_s} s; expected at least 1 and 0")
+            raise ValueError(
+                f"batcher: max_items = {max_items} must be at least 1, and max_wait_s = {max_wait_s} at least 0"
+            )
         self.policy = policy
         self.statistics = BatchStatistics()
         self._max_items = max_items

@@ -132,8 +132,8 @@ class Verifier:
         signers = certificate.signers
         if len(signers) < self.quorum:
             raise TooFewSigners(
-                f"entry {certificate.index}: {len(signers)} signers, a Byzantine quorum of {len(self._keys)} nodes"
-                f" is {self.quorum}"
+                f"entry {certificate.index}: the certificate has {len(signers)} signers, a Byzantine quorum of "
+                f"{len(self._keys)} nodes is {self.quorum}"
             )
         self._check_signers(certificate)
         message = signed_bytes(
@@ -148,7 +148,8 @@ class Verifier:
         """Raise `CertificateError` unless one node, the Raft leader, signed the statement of `certificate`."""
         if len(certificate.signers) != 1:
             raise TooFewSigners(
-                f"entry {certificate.index}: {len(certificate.signers)} signers, expected only the leader"
+                f"entry {certificate.index}: the certificate has {len(certificate.signers)} signers, expected "
+                "only the leader"
             )
         self._check_signers(certificate)
         message = leader_word_bytes(
@@ -185,10 +186,15 @@ def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifie
     if certificate.index != entry.index or entry_digest(certificate.parent, entry) != certificate.digest:
         raise WrongDigest(f"the certificate of index {certificate.index} does not match entry {entry.index}")
     if certificate.phase not in DECIDING:
-        raise WrongMode(f"entry {entry.index}: a {certificate.phase.name} certificate proves no commit")
+        raise WrongMode(
+            f"entry {entry.index}: a {certificate.phase.name} certificate does not prove that the entry is committed"
+        )
     if certificate.mode is Mode.BFT:
         if certificate.term != entry.term:
-            raise WrongDigest(f"entry {entry.index}: certificate of view {certificate.term}, entry of {entry.term}")
+            raise WrongDigest(
+                f"entry {entry.index}: the certificate is from view {certificate.term}, but the entry is from "
+                f"view {entry.term}"
+            )
         verifier.check_quorum(certificate)
     else:
         verifier.check_word(certificate)
@@ -203,19 +209,26 @@ def verify_committed(committed: Committed, verifier: Verifier) -> None:
     certificate = committed.certificate
     if committed.epoch != certificate.epoch:
         raise WrongMode(
-            f"entry {committed.entry.index}: certificate of epoch {certificate.epoch}, not {committed.epoch}"
+            f"entry {committed.entry.index}: the certificate is from epoch {certificate.epoch}, but the "
+            f"entry is from epoch {committed.epoch}"
         )
     verify_certificate(certificate, wrapped(committed.entry, committed.witness), verifier)
     if committed.witness is not None:
         if committed.witness.epoch != committed.epoch:
-            raise WrongMode(f"entry {committed.entry.index}: a witness of epoch {committed.witness.epoch}")
+            raise WrongMode(
+                f"entry {committed.entry.index}: the entry is from epoch {committed.epoch}, but carries a "
+                f"witness of epoch {committed.witness.epoch}"
+            )
         verify_witness(committed.witness, committed.entry, verifier)
 
 
 def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> None:
     """Check that a Byzantine quorum finalized the payload of a critical `entry`, in the same epoch's witness log."""
     if witness.mode is not Mode.BFT or witness.phase not in DECIDING:
-        raise WrongMode(f"entry {entry.index}: the witness is a {witness.mode.name} {witness.phase.name} certificate")
+        raise WrongMode(
+            f"entry {entry.index}: the witness is a {witness.mode.name} {witness.phase.name} certificate; "
+            "expected a BFT certificate that proves a commit"
+        )
     block = Entry(witness.index, witness.term, entry.kind, entry.payload)
     if entry_digest(witness.parent, block) != witness.digest:
         raise WrongDigest(f"entry {entry.index}: the witness is for a different payload")

@@ -133,7 +133,10 @@ def sign_switch(epoch: Epoch, mode: Mode, author: int, sign: Callable[[bytes], b
 def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
     """The payload of a SWITCH entry. Raises `SwitchError` for an order that has no form there."""
     if not 0 <= order.author < 1 << 16 or len(order.signature) != _SIGNATURE_BYTES:
-        raise SwitchError(f"author {order.author}, {len(order.signature)} bytes of signature: invalid switch order")
+        raise SwitchError(
+            f"invalid switch order: author id {order.author} is out of range, or the signature length "
+            f"({len(order.signature)} bytes) is wrong"
+        )
     hint = _NO_HINT if leader_hint is None else leader_hint
     return _PAYLOAD.pack(VERSION, hint, order.mode, order.author, order.signature)
 
@@ -141,10 +144,10 @@ def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
 def decode_switch(payload: bytes) -> tuple[SwitchOrder, int | None]:
     """The order and the leader hint; the signature is not checked. Raises `SwitchError` for other bytes."""
     if len(payload) != _PAYLOAD.size:
-        raise SwitchError(f"invalid signed switch ({len(payload)} bytes)")
+        raise SwitchError(f"invalid signed switch of consensus mode ({len(payload)} bytes)")
     version, hint, mode, author, signature = _PAYLOAD.unpack(payload)
     if version != VERSION or mode not in Mode.__members__.values():
-        raise SwitchError(f"unsupported switch: version {version}, mode {mode}")
+        raise SwitchError(f"unsupported switch of consensus mode: version {version}, mode {mode}")
     return SwitchOrder(Mode(mode), author, signature), None if hint == _NO_HINT else hint
 
 
@@ -162,7 +165,7 @@ def check_switch(order: SwitchOrder, context: bytes, mode: Mode, voters: int, au
 
 def _check_mode(before: Mode, after: Mode, voters: int) -> None:
     if after is before:
-        raise SwitchError(f"the mode is {before.name} already")
+        raise SwitchError(f"cannot switch consensus mode: the mode is {before.name} already")
     if after is not Mode.RAFT and byzantine_faults(voters) < 1:
         raise SwitchError(f"mode {after.name} needs at least 4 nodes, there are {voters}")
 
@@ -250,7 +253,7 @@ def decode_change(payload: bytes) -> MembershipChange:
     if any(type(value) is not kind for value, kind in fields) or version not in (1, 2):
         raise MembershipError("unsupported version or format of a membership change")
     if version == 2 and (type(rules) is not int or not FIRST_RULES < rules <= _RULES_MAX):
-        raise MembershipError(f"rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
+        raise MembershipError(f"invalid version of the rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
     membership = decode_membership(members)
     if hint is not None and hint not in membership.voters:
         raise MembershipError(f"node {hint!r:.20} is named as leader but is not a voter")
@@ -259,7 +262,7 @@ def decode_change(payload: bytes) -> MembershipChange:
 
 def _check_later(epoch: Epoch, rules: int | None) -> None:
     if rules is not None and not epoch.rules < rules <= _RULES_MAX:
-        raise MembershipError(f"rules {rules} cannot begin: epoch {epoch.number} already has rules {epoch.rules}")
+        raise MembershipError(f"cannot upgrade to rules {rules}: epoch {epoch.number} already has rules {epoch.rules}")
 
 
 def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, int]) -> None:

@@ -99,7 +99,10 @@ class Gossip:
     def publish(self, key: int, value: bytes) -> None:
         """This node's newest value. The same value again costs nothing. Raises ValueError for one out of bounds."""
         if not 0 <= key < self._settings.keys_max or len(value) > self._settings.value_bytes_max:
-            raise ValueError(f"gossip: key {key} with {len(value)} bytes is out of bounds {self._settings}")
+            raise ValueError(
+                f"gossip: key {key} with {len(value)} bytes is out of bounds: keys must be 0 to "
+                f"{self._settings.keys_max - 1}, values at most {self._settings.value_bytes_max} bytes"
+            )
         held = self._entries.get((self._node, key))
         if held is None or held.value != value:
             self._publish(key, value)

@@ -97,12 +97,14 @@ def decode_membership(payload: bytes) -> Membership:
         if type(member.node) is not int or not 0 <= member.node < 1 << 16 or type(member.voter) is not bool:
             raise MembershipError(f"member {member.node!r:.20}: invalid node id or voting flag")
         if type(member.public_key) is not bytes or len(member.public_key) != 32:
-            raise MembershipError(f"member {member.node}: not a 32-byte public key")
+            raise MembershipError(f"member {member.node}: invalid key, expected a 32-byte public key")
         if type(member.incarnation) is not bytes or len(member.incarnation) not in (0, INCARNATION_BYTES):
             raise MembershipError(f"member {member.node}: invalid incarnation")
     nodes = [member.node for member in members]
     if type(version) is not int or version != 1 or not 0 < len(members) <= MEMBERS_MAX or nodes != sorted(set(nodes)):
-        raise MembershipError(f"members {nodes!r:.80} are not 1 to {MEMBERS_MAX} ids in ascending order")
+        raise MembershipError(
+            f"invalid membership {nodes!r:.80}: expected format version 1 and 1 to {MEMBERS_MAX} ids in ascending order"
+        )
     if not any(member.voter for member in members):
         raise MembershipError("nobody votes")
     return Membership(members)

@@ -25,7 +25,7 @@ class PayloadBatchError(ValueError):
 def encode_payloads(payloads: Sequence[bytes]) -> bytes:
     """The payload of a BATCH entry. Raises PayloadBatchError for none, or more than `PAYLOADS_MAX`."""
     if not 0 < len(payloads) <= PAYLOADS_MAX:
-        raise PayloadBatchError(f"{len(payloads)} payloads; a batch holds 1 to {PAYLOADS_MAX}")
+        raise PayloadBatchError(f"cannot batch {len(payloads)} payloads; a batch holds 1 to {PAYLOADS_MAX}")
     return b"".join((struct.pack(f"<{len(payloads) + 1}I", len(payloads), *map(len, payloads)), *payloads))
 
 
@@ -85,10 +85,16 @@ def decode_payloads(payload: bytes) -> tuple[bytes, ...]:
     count = _COUNT.unpack_from(payload)[0] if len(payload) >= _COUNT.size else 0
     start = _COUNT.size * (count + 1)
     if not 0 < count <= PAYLOADS_MAX or len(payload) < start:
-        raise PayloadBatchError(f"a batch of {count} payloads in {len(payload)} bytes")
+        raise PayloadBatchError(
+            f"invalid batch of payloads: its header declares {count} payloads, which is out of range or too "
+            f"many for {len(payload)} bytes"
+        )
     lengths = struct.unpack_from(f"<{count}I", payload, _COUNT.size)
     if start + sum(lengths) != len(payload):
-        raise PayloadBatchError(f"payloads of {sum(lengths)} bytes in a batch of {len(payload) - start}")
+        raise PayloadBatchError(
+            f"invalid batch of payloads: its header declares {sum(lengths)} bytes, but "
+            f"{len(payload) - start} bytes follow"
+        )
     found = []
     for length in lengths:
         found.append(payload[start : start + length])

@@ -397,4 +397,4 @@ class DurableLog:
 
     def _refuse_after_a_failure(self) -> None:
         if self._failure is not None:
-            raise LogError(f"refused after a failure: {self._failure}") from self._failure
+            raise LogError(f"log operation refused after a failure: {self._failure}") from self._failure

@@ -216,7 +216,7 @@ _pack: Final = msgpack.Packer(autoreset=True, default=_row).pack
 def _entry(fields: Any) -> Entry:
     index, term, kind, payload = fields
     if type(index) is not int or type(term) is not int or type(payload) is not bytes:
-        raise RecordError("an entry with a field of the wrong type")
+        raise RecordError("invalid log entry: its index, term or payload has the wrong type")
     return Entry(index, term, EntryKind(kind), payload)
 
 
@@ -224,7 +224,7 @@ def _checkpoint_certificate(fields: Any) -> CheckpointCertificate:
     index, digest, signers, signatures = fields
     numbers, texts = (index, *signers), (digest, *signatures)
     if any(type(each) is not int for each in numbers) or any(type(each) is not bytes for each in texts):
-        raise RecordError("a checkpoint certificate with a field of the wrong type")
+        raise RecordError("invalid checkpoint certificate: a field has the wrong type")
     return CheckpointCertificate(index, digest, tuple(signers), tuple(signatures))
 
 
@@ -233,9 +233,9 @@ def _certificate(fields: Any) -> Certificate:
     # A witness comes from a leader that may lie: what is of another type or size would break whoever checks it.
     numbers, texts = (epoch, term, index, *signers), (context, parent, digest, *signatures)
     if any(type(each) is not int or not 0 <= each <= _UINT64_MAX for each in numbers):
-        raise RecordError("a certificate with a number out of range")
+        raise RecordError("invalid certificate: its epoch, term, index or a signer id is out of range")
     if any(type(each) is not bytes for each in texts) or len(parent) != 32 or len(digest) != 32:
-        raise RecordError("a certificate without its digests and signatures")
+        raise RecordError("invalid certificate: its digests or signatures are missing or malformed")
     return Certificate(
         Mode(mode), epoch, context, Phase(phase), term, index, parent, digest, tuple(signers), tuple(signatures)
     )
@@ -253,10 +253,10 @@ def decode_witness(payload: bytes) -> tuple[Certificate, EntryKind, bytes]:
         fields, kind, inner = msgpack.unpackb(payload, use_list=False, max_array_len=_SIGNERS_MAX)
         witness = _certificate(fields)
         if not isinstance(inner, bytes):
-            raise RecordError("a witnessed entry without a payload")
+            raise RecordError("invalid witnessed log entry: the payload is missing")
         return witness, EntryKind(kind), inner
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise RecordError(f"not a witnessed entry: {error}") from error
+        raise RecordError(f"cannot decode a log entry with its witness certificate: {error}") from error
 
 
 _READERS: Final[dict[RecordKind, tuple[type[Any], dict[int, Callable[[Any], Any]]]]] = {
@@ -310,7 +310,7 @@ def decode_record(data: bytes) -> Record:
         found: Record = record(*fields)
         for name, expected in _plain_fields(RecordKind(kind)):
             if not isinstance(getattr(found, name), expected):
-                raise RecordError(f"{name} has the wrong type")
+                raise RecordError(f"invalid log record: field {name} has the wrong type")
     except (ValueError, TypeError, IndexError, msgpack.UnpackException) as error:
         raise RecordError(f"a log record of {len(data)} bytes does not decode: {error}") from error
     return found

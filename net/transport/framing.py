@@ -42,7 +42,7 @@ class Framer:
         while end - at >= LENGTH_BYTES:
             length = LENGTH.unpack_from(buffer, at)[0]
             if not 0 < length <= self.frame_bytes_max:
-                raise FrameError(f"a frame of {length} bytes; expected 1 to {self.frame_bytes_max}")
+                raise FrameError(f"received a frame of {length} bytes; expected 1 to {self.frame_bytes_max}")
             start = at + LENGTH_BYTES
             if end - start < length:
                 break

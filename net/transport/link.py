@@ -306,7 +306,7 @@ class Link:
             if end_stream:
                 del self._framers[stream_id]
                 if framer.pending_bytes:
-                    raise FrameError("a stream ended inside a frame")
+                    raise FrameError("the peer's stream ended inside a frame, so the frame is incomplete")
         except FrameError as error:
             unproven = not self.dials and self.state is not UP
             self.close(HandshakeRefusal.MALFORMED_PROOF if unproven else str(error), refused=unproven)
@@ -336,7 +336,7 @@ class Link:
         elif body[0] == LinkFrame.PONG:
             self.round_trip_s = self._host.clock() - framing.parse_clock(body)
         elif body[0] != LinkFrame.WELCOME:
-            raise FrameError(f"link frame {body[0]} is out of place")
+            raise FrameError(f"the peer sent an unexpected link frame of type {body[0]}")
 
     def _on_frame_of_acceptor(self, body: bytes) -> None:
         """The acceptor's certificate is pinned already, so its first message says as much as its welcome."""

@@ -236,7 +236,9 @@ def parse_links(text: str) -> LinkModels:
         head, colon, rest = part.partition(":")
         if not colon:
             if default is not None:
-                raise LinkModelError(f"link {text!r}: two models for every pair; name a pair as in 0-1:delay=4ms")
+                raise LinkModelError(
+                    f"link {text!r}: two models apply to all pairs, but only one may; name a pair as in 0-1:delay=4ms"
+                )
             default = _parse_model(part)
             continue
         found = _PAIR.fullmatch(head.strip())

@@ -94,7 +94,7 @@ def _field_converter(field: FieldType) -> Check:
 
     def nested(value: Any) -> Any:
         if value is None and not field.optional:
-            raise WireError(f"{field.name} is missing")
+            raise WireError(f"invalid message: required field {field.name} is missing")
         return None if value is None else one(value)
 
     if field.many:
@@ -155,12 +155,15 @@ def from_columns(columns: AppendEntriesColumns) -> AppendEntries:
     """The inverse of `to_columns`. Raises WireError for rows that do not account for every byte of payload."""
     rows, payloads = columns.entries, columns.payloads
     if len(rows) % _ROW.size or len(rows) > COUNT_MAX * _ROW.size:
-        raise WireError(f"AppendEntries: {len(rows)} bytes are not a whole number of entries")
+        raise WireError(f"invalid AppendEntries message: {len(rows)} bytes are not a whole number of entries")
     entries = []
     offset = 0
     for index, term, kind, size in _ROW.iter_unpack(rows):
         entries.append(Entry(index, term, _entry_kind(kind), payloads[offset : offset + size]))
         offset += size
     if offset != len(payloads):
-        raise WireError(f"AppendEntries: rows name {offset} bytes of payload, there are {len(payloads)}")
+        raise WireError(
+            f"invalid AppendEntries message: the entry headers declare {offset} bytes of payload, but the "
+            f"message carries {len(payloads)}"
+        )
     return AppendEntries(*_head(columns), tuple(entries))

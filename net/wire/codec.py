@@ -86,5 +86,8 @@ def decode(data: bytes) -> Message:
     reader = _CODECS.get(codec)
     kind = _CLASS_OF.get(number)
     if reader is None or kind is None or reserved:
-        raise WireError(f"codec {codec}, message kind {number}, reserved {reserved}: unknown")
+        raise WireError(
+            f"invalid message header: unknown codec ({codec}) or message kind ({number}), or a non-zero "
+            f"reserved field ({reserved})"
+        )
     return cast(Message, reader.decode(kind, data[HEADER_BYTES:]))

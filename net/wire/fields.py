@@ -43,7 +43,7 @@ def _field_type(owner: type, name: str, hint: Any) -> FieldType:
         hint = arguments[0] if arguments[1] is type(None) else arguments[1]
     shape = _shape(hint)
     if shape is None or (optional and shape != "record"):
-        raise TypeError(f"{owner.__name__}.{name}: the wire has no form for {hint}")
+        raise TypeError(f"{owner.__name__}.{name}: the wire format cannot encode type {hint}")
     return FieldType(name, shape, hint, many, optional)
 
 

@@ -45,7 +45,7 @@ def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
     _check_dtype(layout, dtype)
     known = _DTYPE_OF.get(layout)
     if known is not None and known != dtype:
-        raise ValueError(f"layout {layout} already stands for another dtype")
+        raise ValueError(f"layout {layout} is already registered for another dtype")
     if _LAYOUT_OF.get(dtype, layout) != layout:
         raise ValueError(f"the dtype of layout {layout} is already registered as layout {_LAYOUT_OF[dtype]}")
     _DTYPE_OF[layout] = dtype
@@ -79,7 +79,7 @@ def check_records(layout: int, size_bytes: int) -> None:
     """Raise WireError unless `size_bytes` is a whole number of rows of `layout` (0: no rows at all)."""
     if layout == NO_LAYOUT:
         if size_bytes:
-            raise WireError("records without a layout")
+            raise WireError("the message carries records without a layout id, so they cannot be decoded")
         return
     if size_bytes % layout_dtype(layout).itemsize:
         raise WireError(f"{size_bytes} bytes are not a whole number of rows of layout {layout}")
@@ -108,7 +108,7 @@ def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
     try:
         values = [tuple([row[name] for name in names]) for row in rows if len(row) == width]
         if len(values) != len(rows):
-            raise WireError(f"a row of layout {layout} has fields that its dtype does not")
+            raise WireError(f"a row of layout {layout} has missing or extra fields compared with the layout's dtype")
         _check_columns(layout, dtype, values)
         with np.errstate(over="raise"):
             array: NDArray[np.void] = np.array(values, dtype)
@@ -133,7 +133,7 @@ def maps_as_records(layout: int, rows: Any) -> bytes:
     """Return the result of `maps_as_array` as bytes; layout 0 has no rows."""
     if layout == NO_LAYOUT:
         if rows != []:
-            raise WireError("records without a layout")
+            raise WireError("the message carries records without a layout id, so they cannot be decoded")
         return b""
     return maps_as_array(layout, rows).tobytes()
 
@@ -167,10 +167,10 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
     Columns are read in place: the array keeps `data` alive and shares its memory (unaligned). Raises WireError.
     """
     if len(data) < _HEADER.size or len(data) > MESSAGE_BYTES_MAX:
-        raise WireError(f"{len(data)} bytes are not a record array")
+        raise WireError(f"invalid message length: {len(data)} bytes are not a record array")
     magic, codec, written = _HEADER.unpack_from(data)
     if magic != _MAGIC or codec not in _CODECS:
-        raise WireError("not a record array of a known version and codec")
+        raise WireError("the data is not a record array of a known version and codec")
     if written != layout:
         raise WireError(f"expected records of layout {layout}, got layout {written}")
     dtype = layout_dtype(layout)
@@ -197,9 +197,9 @@ def _columns_of(codec: int, data: bytes) -> tuple[int, int]:
             start = _HEADER.size + _BIN.size
             whole, known = start + size, code == 0xC6
     except struct.error as error:
-        raise WireError(f"{len(data)} bytes are not a record array") from error
+        raise WireError(f"truncated message: {len(data)} bytes are not a record array") from error
     if not known or whole != len(data):
-        raise WireError("a record array whose frame does not fit its bytes")
+        raise WireError("invalid record array: its frame header has an unknown type or does not match the data length")
     return start, size
 
 

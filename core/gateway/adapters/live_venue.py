@@ -157,7 +157,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
     except EOFError:
         typed = ""
     if typed.strip() != where:
-        raise ConfigError(f"{mask_url(where)} was not typed: nothing is started")
+        raise ConfigError(f"the confirmation address {mask_url(where)} was not typed: nothing is started")
 
 
 def give_leave(session: Session, settings: Settings, live: bool) -> None:

@@ -127,7 +127,7 @@ class ExchangeLook:
         asked = {"symbol": symbol, "showPermissionSets": False}
         reply = await self._client.reply("exchangeInfo", asked, is_signed=False)
         if reply.get("status") != 200:
-            raise ConnectorError(f"it does not trade {symbol} ({error_text(reply)})")
+            raise ConnectorError(f"the venue reports that it does not trade {symbol} ({error_text(reply)})")
         with reading("exchangeInfo"):
             return symbol_rules_of({row["symbol"]: row for row in reply["result"]["symbols"]}[symbol])
 
@@ -178,7 +178,7 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
             held.append(f"{rules.symbol}={amount.normalize():f}@{price.normalize():f}")
     cash = view.holding(quote)
     if not cash and not held:
-        raise ConfigError(f"the account holds no {quote}, and nothing else that this data trades")
+        raise ConfigError(f"the account holds no {quote}, and nothing else that is traded in this market data")
     worth = cash + sum(view.holding(rules.base) * price for rules, price in priced)
     steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)

@@ -46,7 +46,9 @@ class UnpackBudget:
             )
             raise MarketDataError(path, problem, remedy)
         if is_text and not self.stored and size_bytes > UNPACKED_BYTES_MAX:
-            raise MarketDataError(path, f"it unpacks to more than the limit of {UNPACKED_BYTES_MAX / 1e9:g} GB", remedy)
+            raise MarketDataError(
+                path, f"the file unpacks to more than the limit of {UNPACKED_BYTES_MAX / 1e9:g} GB", remedy
+            )
 
     def spend(self, path: Path, size_bytes: int, *, is_text: bool = True) -> None:
         """Check a file's unpacked size and take it from the budget."""

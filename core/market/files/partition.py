@@ -111,7 +111,7 @@ class _Panel:
         except duckdb.Error as error:
             said = " ".join(str(error).split())[:300]
             remedy = "Correct the file, or free some disk space"
-            raise MarketDataError(self.path, f"it cannot be read or sorted: {said}", remedy) from error
+            raise MarketDataError(self.path, f"the data cannot be read or sorted: {said}", remedy) from error
 
     def _check_values(self, time: str) -> None:
         for name, column in ((time, "t"), ("instrument", "instrument"), ("close", "close")):

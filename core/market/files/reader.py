@@ -100,7 +100,9 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
     found = sorted({symbol for prices in files for symbol in prices.symbols} - set(choices.without))
     check_instruments(source, len(found))
     if not found:
-        raise MarketDataError(source, "no instrument is left", "Leave out fewer of them")
+        raise MarketDataError(
+            source, "no instrument is left after applying without= in data_reading", "Leave out fewer of them"
+        )
     return found
 
 
@@ -234,7 +236,7 @@ class _Reader:
         places = [place for place in (*used, *bar_columns(sheet.names, form.prices[0])) if place is not None]
         for place in places:
             if is_nested(sheet.types[place]):
-                raise Unrecognised("it holds lists or records", "Give one value per row", sheet.names[place])
+                raise Unrecognised("the column holds lists or records", "Give one value per row", sheet.names[place])
         for place in places:
             length = {"VARCHAR": "strlen", "JSON": "strlen", "BLOB": "octet_length"}.get(sheet.types[place])
             test = f"{length}({sheet.identifiers[place]}) > {VALUE_BYTES_MAX}"
@@ -471,7 +473,7 @@ class _Reader:
         text = zone_text(self._time_text)
         found = self._sheet.query(f"SELECT DISTINCT {text} FROM {{}} LIMIT {_ZONES_MAX + 1}").fetchall()
         if len(found) > _ZONES_MAX:
-            raise Unrecognised(f"its times name more than {_ZONES_MAX} time zones", "Write them in UTC")
+            raise Unrecognised(f"the timestamps name more than {_ZONES_MAX} time zones", "Write them in UTC")
         suffixes = sorted(suffix for (suffix,) in found)
         codes = np.ma.getdata(self._fetch([_code(text, suffixes)])[0])
         codes = codes if rows is None else codes[rows]

@@ -316,7 +316,7 @@ def _json_array(
     cells = [["" if cell is None else str(cell) for cell in row] for row in rows]
     names = names_without_header(cells)
     if names is None:
-        raise Unrecognised("its arrays are neither bars nor freqtrade's trades", _JSON_REMEDY)
+        raise Unrecognised("the file's JSON arrays are neither bars nor freqtrade's trades", _JSON_REMEDY)
     check_columns(path, len(names))
     identifiers = tuple(f"c{place}" for place in range(len(names)))
     columns = ", ".join(f"cells[{place}] AS {column}" for place, column in enumerate(identifiers, 1))

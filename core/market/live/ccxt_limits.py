@@ -71,5 +71,5 @@ def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> Non
 def _unpacked(data: bytes, window_bits: int) -> bytes:
     unpacked = zlib.decompressobj(window_bits).decompress(data, UNPACKED_BYTES_MAX + 1)
     if len(unpacked) > UNPACKED_BYTES_MAX:
-        raise LimitError(f"it unpacks to more than {size_text(UNPACKED_BYTES_MAX)}")
+        raise LimitError(f"the exchange's message unpacks to more than {size_text(UNPACKED_BYTES_MAX)}")
     return unpacked

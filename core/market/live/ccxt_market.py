@@ -94,7 +94,7 @@ class CcxtMarket:
             if not self._exchange.has.get(way):
                 raise SourceError(f"ccxt has no stream of {self._name}'s {what}")
         if self._exchange.precisionMode != TICK_SIZE:
-            raise SourceError(f"{self._name} has no fixed ticks: they depend on the price")
+            raise SourceError(f"{self._name} is not supported: it has no fixed ticks (tick sizes depend on the price)")
         if self._step not in self._exchange.timeframes:
             offered = [name for name in self._exchange.timeframes if name[-1] in "smhd"]
             raise SourceError(f"{self._name} has no steps of {self._step}; choose one by --step: {', '.join(offered)}")

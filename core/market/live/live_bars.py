@@ -79,7 +79,7 @@ class LiveBars:
         """Rows first..stop-1, int64 [rows, n, 5], copied. Raises LookupError where one is not whole, or not kept."""
         missing = next((row for row in range(max(first, self.first), stop) if not self.is_whole(row)), None)
         if missing is not None:
-            raise LookupError(f"the bars of row {missing} are missing")
+            raise LookupError(f"the bars of row {missing} are missing or incomplete in the live price history")
         return np.stack([self._row(row) for row in range(first, stop)])
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:

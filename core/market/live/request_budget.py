@@ -95,7 +95,7 @@ class RequestBudget:
             interval = self._intervals.get(place)
             if interval is None:
                 if len(self._intervals) >= LIMITS_MAX:
-                    raise ValueError(f"more than {LIMITS_MAX} different rate limits")
+                    raise ValueError(f"the exchange reported more than {LIMITS_MAX} different rate limits")
                 # What left before we knew of this limit counts for it too.
                 spent = max(
                     (each.used_at(now_ms) for (kind, _), each in self._intervals.items() if kind == place[0]), default=0

@@ -345,7 +345,7 @@ class SpotApi:
             raise rejects.illegal_parameter("newClientOrderId")
         quantity = _count(params, "newQty", self.exchange.scale.lots[order.instrument], "LOT_SIZE")
         if quantity >= order.quantity_lots:
-            raise rejects.amend_rejected("it would not lower the quantity")
+            raise rejects.amend_rejected("the new quantity must be lower than the order's quantity")
         terms = (order.price_ticks, quantity)
         order = self.exchange.replace(owner, order.order_id, None, new_id, *terms, now_ms)
         return self.answers.amended(order, self.exchange.events_total)
@@ -443,7 +443,7 @@ def _parse(text: bytes) -> dict[str, Any]:
     try:
         request = json.loads(text)
     except (ValueError, RecursionError):
-        raise VenueReject(rejects.UNKNOWN_ERROR, "Request is no JSON.") from None
+        raise VenueReject(rejects.UNKNOWN_ERROR, "Request is not valid JSON.") from None
     if not isinstance(request, dict) or not isinstance(request.get("id"), str | int | None):
         raise VenueReject(rejects.MISSING_PARAMETER, "Request must be an object with id, method and params.")
     return request

@@ -169,7 +169,7 @@ def _parameters(sent: str) -> dict[str, str]:
     try:
         pairs = parse_qsl(sent, keep_blank_values=True, strict_parsing=bool(sent), max_num_fields=64)
     except ValueError:
-        raise VenueReject(rejects.UNKNOWN_ERROR, "Parameters are no name=value pairs.") from None
+        raise VenueReject(rejects.UNKNOWN_ERROR, "Parameters must be name=value pairs.") from None
     return dict(pairs)
 
 
@@ -242,17 +242,17 @@ class HttpParser:
         end = self._buffer.find(b"\r\n\r\n")
         if end < 0:
             if len(self._buffer) > HEAD_BYTES_MAX:
-                raise HttpError("the head of the request is too large")
+                raise HttpError("the HTTP request headers are too large")
             return None
         line, *rest = self._buffer[:end].decode("latin-1").split("\r\n")
         parts = line.split(" ")
         if len(parts) != 3 or not parts[2].startswith("HTTP/1."):
-            raise HttpError("no HTTP/1.1 request")
+            raise HttpError("invalid request line: no HTTP/1.1 request was found")
         headers = {}
         for header in rest:
             name, colon, value = header.partition(":")
             if not colon:
-                raise HttpError(f"no header: {header[:60]!r}")
+                raise HttpError(f"invalid HTTP request: no header name and colon in line {header[:60]!r}")
             headers[name.strip().lower()] = value.strip()
         if self._upgrades and headers.get("upgrade", "").lower() == "websocket":
             self.upgrade = bytes(self._buffer)

@@ -26,7 +26,9 @@ class RaftFollower:
             return
         if message.term > state.term or state.role != "follower" or state.leader != message.leader:
             if state.role == "leader" and message.term == state.term:
-                raise RuntimeError(f"nodes {state.node} and {message.leader} both lead term {state.term}")
+                raise RuntimeError(
+                    f"Raft safety violation: nodes {state.node} and {message.leader} both lead term {state.term}"
+                )
             self._election.become_follower(message.term, message.leader, now)
         self._election.hear_leader(now)
         previous = message.prev_log_index

@@ -84,7 +84,10 @@ class RaftLog:
         """
         offset = first_index - self.base_index - 1
         if not 0 <= offset <= len(self._entries):
-            raise IndexError(f"entries from {first_index} do not fit a log of {self.base_index + 1}..{self.last_index}")
+            raise IndexError(
+                f"entries from index {first_index} do not fit the log: they must overlap or directly follow its "
+                f"range {self.base_index + 1}..{self.last_index}"
+            )
         if offset < len(self._entries):
             del self._entries[offset:]
             del self._digests[offset:]
@@ -117,5 +120,5 @@ class RaftLog:
     def _offset(self, index: int) -> int:
         offset = index - self.base_index - 1
         if not 0 <= offset < len(self._entries):
-            raise IndexError(f"index {index} is outside {self.base_index + 1}..{self.last_index}")
+            raise IndexError(f"index {index} is outside the log's range {self.base_index + 1}..{self.last_index}")
         return offset

@@ -87,7 +87,9 @@ class RaftState:
         leader's `needs_snapshot`. The caller rewrites the durable log (`live_records`).
         """
         if index > self.commit_index:
-            raise ValueError(f"index {index} is not committed: the log is cut up to {self.commit_index} at most")
+            raise ValueError(
+                f"index {index} is not committed: the log can only be compacted up to index {self.commit_index}"
+            )
         if index > self.log.base_index:
             self.log.compact(index)
 

@@ -108,11 +108,14 @@ def decode_checkpoint(data: bytes) -> Checkpoint:
         membership = decode_membership(members)
         numbers = (number, base_index, index, last_term, used_floor, *used, rules, *(() if hint is None else (hint,)))
         if version not in (1, 2) or not all(type(each) is int and 0 <= each < 1 << 64 for each in numbers):
-            raise CheckpointError("a checkpoint of another version, or a number out of range")
+            raise CheckpointError("invalid checkpoint: unsupported version, or a number out of range")
         if not all(type(each) is bytes and len(each) == 32 for each in (base_digest, digest)):
-            raise CheckpointError("a checkpoint whose digests are not 32 bytes")
+            raise CheckpointError("invalid checkpoint: its digests are not 32 bytes long")
         if type(state) is not bytes or index < base_index:
-            raise CheckpointError(f"a checkpoint at {index} of an epoch from {base_index} on, or no state")
+            raise CheckpointError(
+                f"invalid checkpoint: it has no state, or its index {index} is before the start of its epoch at "
+                f"{base_index}"
+            )
         epoch = make_epoch(number, Mode(mode), base_index, base_digest, hint, membership, rules)
         return Checkpoint(epoch, index, digest, last_term, used_floor, tuple(used), state)
     except CheckpointError:
@@ -142,7 +145,9 @@ def check_certificate(certificate: CheckpointCertificate, membership: Membership
     if len(certificate.signers) != len(certificate.signatures) or len(set(certificate.signers)) != len(
         certificate.signers
     ):
-        raise CheckpointError("signers and signatures do not pair up, or a signer is named twice")
+        raise CheckpointError(
+            "invalid checkpoint certificate: signers and signatures differ in number, or a signer is named twice"
+        )
     said = checkpoint_bytes(certificate.index, certificate.digest)
     voters = set(membership.voters)
     signed = [
@@ -153,7 +158,10 @@ def check_certificate(certificate: CheckpointCertificate, membership: Membership
     wanted = byzantine_faults(len(voters)) + 1
     if (known := sum(signed)) < wanted:
         kind = UnknownSigners if all(signed) and len(certificate.signers) >= wanted else CheckpointError
-        raise kind(f"checkpoint of entry {certificate.index}: {known} signers known to this node, {wanted} are needed")
+        raise kind(
+            f"checkpoint of entry {certificate.index} has valid signatures from only {known} signers known "
+            f"to this node, {wanted} are needed"
+        )
 
 
 class CheckpointVotes:

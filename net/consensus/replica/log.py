@@ -144,7 +144,7 @@ class ReplicaLog:
     def byzantine(self) -> BftCore:
         """`bft`, where the epoch must have one."""
         if self.bft is None:
-            raise RuntimeError(f"epoch {self.epoch} of mode {self.mode.name} runs no Byzantine core")
+            raise RuntimeError(f"Byzantine consensus is not running in epoch {self.epoch} (mode {self.mode.name})")
         return self.bft
 
     @property

@@ -114,7 +114,9 @@ class SnapshotReceiver:
         Raises `CheckpointError` where the whole is not what was signed: all of it came from `sender`.
         """
         if not 0 < chunk.total_bytes <= CHECKPOINT_BYTES_MAX:
-            raise CheckpointError(f"a checkpoint of {chunk.total_bytes} bytes; the limit is {CHECKPOINT_BYTES_MAX}")
+            raise CheckpointError(
+                f"refused a checkpoint of {chunk.total_bytes} bytes; the limit is {CHECKPOINT_BYTES_MAX}"
+            )
         self._turn_to(sender, chunk, now)
         if chunk.certificate.index != self.index or chunk.offset != len(self._data) or not chunk.data:
             return None

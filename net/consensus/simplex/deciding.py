@@ -77,7 +77,7 @@ class BftDeciding:
         before = state.finalized.get(slot.height)
         if before is not None and before.digest != certificate.digest:
             raise SafetyViolation(
-                f"two blocks are finalized at height {slot.height}: more than {state.faults} nodes lie"
+                f"two blocks are finalized at height {slot.height}: more than {state.faults} nodes are Byzantine"
             )
         state.finalized[slot.height] = certificate
         if slot.view > state.view:

@@ -179,13 +179,13 @@ class Contradiction:
         """
         first, second = self.first, self.second
         if first.voter != second.voter or first.view != second.view:
-            raise EvidenceError("votes from different nodes or views do not conflict")
+            raise EvidenceError("invalid evidence: votes from different nodes or views do not conflict")
         if not _contradict(first, second):
-            raise EvidenceError("an honest node may sign both")
+            raise EvidenceError("invalid evidence: the two votes do not conflict, so an honest node may sign both")
         for vote in (first, second):
             said = signed_bytes(self.context, vote.phase, vote.view, vote.height, vote.digest)
             if not verifier.verifies(vote.voter, said, vote.signature):
-                raise EvidenceError(f"a vote is not signed by node {vote.voter}")
+                raise EvidenceError(f"invalid evidence: a vote is not signed by node {vote.voter}")
 
     def encode(self) -> bytes:
         """The bytes to keep."""
@@ -198,7 +198,7 @@ def decode_contradiction(data: bytes) -> Contradiction:
     try:
         version, context, first, second = msgpack.unpackb(data, use_list=False)
         if version != 1 or type(context) is not bytes:
-            raise EvidenceError("evidence of another version")
+            raise EvidenceError("the evidence of conflicting votes has an unsupported version or format")
         return Contradiction(context, _vote(first), _vote(second))
     except EvidenceError:
         raise
@@ -222,5 +222,5 @@ def _vote(fields: Any) -> Vote:
     epoch, phase, view, height, digest, voter, signature = fields
     numbers = (epoch, view, height, voter)
     if any(type(each) is not int or each < 0 for each in numbers) or type(digest) is not bytes:
-        raise EvidenceError("a vote out of range")
+        raise EvidenceError("invalid evidence: a vote has a field that is out of range or of the wrong type")
     return Vote(epoch, Phase(phase), view, height, digest, voter, signature)

@@ -142,7 +142,9 @@ class BinanceWire:
             answered(NoAnswer("no link to the venue", link_lost=True))
             return
         if len(self._pending) >= PENDING_MAX:
-            raise ConnectorError(f"{PENDING_MAX} requests wait for the venue; it does not keep up")
+            raise ConnectorError(
+                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+            )
         request_id = self._next_id
         self._next_id += 1
         loop = asyncio.get_running_loop()
@@ -238,11 +240,11 @@ def _check_envelope(reply: Mapping[str, Any]) -> None:
     status = reply.get("status")
     if status == 200:
         if "result" not in reply:
-            raise ValueError("a response without a result")
+            raise ValueError("the venue sent a response without a result")
         return
     error = reply.get("error") or {}
     if type(status) is not int or type(error.get("code", 0)) is not int or type(error.get("msg", "")) is not str:
-        raise ValueError("a response with a malformed status or error")
+        raise ValueError("the venue sent a response with a malformed status or error")
 
 
 def now_ms() -> int:

@@ -118,7 +118,7 @@ class CcxtConnector:
         where = " (sandbox)" if self._venue.sandbox and not self.replays else ""
         self.captions = (f"ccxt: {self._venue.exchange}{where}",)
         if any(watcher.done() for watcher in watchers):
-            raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once")
+            raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once after it was opened")
 
     async def _check_clock(self, exchange: Any) -> None:
         if not exchange.has.get("fetchTime"):
@@ -254,7 +254,7 @@ class CcxtConnector:
 
     async def _advance(self, step: int, before: list[asyncio.Task[None]]) -> int:
         if not self.replays:
-            raise ConnectorError("this venue does not replay; it keeps its own time")
+            raise ConnectorError("cannot advance the replay clock: this venue does not replay recorded data")
         if before:
             await asyncio.wait(before)
         result = await self._ask(lambda exchange: exchange.request("replay/advance", "private", "POST", {"step": step}))

@@ -273,5 +273,5 @@ async def _leaves(session: Any, context: types.SimpleNamespace, params: Any) -> 
     if request is None:
         return
     if request.is_recalled:
-        raise _Recalled("recalled before it left")
+        raise _Recalled("the request was recalled before it was sent to the venue")
     request.is_on_wire = True

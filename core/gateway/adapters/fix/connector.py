@@ -398,7 +398,9 @@ class FixConnector:
             return
         if kind in CORRECTION:
             # The fill stands in the journal. Connecting anew compares balances, and takes the venue's.
-            raise FixError(f"it corrected or cancelled trade {message.get(19)} of order {name}; reconciling balances")
+            raise FixError(
+                f"the venue corrected or cancelled trade {message.get(19)} of order {name}; reconciling balances"
+            )
         text = message.get(58) or "refused"
         is_duplicate = kind == "8" and (_DUPLICATE in text or message.get(103) == _DUPLICATE_ORDER)
         if placed is not None and kind == "8":
