@@ -74,9 +74,11 @@ def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
     if len(keys) == 1 and keys[0] in ("0", "9"):
         return pair_design(base, pressed(base, keys[0]))
     if not keys or len(set(keys)) != len(keys) or any(key not in ANY_FIELD_OF_KEY for key in keys):
-        raise ValueError(f"an experiment needs different keys of {' '.join(FIELD_OF_KEY)}, not {' '.join(keys)!r}")
+        raise ValueError(
+            f"an experiment needs distinct toggle keys from {' '.join(FIELD_OF_KEY)}, not {' '.join(keys)!r}"
+        )
     if len(keys) > FACTORS_MAX:
-        raise ValueError(f"an experiment needs {FACTORS_MAX} toggles at most, not {len(keys)}")
+        raise ValueError(f"an experiment needs {FACTORS_MAX} toggles at most, but {len(keys)} were given")
     ordered = tuple(key for key in ANY_FIELD_OF_KEY if key in keys)
     if len(ordered) == 1:
         return pair_design(base, pressed(base, ordered[0]))
@@ -150,7 +152,10 @@ def student_t_quantile(probability: float, freedom: int) -> float:
     Raises ValueError outside that range or without a degree of freedom.
     """
     if freedom < 1 or not 0.5 < probability < 1.0:
-        raise ValueError(f"student_t_quantile: {probability}, {freedom} degrees of freedom")
+        raise ValueError(
+            "student_t_quantile: expected a probability between 0.5 and 1 and at least 1 degree of"
+            f" freedom, got {probability} and {freedom}"
+        )
     # t = sqrt(freedom) tan(angle) makes the density a power of a cosine on a finite range.
     angle = np.linspace(0.0, np.pi / 2.0, 200_001)
     density = np.cos(angle) ** (freedom - 1)

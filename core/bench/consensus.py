@@ -147,8 +147,8 @@ async def bench_consensus(
     console.print(table_of("comparisons with other consensus libraries and between our own modes", rows))
     for mode, times in outages.items():
         console.print(
-            f"{mode.lower()}: a killed leader costs {statistics.median(times):.3f} s (median of {len(times)}, "
-            f"{min(times):.3f} to {max(times):.3f} s) until the next decision"
+            f"{mode.lower()}: after the leader is killed, it takes {statistics.median(times):.3f} s"
+            f" (median of {len(times)}, {min(times):.3f} to {max(times):.3f} s) until the next decision"
         )
     if json_file is not None:
         settings = {
@@ -297,7 +297,9 @@ async def measure_failovers(mode: str, count: int, console: Console) -> list[flo
         async with running_cluster(Path(folder) / "cluster", 4, mode) as cluster:
             for number in range(count):
                 times.append(await _fail_over(cluster, (number + 1) * 1_000_000))
-                remarks(console).print(f"{mode.lower()}: leader killed, {times[-1]:.3f} s", style="dim")
+                remarks(console).print(
+                    f"{mode.lower()}: leader killed, next decision after {times[-1]:.3f} s", style="dim"
+                )
     return times
 
 

@@ -85,7 +85,7 @@ class ConsensusCluster(Cluster):
         began = time.monotonic()
         while not holds(statuses := await self.statuses()):
             if time.monotonic() - began > timeout_s:
-                raise ClusterError(f"{what}: not within {timeout_s:g} s; {statuses}")
+                raise ClusterError(f"{what}: timed out after {timeout_s:g} s; node statuses: {statuses}")
             await asyncio.sleep(0.02)
         return time.monotonic() - began
 

@@ -184,7 +184,7 @@ async def _line(process: asyncio.subprocess.Process, timeout_s: float) -> bytes:
     except TimeoutError as error:
         raise PeerError(f"the other library's process did not respond within {timeout_s:g} s") from error
     if not line:
-        raise PeerError("a peer's process ended")
+        raise PeerError("the other library's process exited before it responded")
     return line
 
 

@@ -103,7 +103,7 @@ class Side:
                 total, moved_s = now, time.monotonic()
             elif time.monotonic() - moved_s > SILENCE_MAX_S:
                 last = [event.text for event in self.client.snapshot().events[-3:]]
-                raise SessionError("; ".join([f"no cycle within {SILENCE_MAX_S:g} s", *last]))
+                raise SessionError("; ".join([f"the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last]))
             await asyncio.sleep(POLL_S)
         return time.monotonic() - began_s
 
@@ -166,7 +166,7 @@ async def _side(python: str | None, directory: Path, settings: dict[str, Any]) -
     assert process.stdout is not None
     try:
         if (await process.stdout.readline()).strip() != b"started":
-            raise SessionError(f"{command[0]} started no swarm")
+            raise SessionError(f"{command[0]} did not start a swarm")
         session = Session(directory)
         client = SwarmClient(session, owns_swarm=False)
         try:
@@ -178,7 +178,9 @@ async def _side(python: str | None, directory: Path, settings: dict[str, Any]) -
         finally:
             await client.close()
     except TimeoutError:
-        raise SessionError(f"no {WARM_UP_CYCLES} cycles within {START_TIMEOUT_S:g} s") from None
+        raise SessionError(
+            f"the swarm did not complete {WARM_UP_CYCLES} warm-up cycles within {START_TIMEOUT_S:g} s"
+        ) from None
     finally:
         process.stdin.close()
         await process.wait()

@@ -82,7 +82,9 @@ class ExportSwitch:
             if self._exporting.done():
                 self._exporting.result()
             if not self._arrived.is_set():
-                raise SessionError(f"no traces within {FIRST_TIMEOUT_S:g} s of exporting")
+                raise SessionError(
+                    f"the collector received no traces within {FIRST_TIMEOUT_S:g} s of the start of the export"
+                )
         elif not on and self._exporting is not None:
             exporting, self._exporting = self._exporting, None
             exporting.cancel()

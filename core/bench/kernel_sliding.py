@@ -40,14 +40,14 @@ def sliding_rows(rounds: int) -> Iterator[Row]:
     pairs: dict[str, Sides] = {
         "dtw.sliding.ready": {
             "ours": lambda: slide(live, next(came_next)),
-            "normalised anew": lambda: z_normalise(next(whole_next)),
+            "full normalisation": lambda: z_normalise(next(whole_next)),
         },
         "dtw.sliding.topk": {
             "ours": slid_search,
-            "normalised anew": lambda: library_topk(z_normalise(next(whole_next)), library, NEIGHBOURS, BAND),
+            "full normalisation": lambda: library_topk(z_normalise(next(whole_next)), library, NEIGHBOURS, BAND),
         },
     }
     for name, sides in pairs.items():
         repeated: Sides = {side: (lambda call=call: [call() for _ in range(CALLS)]) for side, call in sides.items()}  # type: ignore[misc]
         us = {side: microseconds(seconds, CALLS) for side, seconds in measured(repeated, rounds).items()}
-        yield us_row(name, us["ours"], "normalised anew", us["normalised anew"])
+        yield us_row(name, us["ours"], "full normalisation", us["full normalisation"])

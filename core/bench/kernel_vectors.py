@@ -44,7 +44,7 @@ class ForcedProcess:
         self._process.stdin.flush()
         line = self._process.stdout.readline()
         if not line:
-            raise OSError(f"the process with {self.name} ended with code {self._process.wait()}")
+            raise OSError(f"the benchmark process with {self.name} ended with code {self._process.wait()}")
         seconds, distances = json.loads(line)
         return seconds, np.array(distances, np.float32)
 

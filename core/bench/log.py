@@ -48,7 +48,7 @@ def bench_log(rounds: int, json_file: Path | None, console: Console, slice_s: fl
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         rows = [*_alone(Path(folder), rounds), *_together(Path(folder), rounds, slice_s)]
-    console.print(table_of(f"an append of {len(RECORD)} bytes, on disk", rows))
+    console.print(table_of(f"time to append {len(RECORD)} bytes and sync them to disk", rows))
     if json_file is not None:
         settings = {"rounds": rounds, "record_bytes": len(RECORD), "appends": APPENDS, "slice_s": slice_s}
         write_rows(json_file, settings, rows)

@@ -163,7 +163,7 @@ async def soak_monitor(settings: Settings, seconds: float, json_file: Path | Non
     """
     if seconds < SOAK_S_MIN:
         raise SessionError(
-            f"a soak of {seconds:g} s is too short to compare its quarters; it must be {SOAK_S_MIN:g} s or more"
+            f"a soak test of {seconds:g} s is too short to compare its quarters; it must be {SOAK_S_MIN:g} s or more"
         )
     samples: dict[str, list[float]] = {}
     async with trading_swarm(settings, push_interval_s=COUNTING_PUSH_S) as (session, client):
@@ -187,7 +187,9 @@ async def soak_monitor(settings: Settings, seconds: float, json_file: Path | Non
         quarter = len(mb) // 4
         late, early = mb[-quarter:], mb[quarter : 2 * quarter]
         rows.append(row_of_pairs(f"soak.{name}", "MB, last quarter", late, "second quarter", early))
-    console.print(table_of(f"attached at full rate for {seconds:g} s", rows))
+    console.print(
+        table_of(f"soak test: the monitor stays attached for {seconds:g} s while the swarm runs at full rate", rows)
+    )
     if json_file is not None:
         write_rows(json_file, {**settings.model_dump(), "soak_s": seconds}, rows)
 

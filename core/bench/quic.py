@@ -150,7 +150,7 @@ async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]
             rounds,
         )
         lost = [(await cluster.ask(0, do="status"))["datagrams_lost"] for cluster in (many, one)]
-    console.print(f"multiplexing: node 0 lost {lost[0]} and {lost[1]} datagrams on purpose", style="dim")
+    console.print(f"multiplexing: node 0 lost {lost[0]} and {lost[1]} datagrams to injected packet loss", style="dim")
     return [
         row_of_pairs(
             f"quic.multiplexing.loss1.round_{figure}",
@@ -206,8 +206,9 @@ async def strangers(folder: Path, rounds: int, console: Console) -> list[Row]:
             rows.append(row_of_pairs(name, "rounds/s", ours, "in peace", theirs, higher_is_better=True))
             status = await cluster.ask(0, do="status")
             remarks(console).print(
-                f"stranger ({'answers' if answers else 'ignores'} the Retry): {flood.opened} connections; node 0 "
-                f"sent {status['retries_sent']} Retries, shed {status['strangers_shed']}, refused {status['refusals']}",
+                f"unknown client ({'answers' if answers else 'ignores'} the Retry): {flood.opened}"
+                f" connections; node 0 sent {status['retries_sent']} Retries, shed {status['strangers_shed']},"
+                f" refused {status['refusals']}",
                 style="dim",
             )
     return rows
@@ -262,7 +263,9 @@ async def reconnects(folder: Path, rounds: int, console: Console) -> list[Row]:
             if number == 0:
                 continue  # the first life has no ticket
             if reply["resumed"] != resumes:
-                raise ClusterError(f"restart {number}: resumed {reply['resumed']}, wanted {resumes}")
+                raise ClusterError(
+                    f"restart {number}: expected session resumption to be {resumes}, but it was {reply['resumed']}"
+                )
             found[resumes].append(reply["first_message_ms"])
     finally:
         await cluster.close()

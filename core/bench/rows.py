@@ -59,7 +59,8 @@ def row_of_pairs(
     """
     if len(ours) != len(theirs) or len(ours) < ROUNDS_MIN:
         raise ValueError(
-            f"{name}: {len(ours)} and {len(theirs)} rounds; both sides need the same number, at least {ROUNDS_MIN}"
+            f"{name}: the two sides have {len(ours)} and {len(theirs)} rounds; both sides need the same"
+            f" number, at least {ROUNDS_MIN}"
         )
     if min(*ours, *theirs) <= 0.0:
         raise ValueError(f"{name}: cannot compute a ratio from a value of 0 or less")
@@ -123,7 +124,9 @@ def agree(what: str, found: NDArray[Any], expected: NDArray[Any], tolerance: flo
     worst = float(np.abs(found - expected).max() / max(float(np.abs(expected).max()), 1e-300))
     # NaN is no agreement
     if not worst <= tolerance:
-        raise DisagreementError(f"{what}: the sides differ by {worst:.2g} of the largest figure")
+        raise DisagreementError(
+            f"{what}: the results of the two implementations differ by {worst:.2g}, relative to the largest value"
+        )
 
 
 def write_rows(path: Path, settings: Mapping[str, object], rows: Sequence[Row]) -> None:

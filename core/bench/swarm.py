@@ -41,7 +41,9 @@ async def trading_swarm(
             if client.phase.startswith("failed") or time.monotonic() > deadline:
                 last = [event.text for event in client.snapshot().events[-3:]]
                 said = client.phase or "the swarm does not respond"
-                raise SessionError("; ".join([f"no {first_cycles} cycles yet: {said}", *last]))
+                raise SessionError(
+                    "; ".join([f"the swarm has not completed its first {first_cycles} cycles: {said}", *last])
+                )
             say(client.phase or "starting")
             await asyncio.sleep(0.1)
         yield session, client

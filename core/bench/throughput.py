@@ -105,7 +105,9 @@ def rate_between(cycles: Iterable[CycleRecord], began_ns: int, ended_ns: int) ->
     """
     starts = [record.started_ns for record in cycles if began_ns <= record.started_ns < ended_ns]
     if len(starts) < 2:
-        raise SessionError(f"{len(starts)} cycles in {(ended_ns - began_ns) / 1e9:.1f} s: too few for a rate")
+        raise SessionError(
+            f"{len(starts)} cycles in {(ended_ns - began_ns) / 1e9:.1f} s: too few for a rate to be computed"
+        )
     return (len(starts) - 1) * 1e9 / (max(starts) - min(starts))
 
 

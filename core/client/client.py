@@ -441,4 +441,4 @@ async def change_members(
         deadline = time.monotonic() + REPLY_TIMEOUT_S
         while time.monotonic() < deadline and max(client.epochs(), default=0) <= epoch.number:
             await asyncio.sleep(0.05)
-    raise SessionError(f"no new epoch began in {CHANGE_ATTEMPTS} attempts: {reason}")
+    raise SessionError(f"the membership change failed: no new epoch began in {CHANGE_ATTEMPTS} attempts: {reason}")

@@ -38,7 +38,9 @@ async def keep_market(session: Session) -> None:
                 problem = ""
             except OSError as error:
                 if problem != (problem := explained(error)):
-                    session.add_event(Severity.WARNING, "recorder", f"{NAME} is not written yet: {problem}")
+                    session.add_event(
+                        Severity.WARNING, "recorder", f"{NAME} could not be written and will be retried: {problem}"
+                    )
             await asyncio.sleep(WRITE_EVERY_S)
     finally:
         listening.cancel()

@@ -133,7 +133,9 @@ class LocalPlace:
                 f"{self.session.directory / 'keys'} holds no {role} key that the roster lists; "
                 f"restore {role}-0.key{watch}"
             )
-        raise SessionError(f"{usable} {role}s are attached to {self.session.directory}; detach one first")
+        raise SessionError(
+            f"all {role} keys are in use: {usable} {role}s are attached to {self.session.directory}; detach one first"
+        )
 
     def first_peers(self) -> dict[int, Address | None]:
         return dict.fromkeys((*self.session.wanted_nodes(), GATEWAY_ID))

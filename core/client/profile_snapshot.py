@@ -83,9 +83,9 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
     costs = []
     for letter, side in (("A", first), ("B", second)):
         if side.decisions < 1:
-            raise ValueError(f"no decision was committed while {letter} was profiled")
+            raise ValueError(f"no decision was committed while side {letter} was profiled")
         if "profile.folded" not in side.files:
-            raise ValueError("the leader sent no stacks")
+            raise ValueError("the leader sent no stacks for the profile")
         costs.append({name: us / side.decisions for name, us in self_times_us(side.files["profile.folded"]).items()})
     names = costs[0].keys() | costs[1].keys()
     functions = [FunctionCost(name, costs[0].get(name, 0.0), costs[1].get(name, 0.0)) for name in names]
@@ -115,8 +115,8 @@ async def _side(swarm: ProfiledSwarm, toggles: Toggles, seconds: float) -> Leade
     while not _settled(swarm.cycles, toggles):
         if time.monotonic() > deadline:
             raise TimeoutError(
-                f"no {SETTLED_CYCLES} cycles under {toggles.label()} within {SETTLE_TIMEOUT_S:g} s; the swarm's "
-                f"response to the switch: {answer}"
+                f"the swarm did not complete {SETTLED_CYCLES} cycles with toggles {toggles.label()} within"
+                f" {SETTLE_TIMEOUT_S:g} s; the swarm's response to the switch: {answer}"
             )
         await asyncio.sleep(0.05)
     reply = await swarm.profile(seconds)
@@ -134,7 +134,7 @@ def write_pair(folder: Path, first: LeaderProfile, second: LeaderProfile, diff: 
         (folder / name).mkdir(parents=True)
         for file, data in side.files.items():
             if not FILE_NAME.fullmatch(file):
-                raise ValueError(f"the node sent a file named {file!r}")
+                raise ValueError(f"the node sent a file named {file!r}, which is not a valid name for a profile file")
             (folder / name / file).write_bytes(data)
         toggles = {"toggles": side.toggles.as_dict(), "label": side.toggles.label(), "decisions": side.decisions}
         (folder / name / "toggles.json").write_text(json.dumps(toggles, indent=1) + "\n", encoding="utf-8")
@@ -186,7 +186,7 @@ def write_export(
     """
     for name in files:
         if not FILE_NAME.fullmatch(name):
-            raise ValueError(f"the node sent a file named {name!r}")
+            raise ValueError(f"the node sent a file named {name!r}, which is not a valid name for a profile file")
     folder = directory / f"{time.strftime('%Y%m%d-%H%M%S')}-cycle-{snapshot.cycles_total}"
     folder.mkdir(parents=True)
     for name, data in files.items():

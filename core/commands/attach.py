@@ -48,7 +48,8 @@ def add_trust_flag(parser: argparse.ArgumentParser) -> None:
         "--trust",
         action="store_true",
         default=argparse.SUPPRESS,  # A sub-command's default would undo the flag given before it.
-        help="restart a session from elsewhere without asking, although it runs its own code or contacts its addresses",
+        help="restart a session copied from elsewhere without asking, even if it runs its own code or"
+        " contacts addresses that it names",
     )
 
 
@@ -58,7 +59,7 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
         "address",
         nargs="?",
         metavar="SESSION|HOST:PORT",
-        help="a session on this machine, or a node of a swarm on another",
+        help="a session on this machine, or the address of a node on another machine",
     )
     attach.add_argument("--roster", type=Path, metavar="FILE", help="with HOST:PORT: the swarm's roster.toml")
     attach.add_argument(
@@ -83,7 +84,7 @@ def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
     if arguments.address is None:
         for name in ("roster", "key", "node"):
             if getattr(arguments, name) is not None:
-                raise ConfigError(f"--{name} goes with HOST:PORT only")
+                raise ConfigError(f"--{name} can only be used with HOST:PORT")
         return None
     if arguments.session is not None:
         raise ConfigError("--session names a local session; give either --session or HOST:PORT")

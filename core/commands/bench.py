@@ -27,7 +27,9 @@ def add_consensus_benches(subjects: Any) -> None:
         default=["raft", "bft"],
         help="consensus modes to measure",
     )
-    consensus.add_argument("--nodes", nargs="+", type=int, default=[4, 7], metavar="N", help="sizes of the cluster")
+    consensus.add_argument(
+        "--nodes", nargs="+", type=int, default=[4, 7], metavar="N", help="cluster sizes to measure, in nodes"
+    )
     consensus.add_argument(
         "--in-flight", nargs="+", type=int, default=[1, 16, 64], metavar="N", help="proposals in flight at once"
     )
@@ -43,7 +45,7 @@ def add_consensus_benches(subjects: Any) -> None:
     )
     consensus.add_argument("--seconds", type=float, default=2.0, help="length of each case in each repetition")
     consensus.add_argument(
-        "--repetitions", type=int, default=6, help="interleaved repetitions; 6 or more give intervals"
+        "--repetitions", type=int, default=6, help="interleaved repetitions; 6 or more give confidence intervals"
     )
     consensus.add_argument("--fast-path", action="store_true", help="also measure the fast path, with 4 or 5 nodes")
     consensus.add_argument("--qh3", action="store_true", help="also measure links over qh3 (extra `fast`)")
@@ -152,7 +154,11 @@ def add_order_benchmark(subjects: Any) -> None:
     """Add `bench orders` to the benchmarks' sub-parser collection."""
     orders = subjects.add_parser("orders", help="parallel orders and async confirmation at several venue latencies")
     orders.add_argument(
-        "--latency-ms", nargs="+", type=float, default=[0.0, 1.0, 3.0, 10.0], help="latencies of the venue"
+        "--latency-ms",
+        nargs="+",
+        type=float,
+        default=[0.0, 1.0, 3.0, 10.0],
+        help="venue latencies to measure, in milliseconds",
     )
     orders.add_argument("--rounds", type=int, default=12, help="interleaved rounds; medians are shown")
     add_json_flag(orders)
@@ -182,7 +188,11 @@ def add_bench_all(subjects: Any) -> None:
         help="result file; name the same file again to resume",
     )
     every.add_argument("--md", type=Path, metavar="FILE", help="also write the rows to this file as Markdown")
-    every.add_argument("--short", action="store_true", help="about 18 minutes on two quiet cores; wider intervals")
+    every.add_argument(
+        "--short",
+        action="store_true",
+        help="shorter run: about 18 minutes on two idle cores, with wider confidence intervals",
+    )
     every.add_argument("--only", metavar="TEXT", default="", help="run only tasks with this text in their name")
     every.set_defaults(run=_all)
     table = subjects.add_parser("table", help="print the result of bench all as Markdown")
@@ -206,7 +216,7 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
     for each in failed:
         print_error(each, console)
     if failed:
-        remarks(console).print("run the same command again to retry the failed ones", style="dim")
+        remarks(console).print("run the same command again to retry the failed tasks", style="dim")
     return 1 if failed else 0
 
 
@@ -232,11 +242,15 @@ QUIC_CASES = ("rounds", "qh3", "multiplexing", "batching", "strangers", "reconne
 
 def add_transport_benches(subjects: Any) -> None:
     """Add both to the subjects of `tradetui bench`; each sets `run`."""
-    wire = subjects.add_parser("wire", help="codecs by message kind and batch size, against MessagePack maps")
+    wire = subjects.add_parser(
+        "wire", help="encoding and decoding time by message kind and batch size, compared with MessagePack maps"
+    )
     wire.add_argument("--rounds", type=int, default=15, help="interleaved rounds; medians are shown")
     add_json_flag(wire)
     wire.set_defaults(run=_wire)
-    quic = subjects.add_parser("quic", help="rounds, round trips, batching, bad links, unknown clients, reconnects")
+    quic = subjects.add_parser(
+        "quic", help="QUIC transport: rounds, round trips, batching, bad links, unknown clients, reconnects"
+    )
     quic.add_argument(
         "--cases", nargs="+", choices=(*QUIC_CASES, "none"), default=list(QUIC_CASES), help="what to measure"
     )
@@ -286,11 +300,17 @@ def add_bench_timers(subjects: Any) -> None:
     said = "overhead of timing and exporting spans, and span shares compared with sampling profilers"
     timers = subjects.add_parser("timers", help=said)
     timers.add_argument(
-        "--replicates", type=int, default=12, help="replicates of timers on, off, off, on; 6 or more give intervals"
+        "--replicates",
+        type=int,
+        default=12,
+        help="number of replicates, each four blocks with timers on, off, off, on; 6 or more give confidence intervals",
     )
     timers.add_argument("--block", type=int, default=20, metavar="N", help="cycles in each block")
     timers.add_argument(
-        "--seconds", type=float, default=10.0, help="length of sampling by perf, where permitted, and by pyinstrument"
+        "--seconds",
+        type=float,
+        default=10.0,
+        help="how long to sample with perf (where permitted) and with pyinstrument",
     )
     timers.add_argument("--toggles", default="optimised", help="toggles of the swarm")
     add_json_flag(timers)
@@ -315,11 +335,11 @@ def add_bench_cycles(subjects: Any) -> None:
         "cycles", help="wall time and CPU time per cycle, by size of market, swarm and pattern library"
     )
     cycles.add_argument(
-        "--instruments", nargs="+", type=int, default=[20, 100], metavar="N", help="sizes of the market"
+        "--instruments", nargs="+", type=int, default=[20, 100], metavar="N", help="numbers of instruments to measure"
     )
-    cycles.add_argument("--nodes", nargs="+", type=int, default=[4], metavar="N", help="sizes of the swarm")
+    cycles.add_argument("--nodes", nargs="+", type=int, default=[4], metavar="N", help="numbers of nodes to measure")
     cycles.add_argument(
-        "--patterns", nargs="+", type=int, default=[1_000], metavar="N", help="sizes of the pattern library"
+        "--patterns", nargs="+", type=int, default=[1_000], metavar="N", help="pattern library sizes to measure"
     )
     others = cycles.add_mutually_exclusive_group()
     others.add_argument(
@@ -330,8 +350,15 @@ def add_bench_cycles(subjects: Any) -> None:
     others.add_argument(
         "--qh3", action="store_true", help="measure links over qh3 (extra `fast`) alternately with links over aioquic"
     )
-    cycles.add_argument("--rounds", type=int, default=6, help="rounds; medians are shown, 6 or more give intervals")
-    cycles.add_argument("--seconds", type=float, default=3.0, help="length of each side in each round")
+    cycles.add_argument(
+        "--rounds",
+        type=int,
+        default=6,
+        help="number of rounds; medians are shown, and 6 or more give confidence intervals",
+    )
+    cycles.add_argument(
+        "--seconds", type=float, default=3.0, help="seconds for which each configuration is measured in each round"
+    )
     cycles.add_argument(
         "--load", type=int, default=0, metavar="N", help="CPU-bound processes to run as background load"
     )

@@ -136,7 +136,7 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     interval = f"{found.difference:+,.2f} ({found.low:+,.2f} to {found.high:+,.2f})"
     console.print(f"second − first: {interval}: {found.verdict}", style="bold", highlight=False)
     remarks(console).print(
-        f"over the {found.steps:,} market steps that both traded, paired; 95 % interval from blocks of steps",
+        f"paired comparison over the {found.steps:,} market steps that both traded; 95 % interval from blocks of steps",
         style="dim",
     )
     if arguments.json is not None:

@@ -127,7 +127,7 @@ def _clock(_: Settings) -> str:
         raise DoctorError("the performance counter ticks too coarsely to time a span")
     drift_ms = abs((time.time() - wall) - (time.monotonic() - monotonic)) * 1e3
     if drift_ms > 50:
-        raise DoctorError(f"the wall clock jumped by {drift_ms:.0f} ms; wait until it is set")
+        raise DoctorError(f"the wall clock jumped by {drift_ms:.0f} ms; wait until it is synchronised")
     ordered = sorted(ticks)
     step = min(b - a for a, b in itertools.pairwise(ordered))
     return f"performance counter resolution {step} ns"
@@ -231,6 +231,6 @@ def warm(console: Console) -> None:
         )
     slowest = max(seconds, key=lambda name: seconds[name])
     console.print(
-        f"{len(seconds)} kernels in {sum(seconds.values()):.1f} s, the longest {slowest}, {seconds[slowest]:.1f} s;"
-        f" kept in {cache.use()}"
+        f"{len(seconds)} kernels in {sum(seconds.values()):.1f} s (slowest: {slowest},"
+        f" {seconds[slowest]:.1f} s); cached in {cache.use()}"
     )

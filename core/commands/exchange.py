@@ -60,10 +60,14 @@ def add_exchange_command(commands: Any) -> None:
         help="initial balance of the account; may be repeated; default: a million of the quote currency",
     )
     exchange.add_argument(
-        "--older-trades", type=int, default=0, metavar="N", help="trades that the account made before the start"
+        "--older-trades",
+        type=int,
+        default=0,
+        metavar="N",
+        help="number of trades in the account's history before the exchange starts",
     )
     exchange.add_argument(
-        "--account", choices=("spot", "margin"), default="spot", help="a margin account may sell short"
+        "--account", choices=("spot", "margin"), default="spot", help="account type; a margin account may sell short"
     )
     exchange.add_argument(
         "--fees-in",
@@ -87,10 +91,16 @@ def _add_limits(exchange: argparse.ArgumentParser) -> None:
         help="orders without a fill allowed in each interval",
     )
     exchange.add_argument(
-        "--ban", default="2m", metavar="TIME", help="length of the first ban; each further one doubles"
+        "--ban",
+        default="2m",
+        metavar="TIME",
+        help="length of the first ban for exceeding a rate limit; each further ban is twice as long",
     )
     exchange.add_argument(
-        "--cut-after", default="24h", metavar="TIME", help="age at which a WebSocket connection is cut"
+        "--cut-after",
+        default="24h",
+        metavar="TIME",
+        help="close each WebSocket connection after it has been open this long",
     )
 
 
@@ -145,7 +155,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
             ):
                 console.print(f"{what:8} {address}", highlight=False, soft_wrap=True)
             said = "; ".join((data.spec.title, *venue.settings.captions(data.spec.has_depth)))
-            remarks(console).print(f"{said}; Ctrl-C ends it", style="dim", highlight=False)
+            remarks(console).print(f"{said}; press Ctrl-C to stop", style="dim", highlight=False)
 
         uvloop.run(serve(venue, ready))
     return 0

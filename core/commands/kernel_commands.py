@@ -82,7 +82,7 @@ def _mine_flags(commands: Any) -> None:
     mine.add_argument(
         "--horizon", type=int, default=1, help="market steps over which the return after a pattern is measured"
     )
-    mine.add_argument("--stride", type=int, default=1, help="market steps between candidates")
+    mine.add_argument("--stride", type=int, default=1, help="market steps between the starts of candidate patterns")
     mine.add_argument("--iterations", type=int, default=5, help="maximum number of clustering iterations")
     mine.add_argument("--seed", type=int, default=1, help="seed for shuffling returns")
     mine.add_argument("--processes", type=int, default=os.cpu_count() or 1, help="processes that mine in parallel")

@@ -23,7 +23,7 @@ def parse_changes(words: list[str]) -> dict[str, float]:
     for word in words:
         name, equals, value = word.partition("=")
         if name not in NAMES or not equals:
-            raise SessionError(f"{word!r} sets no limit; must be NAME=VALUE with a name of {', '.join(NAMES)}")
+            raise SessionError(f"{word!r} sets no limit; must be NAME=VALUE, where NAME is one of {', '.join(NAMES)}")
         try:
             number = float(value.replace(",", "").replace("_", ""))
         except ValueError:

@@ -42,7 +42,7 @@ async def show_members(session: Session, console: Console) -> None:
                 f"up to {status.rules_known}" if status is not None else "-",
             )
         console.print(table)
-        console.print(f"rules {epoch.rules} apply", highlight=False)
+        console.print(f"this session uses rules version {epoch.rules}", highlight=False)
 
 
 async def add_node(session: Session, console: Console) -> int:
@@ -69,7 +69,7 @@ async def add_node(session: Session, console: Console) -> int:
         console.print(f"node {node}: catching up with the log")
         await _until(lambda: _is_near(client, node), f"waiting for node {node} to catch up")
         index = _commit_index(client, node)
-        console.print(f"node {node}: at entry {index:,} after {time.monotonic() - began:.1f} s")
+        console.print(f"node {node}: caught up to log entry {index:,} after {time.monotonic() - began:.1f} s")
         await change_members(client, lambda before: _with(before, replace(learner, voter=True)))
         await _until(lambda: node in _newest(client).voters, f"waiting for node {node} to become a voter")
         console.print(f"node {node} votes; voters are {', '.join(map(str, _newest(client).voters))}")
@@ -91,10 +91,10 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
         if before.member(node) is None:
             raise SessionError(f"node {node} is not a member; members are {', '.join(map(str, before.nodes))}")
         if len(before.voters) <= 4 and node in before.voters:
-            raise SessionError(f"{len(before.voters)} nodes vote; Byzantine agreement needs 4: add one first")
+            raise SessionError(f"only {len(before.voters)} nodes vote; Byzantine agreement needs 4: add one first")
         await change_members(client, lambda members: _without(members, node))
         _dismiss(session, node)
-        console.print(f"node {node} is out; voters are {', '.join(map(str, _newest(client).voters))}")
+        console.print(f"node {node} was removed; voters are {', '.join(map(str, _newest(client).voters))}")
 
 
 async def begin_rules(session: Session, console: Console) -> None:
@@ -105,10 +105,12 @@ async def begin_rules(session: Session, console: Console) -> None:
     async with attached(session, TIMEOUT_S) as client:
         rules = (await running_epoch(client)).rules
         if rules >= NEWEST_RULES:
-            console.print(f"rules {rules} apply already; this release knows no newer ones", highlight=False)
+            console.print(
+                f"rules version {rules} is already in use; this release supports no newer version", highlight=False
+            )
             return
         await change_members(client, lambda members: members, NEWEST_RULES)
-        console.print(f"rules {NEWEST_RULES} apply from now on, instead of rules {rules}", highlight=False)
+        console.print(f"upgraded from rules version {rules} to {NEWEST_RULES}", highlight=False)
 
 
 async def _until(condition: Callable[[], bool], what: str) -> None:

@@ -64,7 +64,9 @@ def add_new_command(commands: Any) -> None:
 
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     files = new_strategy(arguments.name, Path())
-    console.print(f"{files[0]}, {files[1]}: written; now `tradetui --strategy {files[0]}`", highlight=False)
+    console.print(
+        f"wrote {files[0]} and {files[1]}; run the strategy with `tradetui --strategy {files[0]}`", highlight=False
+    )
     return 0
 
 

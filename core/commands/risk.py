@@ -107,8 +107,8 @@ def show_risk(
     if returns.shape[1] + 1 > DIMENSIONS_MAX:
         del methods[SOBOL]
         console.print(
-            f"without Sobol points: they support {DIMENSIONS_MAX} dimensions, and the method needs one per"
-            " instrument plus one"
+            f"skipping the Sobol method: Sobol points support {DIMENSIONS_MAX} dimensions, and the method"
+            " needs one per instrument plus one"
         )
     rows = [
         _row(name, method, returns, weights, level, steps)

@@ -30,7 +30,10 @@ def add_sessions_command(commands: Any) -> None:
     )
     remove.add_argument("names", nargs="*", metavar="SESSION", help="names of the sessions, as listed")
     remove.add_argument(
-        "--older-than-days", type=float, metavar="N", help="in place of names: every stopped session older than this"
+        "--older-than-days",
+        type=float,
+        metavar="N",
+        help="instead of naming sessions, delete every stopped session older than this many days",
     )
     remove.add_argument("--force", action="store_true", help="also delete sessions that traded at an outside venue")
     remove.set_defaults(run=_remove)

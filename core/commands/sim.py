@@ -30,7 +30,7 @@ def simulate(
     tallies = {name: Tally() for name in kinds}
     began = time.perf_counter()
     remarks(console).print(
-        f"{seeds:,} clusters, {events:,} events or more in each; results come at the end", style="dim"
+        f"simulating {seeds:,} clusters, {events:,} events or more in each; results come at the end", style="dim"
     )
     columns = (TextColumn("seeds"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=remarks(console), transient=True) as progress, ProcessPoolExecutor(jobs) as pool:

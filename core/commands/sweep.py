@@ -26,7 +26,10 @@ def add_sweep_command(commands: Any) -> None:
         "sweep", help="run every combination of toggles and settings, each as a swarm of its own"
     )
     sweep.add_argument(
-        "spec", type=Path, metavar="SPEC.toml", help="what to run: cycles, replicates, [settings], [factors]"
+        "spec",
+        type=Path,
+        metavar="SPEC.toml",
+        help="sweep specification in TOML: cycles, replicates, [settings], [factors]",
     )
     sweep.add_argument(
         "--db", type=Path, metavar="FILE", help="result file; default: the specification's name with .duckdb"
@@ -51,7 +54,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
         for each in failed:
             print_error(each, console)
         if failed:
-            remarks(console).print("run the same command again to retry the failed ones", style="dim")
+            remarks(console).print("run the same command again to retry the failed runs", style="dim")
             return 1
         _show(spec, file, arguments, console)
     finally:

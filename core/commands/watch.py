@@ -74,7 +74,7 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                 if (look.toggles, look.leader) != place:
                     place = (look.toggles, look.leader)
                     console.print(
-                        f"under {look.toggles.label()}, led by node {look.leader}", style="dim", highlight=False
+                        f"toggles {look.toggles.label()}, led by node {look.leader}", style="dim", highlight=False
                     )
                 word = "DRIFT" if look.slower else "faster" if look.drifting else "moved" if look.moved else "steady"
                 line = f"{time.strftime('%H:%M:%S')}  cycle {look.cycle:,}  {word}: {look.text}"

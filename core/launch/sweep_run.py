@@ -195,7 +195,7 @@ def read_spec(path: Path) -> SweepSpec:
     spec = SweepSpec(_factors(path, values.get("factors", {})), _settings(path, values.get("settings", {})), **numbers)
     runs = math.prod(len(factor.levels) for factor in spec.factors) * spec.replicates
     if runs > RUNS_MAX:
-        raise ConfigError(f"{path}: {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,}")
+        raise ConfigError(f"{path}: {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,} are allowed in a sweep")
     for cell in spec.cells():
         load_settings(**flags_of(spec, cell))
     return spec
@@ -211,7 +211,7 @@ def _settings(path: Path, values: Any) -> dict[str, Any]:
 
 def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
     if not isinstance(values, dict) or not values:
-        raise ConfigError(f"{path}: must be a table [factors], such as b = ['off', 'on']")
+        raise ConfigError(f"{path}: factors must be a table [factors], such as b = ['off', 'on']")
     found = []
     for name, levels in values.items():
         if name not in ANY_FIELD_OF_KEY and (name not in Settings.model_fields or name in ("toggles", "cycles")):

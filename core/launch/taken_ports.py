@@ -25,8 +25,8 @@ def refuse_taken_ports(session: Session, settings: Settings) -> None:
             continue
         if not has_address(host):
             raise SessionError(
-                f"{name} listens on {host}, an address that this machine lacks; bring the loopback up, "
-                "or start a new session"
+                f"{name} listens on {host}, an address that this machine does not have; bring up the loopback"
+                " interface, or start a new session"
             )
         if not _is_free(socket.SOCK_DGRAM, host, port, deadline_s):
             raise SessionError(

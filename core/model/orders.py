@@ -178,9 +178,11 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
     if new is S.FILLED:
         raise RefusedTransition(order.request.client_order_id, old, new, "only a fill report can fill an order")
     if new is S.PARTIALLY_FILLED and not order.cumulative_quantity:
-        raise RefusedTransition(order.request.client_order_id, old, new, "nothing is filled")
+        raise RefusedTransition(
+            order.request.client_order_id, old, new, "the order has no fills, so it cannot be partially filled"
+        )
     if new is S.ACCEPTED and order.cumulative_quantity:
-        raise RefusedTransition(order.request.client_order_id, old, new, "it is already partially filled")
+        raise RefusedTransition(order.request.client_order_id, old, new, "the order is already partially filled")
     filled = (order.cumulative_quantity, order.value_quanta, order.fee_quanta, order.trade_ids)
     return Order(order.request, new, *filled, venue_order_id or order.venue_order_id, reason)
 
@@ -244,7 +246,9 @@ def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str
     try:
         place = _PLACE.pack(epoch, index, position)
     except struct.error as error:
-        raise ValueError(f"client order id of epoch {epoch}, index {index}, position {position}: {error}") from None
+        raise ValueError(
+            f"cannot build a client order id from epoch {epoch}, index {index}, position {position}: {error}"
+        ) from None
     hashed = hashlib.sha256(b"tradetui order" + place + digest).digest()[:24]
     return PREFIX + base64.urlsafe_b64encode(hashed).decode()
 

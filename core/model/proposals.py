@@ -133,7 +133,7 @@ def veto_quorum(node_count: int) -> int:
     So at least one honest peer said no, and f traitors alone cannot stop trading.
     """
     if node_count < 1:
-        raise ValueError(f"{node_count} nodes; must be 1 or more")
+        raise ValueError(f"cannot use {node_count} nodes; must be 1 or more")
     return (node_count - 1) // 3 + 1
 
 

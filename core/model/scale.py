@@ -44,7 +44,7 @@ class DecimalScale:
         if not (digits + decimals).isascii() or not (digits + "0" + decimals).isdigit() or not digits:
             raise ValueError(f"{text!r} is not a decimal number")
         if len(decimals) > self._places:
-            raise ValueError(f"{text!r} is finer than {self.step}")
+            raise ValueError(f"{text!r} is finer than the step size {self.step}")
         value = int(digits) * self._unit + int((decimals or "0").ljust(self._places, "0") if self._places else 0)
         count, rest = divmod(value, self._multiple)
         if rest:
@@ -125,7 +125,10 @@ class MarketScale:
         ticks, lots = _scales(tick_size, len(names)), _scales(lot_size, len(names))
         worth = {tick.step * lot.step for tick, lot in zip(ticks, lots, strict=True)}
         if len(worth) > 1:
-            raise ValueError(f"a lot at one tick is worth {min(worth)} to {max(worth)}; must be the same for each")
+            raise ValueError(
+                f"a lot at one tick is worth {min(worth)} to {max(worth)}; must be the same for each"
+                " instrument (tick size times lot size)"
+            )
         index = {name: i for i, name in enumerate(names)}
         quantum = DecimalScale(worth.pop())
         return cls(names, _shared(ticks), _shared(lots), quantum, quote_asset, index, ticks, lots, tuple(order_lots))

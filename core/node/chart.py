@@ -37,7 +37,7 @@ class ChartHistory:
         if symbol not in symbols:
             raise ValueError(f"{symbol!r} is not traded")
         if not 1 <= steps <= STEPS_MAX:
-            raise ValueError(f"{steps} steps: must be 1 to {STEPS_MAX}")
+            raise ValueError(f"cannot chart {steps} steps: must be 1 to {STEPS_MAX}")
         layout, step = self._data.layout, self._step()
         last = layout.row_of(step)
         closes = self._closes(last, steps)[symbols.index(symbol)]

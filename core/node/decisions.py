@@ -70,7 +70,7 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
             assert isinstance(batch, DecisionBatch)
             row = batch.proposals[position]
             return _decision(batch.proposer, row, _opinions(batch, row), spec)
-    raise ValueError(f"entry {index:,} did not decide this order")
+    raise ValueError(f"log entry {index:,} did not decide this order")
 
 
 def _opinions(batch: DecisionBatch, row: np.void) -> Opinions:

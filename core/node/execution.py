@@ -123,7 +123,7 @@ class OrderFlow:
             loop = asyncio.get_running_loop()
             waiting = {decision.client_order_id: _Waiting(loop, toggles.async_confirmation) for decision in decisions}
             if len(self._waiting) + len(waiting) > WAITING_MAX:
-                raise GatewayAwayError(f"more than {WAITING_MAX} orders wait for the gateway")
+                raise GatewayAwayError(f"more than {WAITING_MAX} orders are waiting for the gateway")
             self._waiting.update(waiting)
         placement = self._tracer.span("order_placement")
         placement.count = len(decisions)

@@ -320,7 +320,7 @@ class Leader:
         if orphans:
             epoch, term = self._agreement.place()
             if not self._trouble:
-                self._event(Severity.INFO, f"handing {len(orphans)} open decisions to the gateway")
+                self._event(Severity.INFO, f"handing {len(orphans)} open decisions to the gateway for execution")
             one_by_one = Toggles()
             try:
                 await self._orders.execute(orphans, one_by_one, 1, Fence(epoch, term))

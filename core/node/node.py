@@ -320,7 +320,8 @@ class Node(FormerNodeMethods):
         )
         if self._lost_disk:
             self._event(
-                Severity.WARNING, "the log is gone: this node votes again once the others have admitted its new disk"
+                Severity.WARNING,
+                "the log is gone: this node votes again once the other nodes have admitted it with its new disk",
             )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)

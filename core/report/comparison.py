@@ -250,7 +250,7 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
 
 def _of_file(values: Any, name: str) -> ProfileSeries:
     if not isinstance(values, dict) or values.get("format") != FORMAT:
-        raise ValueError("its format marker is missing or different")
+        raise ValueError("the file's format marker is missing or different")
     spans = values["own_ns"]
     own_names = tuple(values.get("strategy_spans", ()))
     if ROWS[0] not in spans or not set(spans) <= {*ROWS, *own_names}:
@@ -261,7 +261,7 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
             " for a saved profile"
         )
     if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
-        raise ValueError("its name, captions and span names must be strings")
+        raise ValueError("the profile's name, captions and span names must be strings")
     # a span that the release which wrote the file did not have yet took no time of its own
     nothing = [0] * len(spans[ROWS[0]])
     own_ms = np.array([spans.get(row, nothing) for row in (*ROWS, *own_names)], np.float64).T / 1e6

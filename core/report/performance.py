@@ -160,7 +160,7 @@ def performance(
         elif replay is not None:
             replay.take(event, owner)
         elif isinstance(event, StepAdvanced):
-            raise ValueError("a market event came before the account was opened")
+            raise ValueError("the journal has a market event from before the account was opened")
     if replay is None:
         raise ValueError(f"account {owner} was never opened")
     return replay.result()

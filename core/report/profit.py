@@ -147,7 +147,9 @@ def profit_difference(first: EquityCurve, second: EquityCurve) -> ProfitDifferen
         )
     common, mine, theirs = np.intersect1d(first.steps, second.steps, return_indices=True)
     if len(common) <= STEPS_MIN:
-        raise SessionError(f"{len(common)} steps were traded by both; a comparison needs at least {STEPS_MIN + 1}")
+        raise SessionError(
+            f"only {len(common)} steps were traded by both sessions; a comparison needs at least {STEPS_MIN + 1}"
+        )
     profits = np.diff(first.equity[mine]), np.diff(second.equity[theirs])
     difference = profits[1] - profits[0]
     n = len(difference)

@@ -59,8 +59,8 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
         raise SessionError(f"--listen: {error}") from error
     if not _is_loopback(wanted[0]) and _is_loopback(entry.address[0]):
         raise SessionError(
-            f"--listen {listen}: the roster lists {entry.name} at {listed}, where no other machine reaches it; "
-            "give it its address with `tradetui keys roster` first"
+            f"--listen {listen}: the roster lists {entry.name} at {listed}, which other machines cannot"
+            " reach; set its address with `tradetui keys roster` first"
         )
     return wanted
 

@@ -105,7 +105,7 @@ class Settings(BaseSettings):
     toggles: str = "baseline"
     """Initial toggles: `baseline`, `optimised` (or `optimized`), or keys such as `b,s,m=raft`."""
     rules: Annotated[int, Field(ge=1, le=0xFFFF)] = NEWEST_RULES
-    """Rules version that a new session starts with; `tradetui members rules` upgrades a running session."""
+    """Version of the replicated rules for a new session; `tradetui members rules` upgrades a running session."""
     durability: Literal["strict", "none"] = "strict"
     """`strict` syncs votes and log entries to disk before sending them; `none` does not, and results say so."""
     pattern_count: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
@@ -122,7 +122,7 @@ class Settings(BaseSettings):
     window_steps: Annotated[int, Field(ge=8, le=252)] = 64
     """Length of a pattern and of the live window, in market steps."""
     warping_window_fraction: Annotated[float, Field(ge=0, le=1)] = 0.1
-    """Sakoe-Chiba band as a fraction of the window."""
+    """Width of the Sakoe-Chiba band, which limits DTW warping, as a fraction of the window."""
     gpu: bool = False
     """Run the batch DTW kernel on a CUDA device if there is one; `tradetui doctor` checks it."""
     headlines: Annotated[str, Field(repr=False)] = "sample"
@@ -213,7 +213,7 @@ class Settings(BaseSettings):
     kill_after_link_loss_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
     """Losing the venue for this many seconds triggers the kill switch; 0: trading only pauses."""
     fault_equivocate_node: Annotated[int, Field(ge=-1, le=9)] = -1
-    """Injected fault: this node signs two contradictory Byzantine votes once a second; -1: none."""
+    """Injected fault: this node signs two contradictory Byzantine votes every second; -1: none."""
     fault_overlimit_node: Annotated[int, Field(ge=-1, le=9)] = -1
     """Injected fault: while this node leads, it proposes an order beyond the limits in every decision; -1: none."""
     restart_delay_ms: Annotated[float, Field(ge=0, le=60_000)] = 500.0

@@ -119,6 +119,6 @@ def parse_parameters(text: str) -> dict[str, float]:
         except ValueError:
             number = float("nan")
         if not is_parameter(name) or not isfinite(number):
-            raise ValueError(f"{part!r} sets no parameter; expected NAME=NUMBER")
+            raise ValueError(f"{part!r} sets no parameter; expected NAME=NUMBER, such as fast=20")
         found[name] = number
     return found

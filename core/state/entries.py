@@ -262,7 +262,10 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
     offset += size
     limit_vetoes = _slice(payload, offset, vetoes_size)
     if limit_vetoes and len(limit_vetoes) != proposals.size:
-        raise PayloadError(f"{len(limit_vetoes)} limit vetoes for {proposals.size} proposals")
+        raise PayloadError(
+            f"the payload has {len(limit_vetoes)} limit vetoes for {proposals.size} proposals; expected"
+            " one per proposal"
+        )
     offset += vetoes_size
     opinions = []
     for _ in range(opinion_count):
@@ -273,7 +276,7 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
         opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
         offset += _SIGNATURE_BYTES
     if offset != len(payload):
-        raise PayloadError(f"{len(payload) - offset} bytes too many")
+        raise PayloadError(f"the payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes)
 
 

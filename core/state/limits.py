@@ -69,7 +69,8 @@ class Limits:
                 raise ValueError(f"limits: {name} = {value} quanta; expected a positive number below 2**52")
         if not 0 < self.gross_exposure_soft <= self.gross_exposure_max:
             raise ValueError(
-                f"limits: gross_exposure_soft = {self.gross_exposure_soft} must be above 0 and not above max"
+                f"limits: gross_exposure_soft = {self.gross_exposure_soft} must be above 0 and not above"
+                " gross_exposure_max"
             )
         if not 0 < self.price_band_bps <= 10_000:
             raise ValueError(f"limits: price_band_bps = {self.price_band_bps}; expected 1 to 10,000")

@@ -207,7 +207,9 @@ class SwarmState:
         """
         entry = committed.entry
         if entry.index <= self.applied_index:
-            raise ValueError(f"entry {entry.index} applied after {self.applied_index}")
+            raise ValueError(
+                f"log entry {entry.index} applied after entry {self.applied_index}; entries must be applied in order"
+            )
         self.applied_index = entry.index
         place = entry.index.to_bytes(8, "big") + bytes([entry.kind])
         self.chain = hashlib.sha256(self.chain + place + entry.payload).digest()
@@ -299,7 +301,7 @@ class SwarmState:
             order = change.switch
             try:
                 if order is None:
-                    raise SwitchError("the change includes no signed switch order")
+                    raise SwitchError("the change of consensus mode includes no signed switch order")
                 voters = len(self.membership.voters)
                 check_switch(order, committed.certificate.context, MODE_OF[running], voters, self.operator_keys)
             except SwitchError as error:

@@ -104,7 +104,8 @@ class Portfolio:
         """`starting_cash` in quanta (see `cash_quanta`). Raises ValueError for no instrument or negative cash."""
         if instruments < 1 or starting_cash < 0:
             raise ValueError(
-                f"portfolio: {instruments} instruments and {starting_cash} quanta of cash; expected >= 1, >= 0"
+                f"portfolio: expected at least 1 instrument and non-negative cash, got {instruments}"
+                f" instruments and {starting_cash} quanta of cash"
             )
         self.cash = starting_cash
         self.starting_cash = starting_cash
@@ -175,11 +176,11 @@ class Portfolio:
 
     def _refuse_bad(self, instrument: int, side: int, quantity: int, price: int) -> None:
         if not 0 <= instrument < self.instruments:
-            raise ValueError(f"portfolio: instrument {instrument} is unknown; there are {self.instruments}")
+            raise ValueError(f"portfolio: instrument {instrument} is unknown; there are {self.instruments} instruments")
         if side not in (-1, 1) or quantity < 1 or price < 1:
             raise ValueError(
-                f"portfolio: side {side}, quantity {quantity}, price {price} of instrument {instrument};"
-                " want side -1 or 1, quantity and price positive"
+                f"portfolio: side {side}, quantity {quantity}, price {price} of instrument {instrument}; the"
+                " side must be 1 (buy) or -1 (sell), and the quantity and price must be positive"
             )
 
     def _is_new(self, instrument: int, trade_id: int) -> bool:
@@ -339,7 +340,7 @@ class Portfolio:
         try:
             state: dict[str, Any] = msgpack.unpackb(data)
             if state["format"] != FORMAT:
-                raise ValueError(f"format {state['format']}, expected {FORMAT}")
+                raise ValueError(f"unsupported checkpoint format {state['format']}, expected {FORMAT}")
             portfolio = cls(len(state["positions"]), int(state["starting_cash"]))
             portfolio._restore(state)
         except (ValueError, KeyError, TypeError, IndexError, msgpack.UnpackException) as error:
@@ -419,5 +420,5 @@ class TradingResults:
         high, drawdown, fallen_from, turnover, closed, won = map(int, row)
         found = cls(high, drawdown, fallen_from, turnover, closed, won)
         if min(found.drawdown, found.turnover, found.closed_trades) < 0 or found.winning_trades > found.closed_trades:
-            raise ValueError("trading results out of range")
+            raise ValueError("the checkpoint has trading results out of range")
         return found

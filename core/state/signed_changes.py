@@ -95,7 +95,10 @@ def decode_toggles(data: bytes) -> ToggleChange:
     if encode_toggles(change) != data:
         raise ValueError("a change of the toggles is not canonically encoded")
     if order is not None and order.mode is not MODE_OF[change.toggles.consensus]:
-        raise ValueError(f"the toggles name {change.toggles.consensus}, but the switch order {order.mode.name}")
+        raise ValueError(
+            f"the toggles select consensus mode {change.toggles.consensus}, but the signed switch order"
+            f" selects {order.mode.name}"
+        )
     return change
 
 
@@ -158,7 +161,7 @@ def decode_limits(data: bytes) -> LimitsChange:
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(type(value) is int for value in (*values, signed_ns, signer)):
-            raise TypeError("a value is not an integer")
+            raise TypeError("a limit, the timestamp or the signer is not an integer")
         change = LimitsChange(Limits(*values), signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise ValueError(f"invalid change of the limits ({len(data)} bytes): {error}") from error
@@ -221,7 +224,9 @@ def decode_parameters(data: bytes) -> ParametersChange:
         if not all(is_parameter(name) and type(value) is float and isfinite(value) for name, value in values):
             raise TypeError("invalid parameter name or value")
         if (type(signed_ns), type(signer)) != (int, int) or not 0 < len(values) <= PARAMETERS_MAX:
-            raise TypeError("the time, the signer or the number of values is wrong")
+            raise TypeError(
+                f"timestamp and signer must be integers, and there must be 1 to {PARAMETERS_MAX} parameter values"
+            )
         change = ParametersChange(values, signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise ValueError(f"invalid change of parameters ({len(data)} bytes): {error}") from error

@@ -107,14 +107,14 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         rules = values.get("rules", FIRST_RULES)
         check_known(rules)
         if values.get("units", state.units) != state.units:
-            raise ValueError("the instruments, ticks or lots differ from this market's")
+            raise ValueError("the snapshot's instruments, ticks or lots differ from this market's")
         portfolio = Portfolio.from_bytes(values["portfolio"])
         instruments = len(state.spec.instruments)
         decided_step, marks = (
             np.frombuffer(values[name], "<i8").astype(np.int64) for name in ("decided_step", "marks")
         )
         if {portfolio.instruments, decided_step.size, marks.size} != {instruments}:
-            raise ValueError(f"{portfolio.instruments} instruments; this market has {instruments}")
+            raise ValueError(f"the snapshot has {portfolio.instruments} instruments; this market has {instruments}")
         parameters, parameters_signed_ns = state.parameters, state.parameters_signed_ns
         if "parameters" in values:
             parameters, parameters_signed_ns = dict(values["parameters"][0]), values["parameters"][1]
@@ -139,7 +139,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         decisions = [_decision(fields, entries) for fields in values["open"]]
         counters = [values[name] for name in ("index", "last_report", "decisions_committed", "decisions_denied")]
         if not all(type(count) is int and count >= 0 for count in counters) or len(values["chain"]) != 32:
-            raise ValueError("counters or hash chain out of range")
+            raise ValueError("the snapshot has counters or hash chain out of range")
     except UnknownRulesError:
         raise
     except (ValueError, KeyError, TypeError, IndexError, AttributeError, msgpack.UnpackException) as error:
@@ -186,7 +186,7 @@ def adopt_proofs(state: SwarmState, data: bytes) -> int:
     except WireError as error:
         raise ValueError(f"invalid proofs ({len(data)} bytes): {error}") from error
     if not isinstance(message, CommittedEntries):
-        raise ValueError(f"{type(message).__name__} holds no proofs")  # noqa: TRY004 - malformed data, not a wrong call
+        raise ValueError(f"expected committed entries, but a {type(message).__name__} message holds no proofs")  # noqa: TRY004 - malformed data, not a wrong call
     missing = {d.committed.entry.index for d in state.open_decisions.values() if not is_proven(d.committed)}
     verifiers: dict[int, Verifier] = {}
     good = []

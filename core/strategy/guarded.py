@@ -390,7 +390,7 @@ class GuardedStrategy:
             or (numbers < 0.0).any()
             or np.isinf(numbers).any()
         ):
-            raise self._mistake(f"signals returned {name} that are not one number or {n}, each 0 or more")
+            raise self._mistake(f"signals returned invalid {name}: expected one number or {n} numbers, each 0 or more")
         return numbers + np.zeros(n)
 
     def _mistake(self, problem: str) -> StrategyError:

@@ -140,9 +140,11 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
                 f"--strategy: {source.name} needs {', '.join(unknown)}; allowed values: {', '.join(NEEDS)}"
             )
     if switches > len(SWITCH_OF_KEY):
-        raise ConfigError(f"--strategy: {switches} switches in all; there are keys for {len(SWITCH_OF_KEY)}")
+        raise ConfigError(
+            f"--strategy: {switches} switches in all; there are keys for {len(SWITCH_OF_KEY)} switches only"
+        )
     if agents > AGENTS_MAX:
-        raise ConfigError(f"--strategy: {agents} agents in all; there is room for {AGENTS_MAX}")
+        raise ConfigError(f"--strategy: the strategies declare {agents} agents in all; the limit is {AGENTS_MAX}")
     for name, value in parse_parameters(parameters).items():
         if name not in known:
             there = f"there are {', '.join(known)}" if known else "there are none"

@@ -79,7 +79,7 @@ class LessonFile:
         if found is None:
             self._connection.execute("INSERT INTO shape VALUES (?)", (wanted,))
         elif found[0] != wanted:
-            raise sqlite3.DatabaseError(f"holds lessons of shape {found[0]}, this version needs {wanted}")
+            raise sqlite3.DatabaseError(f"the file holds lessons of shape {found[0]}, but this version needs {wanted}")
         self._connection.execute(_CREATE)
         # A smaller capacity than last time keeps the youngest that fit.
         self._connection.execute(

@@ -151,8 +151,9 @@ def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
     outside = Candidates(first_end=split + settings.window - 1, stop_end=rows - settings.horizon, **common)
     if not (len(inside) and len(outside)):
         raise ValueError(
-            f"the library's part of {settings.source} has {rows} rows, too few for windows of {settings.window} in and"
-            " out of sample; give a shorter window or a longer recording"
+            f"the part of {settings.source} reserved for the pattern library has {rows} rows, too few for"
+            f" windows of {settings.window} in and out of sample; give a shorter window or a longer"
+            " recording"
         )
     return inside, outside
 

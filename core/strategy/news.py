@@ -94,7 +94,8 @@ class SampleHeadlines:
         """Raises ValueError unless there is an instrument and `per_step` is 0 to 20."""
         if not instruments or not 0 <= per_step <= 20:
             raise ValueError(
-                f"sample headlines: {len(instruments)} instruments, {per_step} per step; must be >= 1 and 0..20"
+                "sample headlines: expected at least 1 instrument and 0 to 20 headlines per step, got"
+                f" {len(instruments)} and {per_step}"
             )
         self._per_step = per_step
         traded = set(instruments)

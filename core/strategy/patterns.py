@@ -71,9 +71,9 @@ def build_library(
     rows = data.layout.library_rows
     if rows < length + horizon:
         raise ValueError(
-            f"no pattern fits: the library has the first 40 % of the recording, {rows} rows, and a window of {length}"
-            f" with the return over the next {horizon} needs {length + horizon}. Make the window or the horizon"
-            " shorter, or give a longer recording"
+            f"no pattern fits: the library is built from the first 40 % of the recording, {rows} rows, and"
+            f" a window of {length} with the return over the next {horizon} needs {length + horizon}. Make"
+            " the window or the horizon shorter, or give a longer recording"
         )
     closes = data.closes(0, rows)
     instrument, end_row = _choose(count, len(closes), first=length - 1, stop=rows - horizon, seed=seed)
@@ -131,9 +131,9 @@ def hindsight(library: PatternLibrary, data: MarketData) -> str:
         return HINDSIGHT
     dates = [str(np.datetime64(int(ns), "ns").astype("datetime64[s]")) for ns in (first_ns, last_ns)]
     raise ValueError(
-        f"the patterns were mined from {dates[0]} to {dates[1]}, a time that {data.spec.name} trades, with {shared[0]}"
-        " in both: that is look-ahead bias. Mine the recording that is traded (only its first 40 % is read), or"
-        " one that ends before"
+        f"the patterns were mined from {dates[0]} to {dates[1]}, which overlaps the period traded in"
+        f" {data.spec.name}, and both include {shared[0]}: that is look-ahead bias. Mine the recording"
+        " that is traded (only its first 40 % is read), or one that ends before"
     )
 
 
@@ -142,8 +142,9 @@ def check_window(settings: Settings, data: MarketData) -> None:
     most = data.layout.history_rows
     if settings.window_steps > most:
         raise ValueError(
-            f"window_steps {settings.window_steps} is too long for {data.spec.name}: of its {data.layout.steps_total}"
-            f" steps the feed keeps {most}. Set window_steps to {most} or less, or give a longer recording"
+            f"window_steps {settings.window_steps} is too long for {data.spec.name}: the feed keeps"
+            f" {most} of its {data.layout.steps_total} steps as history. Set window_steps to {most} or"
+            " less, or give a longer recording"
         )
 
 
@@ -206,7 +207,7 @@ def forecast_from_distances(
     """
     chosen = config or PatternConfig()
     if distances.ndim != 2 or distances.shape[1] != len(forward_return):
-        raise ValueError(f"distances {distances.shape} do not fit {len(forward_return)} patterns")
+        raise ValueError(f"distances of shape {distances.shape} do not fit {len(forward_return)} patterns")
     from kernels.nearest import nearest  # here: whoever only starts a swarm must not wait for numba
 
     indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))

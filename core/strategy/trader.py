@@ -238,7 +238,9 @@ class Trader:
                 self._ensemble.forget()
             if self._step.first_of_lap and step:
                 self._event(
-                    Severity.INFO, f"lap {self._step.lap + 1} begins at step {step}; no price is carried across"
+                    Severity.INFO,
+                    f"lap {self._step.lap + 1} begins at step {step}; the recording restarts, and no price is"
+                    " carried across",
                 )
         return self._step
 

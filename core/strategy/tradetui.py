@@ -257,8 +257,8 @@ class Switch:
 def switch(name: str, *, off: str = "off", on: str = "on") -> Switch:
     """Declare a switch in a strategy class: `fast = switch("vectorised", off="loop", on="numpy")`.
 
-    The switch gets one of the keys t, u, v and w, and experiments can measure its effect. `off` and `on` are the labels
-    of its two positions.
+    Each switch is assigned a key (t, u, v or w) that toggles it in the monitor, and experiments can measure its effect.
+    `off` and `on` are the labels of its two positions.
     """
     return Switch(name, off, on)
 
@@ -345,7 +345,7 @@ class Strategy:
         0 means no position. The result may depend only on `market`, on what `start` computed, and on parameters and
         switches. Keep no state between calls: nodes can join late or skip steps, so their states would differ.
         """
-        raise NotImplementedError(f"{type(self).__name__} has no signals")
+        raise NotImplementedError(f"{type(self).__name__} does not implement signals()")
 
     @contextmanager
     def span(self, name: str) -> Iterator[None]:

@@ -68,7 +68,7 @@ def build_parser() -> argparse.ArgumentParser:
         help="show the version and exit",
     )
     add_monitor_arguments(parser)
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="what to do")
+    commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
     add_run_command(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
     add_stop_command(commands)

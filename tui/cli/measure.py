@@ -90,7 +90,8 @@ def add_experiment_command(commands: Commands) -> None:
         "keys",
         nargs="+",
         metavar="KEYS",
-        help="toggle keys: b; bp for a factorial design; aa compares a setting with itself; a SESSION may follow",
+        help="toggle keys to test: b for one toggle, bp for a factorial design, aa to compare a setting"
+        " with itself; a SESSION may follow",
     )
     add_json_flag(experiment)
     experiment.add_argument("--replicates", type=int, metavar="N", help="maximum number of replicates per experiment")
@@ -137,9 +138,11 @@ def add_sim_command(commands: Commands) -> None:
     sim.add_argument("--events", type=int, default=2_000, metavar="N", help="minimum number of events per seed")
     sim.add_argument("--jobs", type=int, default=os.cpu_count() or 1, metavar="N", help="worker processes")
     add_json_flag(sim)
-    sim.add_argument("--replay", type=int, metavar="SEED", help="print one seed of --kind line by line")
+    sim.add_argument("--replay", type=int, metavar="SEED", help="replay one seed of --kind and print each event")
     sim.add_argument(
-        "--kind", default="raft, n = 4", help='cluster for --replay, as in the table, such as "bft, n = 4, one liar"'
+        "--kind",
+        default="raft, n = 4",
+        help='kind of cluster for --replay, as named in the results table, such as "bft, n = 4, one liar"',
     )
     sim.set_defaults(run=_simulate)
 

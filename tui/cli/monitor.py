@@ -131,7 +131,9 @@ def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
     if not getattr(arguments, "watch", False):
         return None
     if arguments.command == "attach":
-        raise ConfigError("--watch: a running session keeps the code that it began with")
+        raise ConfigError(
+            "--watch: a running session keeps the code that it began with; start a new session to use --watch"
+        )
     return WatchedStrategy(settings_of(arguments))
 
 

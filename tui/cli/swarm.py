@@ -78,7 +78,8 @@ def add_limits_command(commands: Commands) -> None:
         "changes",
         nargs="*",
         metavar="SESSION|NAME=VALUE",
-        help="the session, then limits to change; in the quote currency, price_band_bps in basis points",
+        help="the session, followed by any limits to change; amounts are in the quote currency,"
+        " price_band_bps in basis points",
     )
     add_session_argument(limits, word=False)
     limits.set_defaults(run=_limits)
