@@ -337,7 +337,7 @@ def refusal(code: int, **headers: str) -> HTTPError:
         (refusal(429, Retry_After="120"), Outcome.AGAIN, (120.0, 120.0), "HTTP Error 429"),
         (OSError("refused"), Outcome.AGAIN, (0.5, 1.0), "refused"),
         (BadStatusLine("hello"), Outcome.AGAIN, (0.5, 1.0), "hello"),
-        (PARTIAL.SerializeToString(), Outcome.TAKEN, (0.0, 0.0), "3 left out: too old"),
+        (PARTIAL.SerializeToString(), Outcome.TAKEN, (0.0, 0.0), "3 rejected: too old"),
         (b"{}", Outcome.TAKEN, (0.0, 0.0), ""),
     ],
 )
