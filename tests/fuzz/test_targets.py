@@ -18,6 +18,7 @@ FOUND = Path(__file__).with_name("found")
 ALLOCATED_BYTES_MAX = 16 << 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", sorted(FOUND.glob("*/*")), ids=lambda path: f"{path.parent.name}-{path.name}")
 def test_an_input_that_once_failed(path: Path) -> None:
     target = targets.load(path.parent.name)

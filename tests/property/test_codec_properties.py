@@ -109,6 +109,7 @@ def test_damaged_messages_are_refused_or_still_messages(message: Any, codec: Cod
     decodes_or_refuses(bytes(frame) + data.draw(st.binary(min_size=1, max_size=40)))
 
 
+@pytest.mark.slow
 @given(body=st.binary(max_size=200), codec=st.integers(0, 4), kind=st.integers(0, 14))
 @settings(max_examples=400, deadline=None)
 def test_random_bytes_are_refused_or_messages(body: bytes, codec: int, kind: int) -> None:
@@ -117,6 +118,7 @@ def test_random_bytes_are_refused_or_messages(body: bytes, codec: int, kind: int
     decodes_or_refuses(head + bytes((codec, kind, 0)) + body)
 
 
+@pytest.mark.slow
 @given(array=rows(), codec=st.sampled_from(CODECS), data=st.data())
 @settings(max_examples=200, deadline=None)
 def test_damaged_record_arrays_are_refused_or_still_arrays(

@@ -95,6 +95,7 @@ def test_bounds_are_tight_enough_to_prune() -> None:
     assert np.median(bounds[1:] / distances[1:]) > 0.5
 
 
+@pytest.mark.slow
 @settings(max_examples=80, deadline=None)
 @given(libraries())
 def test_envelopes_bound_the_patterns_and_so_the_distance(case: tuple[Rows, Rows, int]) -> None:
@@ -124,6 +125,7 @@ def test_z_normalised_rows_have_mean_zero_and_deviation_one_or_are_zero(rows: ND
         assert row.std() == pytest.approx(1.0, abs=1e-5) or not row.any()
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(libraries(), st.sampled_from([np.nan, np.inf, -np.inf, 1e30]), st.data())
 def test_a_single_bad_number_is_refused(case: tuple[Rows, Rows, int], bad: float, data: st.DataObject) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -41,6 +42,7 @@ def replayed(events: DepthEvents, stop: int) -> tuple[list[tuple[int, int]], lis
     return sides[0][::-1], sides[1]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(data=markets(), path=st.lists(st.integers(0, 400), max_size=6), target=st.integers(0, 400))
 def test_a_step_is_the_same_whatever_path_led_to_it(data: MarketData, path: list[int], target: int) -> None:

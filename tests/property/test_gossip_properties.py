@@ -71,6 +71,7 @@ def test_whatever_comes_in_only_signed_entries_of_members_are_kept(incoming: lis
     assert len(core.entries()) <= len(MEMBERS) * SETTINGS.keys_max
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(said=st.lists(st.tuples(st.integers(0, 3), st.integers(0, 2), st.binary(max_size=64)), max_size=25))
 def test_exchanges_among_all_pairs_leave_one_newest_value_everywhere(said: list[tuple[int, int, bytes]]) -> None:

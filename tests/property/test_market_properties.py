@@ -34,6 +34,7 @@ def recording(kind: str) -> MarketData:
         return load_market(write_capture(directory / "mine", {"btcusdt": capture(), "ethusdt": capture(1.0)}))
 
 
+@pytest.mark.slow
 @given(kind=st.sampled_from(KINDS), path=st.lists(st.integers(0, 150), max_size=8), last=st.integers(0, 150))
 @settings(max_examples=80, deadline=None)
 def test_a_feed_is_where_it_is_whatever_path_took_it_there(kind: str, path: list[int], last: int) -> None:
@@ -63,6 +64,7 @@ LEVELS = 600
 EVENT = st.tuples(st.integers(0, 1), st.integers(0, LEVELS - 1), st.integers(0, 3))
 
 
+@pytest.mark.slow
 @given(
     events=st.lists(EVENT, min_size=1, max_size=60),
     resets=st.sets(st.integers(0, 59), max_size=3),
@@ -96,6 +98,7 @@ def test_a_book_is_the_same_in_any_portions(
         assert [tuple(level) for level in shown.asks.tolist()] == asks[:10]
 
 
+@pytest.mark.slow
 @given(row=st.integers(1, 600), price=st.sampled_from([-1.0, 0.0, float("inf"), float("-inf")]))
 @settings(max_examples=12, deadline=None)
 def test_the_bad_row_is_the_one_named(row: int, price: float) -> None:

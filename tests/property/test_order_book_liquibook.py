@@ -61,6 +61,7 @@ def run_liquibook(messages: NDArray[np.int64]) -> tuple[list[tuple[int, int, int
     return fills.rows, resting
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_trades_and_queues_are_those_of_liquibook(seed: int) -> None:
     messages = random_messages(20_000, seed)

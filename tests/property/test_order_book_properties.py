@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import hypothesis.strategies as st
+import pytest
 from hypothesis import given, settings
 
 from core.model.orders import TimeInForce as T
@@ -82,6 +83,7 @@ class ListBook:
         return trades, lots
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(st.sampled_from(list(SelfTradePrevention)), st.lists(st.one_of(ORDERS, ORDERS, CANCELS, REDUCES), max_size=60))
 def test_book_equals_the_sorted_list(prevention: SelfTradePrevention, messages: list[tuple]) -> None:  # type: ignore[type-arg]

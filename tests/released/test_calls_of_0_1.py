@@ -172,6 +172,7 @@ def test_a_node_does_the_work_of_its_parts(tmp_path: Path) -> None:
     assert json.loads((session.folder("node-1") / "evidence.jsonl").read_text(encoding="utf-8"))["culprit"] == 2
 
 
+@pytest.mark.slow
 def test_dialogs_open_with_their_former_arguments() -> None:
     async def show() -> None:
         app: App[None] = App()

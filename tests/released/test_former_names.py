@@ -31,6 +31,7 @@ def test_old_paths_of_net_work_without_core() -> None:
     assert run("-c", code).stdout == "RaftCore False\n"
 
 
+@pytest.mark.slow
 def test_a_module_that_moved_can_be_run_by_its_old_path() -> None:
     ended = run("-m", "core.supervisor", "/nowhere")
     assert "core/launch/supervisor.py" in ended.stderr

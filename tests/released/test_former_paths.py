@@ -23,6 +23,7 @@ def test_the_command_line_runs_by_its_old_path() -> None:
     assert old.stdout == new.stdout
 
 
+@pytest.mark.slow
 def test_a_module_run_by_its_old_path_knows_its_file() -> None:
     code = "import runpy; print(runpy.run_module('core.bench.sweep_run', alter_sys=True)['__file__'])"
     ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, encoding="utf-8")

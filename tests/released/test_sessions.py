@@ -45,6 +45,7 @@ def test_a_session_of_release_0_1_keeps_its_meaning(session: Session) -> None:
     assert session.instruments() is None
 
 
+@pytest.mark.slow
 def test_a_log_replays_to_the_state_of_then(name: str, session: Session) -> None:
     assert log_summary(session) == {key: EXPECTED[name][key] for key in ("entries", "state_hash", "snapshot_sha256")}
     state = replay_node(session, 0).state
@@ -52,6 +53,7 @@ def test_a_log_replays_to_the_state_of_then(name: str, session: Session) -> None
     assert state.state_hash().hex() == EXPECTED[name]["state_hash"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in EXPECTED if "files" in EXPECTED[name]])
 def test_recording_events_and_market_are_read_whole(name: str, session: Session) -> None:
     assert files_summary(session) == EXPECTED[name]["files"]
@@ -63,6 +65,7 @@ def test_the_copy_of_the_strategy_is_used_where_the_original_is_gone(session: Se
     assert source.file.read_text(encoding="utf-8") == STRATEGY
 
 
+@pytest.mark.slow
 def test_its_orders_and_its_money_are_found(name: str, session: Session, capsys: pytest.CaptureFixture[str]) -> None:
     verdict = verify(session)
     assert verdict.is_clean, verdict.findings
@@ -70,6 +73,7 @@ def test_its_orders_and_its_money_are_found(name: str, session: Session, capsys:
     assert f"equity {EXPECTED[name]['equity']}, profit" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_settings_of_another_release_are_told_and_left_aside(
     session: Session, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
 ) -> None:

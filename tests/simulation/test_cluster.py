@@ -29,6 +29,7 @@ from net.simulation.keys import AUTHORITIES, roster_of
 from net.simulation.malformed import false_switches
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", list(Mode))
 def test_a_deadline_that_moves_forward_leaves_no_chain_of_ticks(mode: Mode) -> None:
     """Found as `bft, n = 7, two liars`, seed 70: 876 queued ticks, and so many events that no end was seen."""

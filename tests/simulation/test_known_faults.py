@@ -73,6 +73,7 @@ class Session(Cluster):
         return super()._make_node(node, drift)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leader", [0, 4])
 def test_a_node_joins_whoever_leads(leader: int) -> None:
     cluster = Session(6, 3, Mode.RAFT, Faults(), ConsensusSettings(), replica_class=Joiner)
@@ -90,6 +91,7 @@ def test_a_node_joins_whoever_leads(leader: int) -> None:
     assert cluster.nodes[5].replica.commit_index == len(cluster.truth) > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interval", [0, 8])
 @pytest.mark.parametrize("mode", Mode)
 def test_every_machine_of_a_session_is_replaced(mode: Mode, interval: int) -> None:
@@ -118,6 +120,7 @@ def test_every_machine_of_a_session_is_replaced(mode: Mode, interval: int) -> No
         cluster.crash(out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", Mode)
 def test_a_node_that_was_removed_while_it_was_away_learns_it(mode: Mode) -> None:
     cluster = cluster_of(5, (0, 1, 2, 3, 4), mode)
@@ -167,6 +170,7 @@ class Censoring(Cluster):
         super()._deliver(sender, to, message)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others_propose", [False, True])
 @pytest.mark.parametrize("fast_path", [False, True])
 def test_a_byzantine_leader_cannot_censor_one_node(fast_path: bool, others_propose: bool) -> None:

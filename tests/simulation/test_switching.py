@@ -51,6 +51,7 @@ def test_a_switch_costs_message_delays_not_an_election_timeout(first: Mode, seco
     assert cluster.payloads().index(b"critical one") < cluster.payloads().index(b"two")
 
 
+@pytest.mark.slow
 def test_a_node_that_missed_three_epochs_catches_up() -> None:
     cluster = settled(Mode.RAFT)
     cluster.crash(3)
@@ -118,6 +119,7 @@ def test_every_node_restarts_from_its_disk() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", list(Mode))
 def test_submissions_of_one_node_keep_their_order(mode: Mode) -> None:
     # Forwards of one node travel in order, as on one QUIC stream.

@@ -69,6 +69,7 @@ def percentile(ordered: list[float], share: float) -> float:
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))]
 
 
+@pytest.mark.slow
 def test_a_delay_is_what_a_round_takes() -> None:
     plain = run_virtually(rounds(PATIENT, 100, 100.0, 1))
     assert max(plain) < 1.0, "nothing takes time but the links"

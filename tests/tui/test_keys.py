@@ -40,6 +40,7 @@ def test_keys_of_ones_own_are_parsed_and_none_has_two_meanings(tmp_path, monkeyp
     assert own_keys(file) == {"help": "f7"}
 
 
+@pytest.mark.slow
 def test_keys_of_ones_own_act_and_stand_on_the_screen():
     async def session():
         swarm = FakeSession(seed=11, cycles=40)
@@ -75,6 +76,7 @@ def test_keys_of_ones_own_act_and_stand_on_the_screen():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_a_key_that_moved_or_does_nothing_says_so():
     async def body(app, client, pilot):
         await pilot.press("k")
@@ -89,6 +91,7 @@ def test_a_key_that_moved_or_does_nothing_says_so():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_a_key_of_tables_leads_to_a_row_where_none_is_chosen():
     async def body(app, client, pilot):
         await pilot.press("enter")
@@ -118,6 +121,7 @@ def test_escape_closes_messages_first():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_the_palette_changes_trading_only_with_a_second_step():
     async def body(app, client, pilot):
         commands = {command.title: command.callback for command in app.get_system_commands(app.screen)}
@@ -137,6 +141,7 @@ def test_the_palette_changes_trading_only_with_a_second_step():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_after_a_resume_no_message_says_halted():
     async def body(app, client, pilot):
         for key in "KR":

@@ -31,6 +31,7 @@ from tui.widgets.trading import PanePanel
 KEYS = tuple(key for key in TOGGLE_KEYS if key not in SWITCH_OF_KEY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_every_toggle_key_reaches_the_swarm_and_shows_its_new_value(size):
     async def body(app, client, pilot):
@@ -97,6 +98,7 @@ def test_a_change_is_counted_and_then_measured(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_no_figure_mixes_two_settings():
     async def body(app, client, pilot):
         await pilot.press("b")
@@ -161,6 +163,7 @@ def test_tab_and_the_mouse_switch_the_pane(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(100, 24), (120, 32), (200, 24), (200, 36)])
 def test_a_low_window_has_orders_positions_and_events_too(size):
     async def body(app, client, pilot):
@@ -179,6 +182,7 @@ def test_a_low_window_has_orders_positions_and_events_too(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_everything_at_once_needs_no_tab():
     async def body(app, client, pilot):
         text = await settle(app, pilot)
@@ -273,6 +277,7 @@ def test_an_attached_monitor_offers_to_leave():
     assert drive(SIZES[0], body, owns_swarm=False).return_value is False
 
 
+@pytest.mark.slow
 def test_leaving_says_what_becomes_of_a_swarm_that_trades_no_more():
     async def body(app, client, pilot):
         client.session.trading = "halted"
@@ -295,6 +300,7 @@ def test_leaving_says_what_becomes_of_a_swarm_that_trades_no_more():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["question_mark", "q", "ctrl+p"])
 def test_no_dialog_hides_that_trading_stopped(key):
     async def body(app, client, pilot):
@@ -420,6 +426,7 @@ def test_different_states_are_an_alarm_that_names_the_odd_node():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_gossip_tells_of_a_node_that_the_monitor_cannot_reach():
     async def body(app, client, pilot):
         client.session.unreachable = {1}
@@ -454,6 +461,7 @@ def test_silence_of_the_swarm_is_said():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_a_swarm_that_was_stopped_is_not_said_to_trade():
     async def session():
         app, client = monitor()
@@ -479,6 +487,7 @@ XTERM = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("palette", [STANDARD, XTERM])
 def test_with_sixteen_colours_words_can_be_read_and_warnings_be_told_from_remarks(palette):
     colours = [Color.parse(f"#{each}") for each in palette.split()]
@@ -652,6 +661,7 @@ def test_keys_are_sent_in_the_order_pressed():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_the_command_palette_has_everything():
     app, _ = monitor()
 
@@ -710,6 +720,7 @@ def test_text_from_other_processes_cannot_move_the_cursor():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_text_from_outside_is_no_markup_on_any_screen(monkeypatch):
     """A symbol of a recording reaches panels, their titles and what a key answers."""
     names = [f"{name[:2]}[/b]\x1b[2J" for name in fixtures.PRICES]
@@ -773,6 +784,7 @@ def test_only_panels_that_changed_are_painted(monkeypatch):
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_the_table_is_drawn_at_every_other_tick_and_at_once_when_a_key_is_pressed(monkeypatch):
     drawn: list[int] = []
     rows = SpansPanel.rows
@@ -791,6 +803,7 @@ def test_the_table_is_drawn_at_every_other_tick_and_at_once_when_a_key_is_presse
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_seven_nodes_fit_and_trouble_comes_first():
     async def body(app, client, pilot):
         snapshot = client.session.snapshot()

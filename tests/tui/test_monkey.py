@@ -108,6 +108,7 @@ def test_an_option_list_in_a_window_of_no_width(opens):
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_a_palette_that_is_still_closing_does_not_stop_the_next():
     async def session():
         swarm = FakeSession(seed=1, cycles=5)
@@ -122,6 +123,7 @@ def test_a_palette_that_is_still_closing_does_not_stop_the_next():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_a_command_that_is_chosen_twice_at_once_closes_the_palette_once():
     async def session():
         swarm = FakeSession(seed=1, cycles=5)

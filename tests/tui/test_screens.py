@@ -49,6 +49,7 @@ def monitor(cycles: int = 120) -> tuple[MonitorApp, FakeClient]:
     return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_every_screen_is_as_it_was_looked_at(size):
     async def session():
@@ -153,6 +154,7 @@ def test_an_experiment_is_chosen_run_shown_kept_and_leaves_the_toggles_as_they_w
     asyncio.run(session())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_a_running_experiment_is_as_it_was_looked_at(size):
     async def session():
@@ -178,6 +180,7 @@ def test_a_running_experiment_is_as_it_was_looked_at(size):
     is_as_stored("compare-running", size, later)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("toggles", [BASELINE, pressed(BASELINE, "b")], ids=["from off", "from on"])
 def test_enter_keeps_the_faster_setting_of_an_experiment_that_is_over(toggles):
     async def session():
@@ -195,6 +198,7 @@ def test_enter_keeps_the_faster_setting_of_an_experiment_that_is_over(toggles):
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_an_experiment_of_somebody_else_is_listed_once_it_is_over():
     async def session():
         other, others = monitor()
@@ -249,6 +253,7 @@ def test_enter_ends_an_experiment_with_what_is_certain_and_the_better_setting_st
     asyncio.run(session())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "keys", "chosen"),
     [
@@ -274,6 +279,7 @@ def test_what_the_dialog_suggests_is_the_last_change_until_a_key_is_pressed(befo
     assert asyncio.run(session()) == chosen
 
 
+@pytest.mark.slow
 def test_a_switch_with_too_few_cycles_before_it_leads_to_an_experiment():
     async def session():
         app, client = monitor(cycles=10)
@@ -289,6 +295,7 @@ def test_a_switch_with_too_few_cycles_before_it_leads_to_an_experiment():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_results_of_earlier_sittings_are_shown_again_with_one_ratio_each():
     async def session():
         app, client = monitor()
@@ -419,6 +426,7 @@ def test_looking_back_over_the_sitting_and_returning():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_looking_back_shows_the_prices_up_to_then():
     async def session():
         app, client = monitor(cycles=10)

@@ -98,6 +98,7 @@ def test_looking_back_does_not_end_at_the_empty_picture_of_a_monitor_that_attach
     assert history.at(0).snapshot.cycles
 
 
+@pytest.mark.slow
 def test_a_replay_has_the_experiments_of_its_session(tmp_path, monkeypatch):
     given = {}
     monkeypatch.setattr(MonitorApp, "__init__", lambda app, client, **options: given.update(options))

@@ -128,6 +128,7 @@ os.kill(os.getpid(), signal.SIGCONT)
 """
 
 
+@pytest.mark.slow
 def test_a_terminal_that_closes_behind_the_monitor_lets_its_process_end():
     with Terminal([sys.executable, "-c", LEAVING], 40, 5, HERE) as terminal:
         terminal.pump(60, lambda _: False)

@@ -22,6 +22,7 @@ def monitor(file: Path) -> MonitorApp:
     return MonitorApp(FakeClient(session), clock_ns=lambda: session.now_ns, tick_s=0.0, theme_file=file)
 
 
+@pytest.mark.slow
 def test_a_theme_is_remembered(tmp_path: Path) -> None:
     async def choose(name: str) -> None:
         app = monitor(tmp_path / "state" / "theme")
@@ -35,6 +36,7 @@ def test_a_theme_is_remembered(tmp_path: Path) -> None:
     assert monitor(tmp_path / "state" / "theme").theme == "nord", "Textual's own are remembered, too"
 
 
+@pytest.mark.slow
 def test_a_recording_is_shown_in_it_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     recording, shown = tmp_path / "recording.duckdb", []
     record(recording)
@@ -62,6 +64,7 @@ def test_before_a_choice_the_terminal_decides(tmp_path: Path) -> None:
     assert remembered(file, "standard") == LIGHT.name
 
 
+@pytest.mark.slow
 def test_a_theme_of_ones_own_can_be_chosen_and_a_wrong_one_says_why(tmp_path: Path) -> None:
     folder = tmp_path / "themes"
     folder.mkdir()

@@ -39,12 +39,14 @@ def rates(wall_s: float, *, clock_ahead_s: float = 0.0, seconds: float = 90.0, f
     return shown[int(len(shown) / 3) :]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wall_s", [0.01, 0.056, 0.9, 2.2, 8.0])
 def test_the_mean_rate_is_the_true_one(wall_s: float) -> None:
     assert statistics.mean(rates(wall_s)) == pytest.approx(1 / wall_s, rel=0.2)
     assert min(rates(wall_s)) > 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock_ahead_s", [-20.0, -6.0, 1.0, 20.0])
 def test_the_clocks_may_differ(clock_ahead_s: float) -> None:
     assert rates(0.056, clock_ahead_s=clock_ahead_s) == pytest.approx(rates(0.056))

@@ -14,6 +14,7 @@ NAMED = re.compile(r"`((?:core|net|kernels|tui|tests|docs|screenshots)/[\w./-]+\
 COMMAND = re.compile(r"`tradetui ([a-z]+)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_every_file_and_command_that_a_page_names_exists(page):
     text = page.read_text(encoding="utf-8")

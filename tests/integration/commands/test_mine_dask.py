@@ -83,6 +83,7 @@ def test_dask_with_a_worker_killed_midway_gives_the_same_library(cluster: Cluste
         np.testing.assert_array_equal(one, other, err_msg=name)
 
 
+@pytest.mark.slow
 def test_no_scheduler_is_said_so() -> None:
     with pytest.raises(WorkersError, match="no Dask scheduler answers"):
         DaskCluster(f"tcp://127.0.0.1:{free_port()}", patience_s=0.5)

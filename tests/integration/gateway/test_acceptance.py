@@ -47,6 +47,7 @@ def protocol(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
+@pytest.mark.slow
 def test_orders_fill_and_repeat_gives_the_recorded_outcome(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with both(tmp_path, protocol) as (_, trader):
@@ -65,6 +66,7 @@ def test_orders_fill_and_repeat_gives_the_recorded_outcome(tmp_path: Path, proto
     assert check_agreement(tmp_path) == (7, 0)
 
 
+@pytest.mark.slow
 def test_a_resting_order_fills_later_and_another_is_cancelled(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with both(tmp_path, protocol) as (_, trader):
@@ -83,6 +85,7 @@ def test_a_resting_order_fills_later_and_another_is_cancelled(tmp_path: Path, pr
     assert check_agreement(tmp_path) == (2, 0)
 
 
+@pytest.mark.slow
 def test_every_kind_of_order(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with both(tmp_path, protocol) as (_, trader):
@@ -110,6 +113,7 @@ def test_every_kind_of_order(tmp_path: Path, protocol: str) -> None:
     check_agreement(tmp_path)
 
 
+@pytest.mark.slow
 def test_orders_of_one_instrument_keep_their_order(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with both(tmp_path, protocol, {"latency_ms": 1.0, "jitter_ms": 3.0}) as (venue, trader):
@@ -141,6 +145,7 @@ def test_no_answer_in_time_is_unknown_asked_after_and_never_sent_again(tmp_path:
     assert check_agreement(tmp_path) == (1, 0)
 
 
+@pytest.mark.slow
 def test_a_fill_while_away_is_found_at_the_next_connect(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with running_venue(tmp_path) as (venue, ws_port):
@@ -158,6 +163,7 @@ def test_a_fill_while_away_is_found_at_the_next_connect(tmp_path: Path, protocol
     assert check_agreement(tmp_path) == (1, 0)
 
 
+@pytest.mark.slow
 def test_a_venue_that_goes_and_comes_back(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         venue = Venue(venue_settings(tmp_path), SCALE, WavePrices())
@@ -252,6 +258,7 @@ def test_a_venue_of_another_market_is_refused(tmp_path: Path, protocol: str, mon
     run(work(MarketScale.of(["S0"], "0.01", "10"), "lot"))
 
 
+@pytest.mark.slow
 def test_the_book_is_shown_where_the_protocol_has_one(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with both(tmp_path, protocol) as (venue, trader):
@@ -265,6 +272,7 @@ def test_the_book_is_shown_where_the_protocol_has_one(tmp_path: Path, protocol: 
     run(work())
 
 
+@pytest.mark.slow
 def test_a_wrong_secret_is_refused_and_stands_in_no_message(tmp_path: Path, protocol: str) -> None:
     async def work() -> None:
         async with running_venue(tmp_path) as (venue, ws_port):

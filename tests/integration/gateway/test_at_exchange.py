@@ -67,6 +67,7 @@ class AtExchange:
         return outcome.state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fees_in", ["received", "bnb"])
 def test_positions_close_to_the_last_lot(tmp_path: Path, fees_in: str) -> None:
     arguments = ("--bar", "1s", "--fees-in", fees_in, "--balance", "USD=1000000", "--balance", "BNB=5", *TROUBLE)

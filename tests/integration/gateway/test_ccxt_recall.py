@@ -18,6 +18,7 @@ from tests.support.venue.session import authority, check_agreement, request
 pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("throttled_ms", [0, 50])
 def test_no_order_leaves_ccxt_after_the_kill_switch(tmp_path: Path, throttled_ms: int) -> None:
     order = request(1)
@@ -44,6 +45,7 @@ def test_no_order_leaves_ccxt_after_the_kill_switch(tmp_path: Path, throttled_ms
     assert check_agreement(tmp_path) == (1, 1)
 
 
+@pytest.mark.slow
 def test_what_ccxt_holds_back_is_not_late(tmp_path: Path) -> None:
     """Some exchanges allow one question in three seconds: nothing would ever be answered in time."""
 
@@ -60,6 +62,7 @@ def test_what_ccxt_holds_back_is_not_late(tmp_path: Path) -> None:
     assert check_agreement(tmp_path) == (1, 0)
 
 
+@pytest.mark.slow
 def test_an_order_on_the_wire_is_left_to_its_answer_and_cancelled(tmp_path: Path) -> None:
     order = request(1, side=1, limit_ticks=9_000, time_in_force=TimeInForce.GTC)
 

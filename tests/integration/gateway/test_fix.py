@@ -75,6 +75,7 @@ def check_cuts(directory: Path, cuts: list[tuple[bool, int]]) -> None:
     assert taken + never_reached <= 8 * entries
 
 
+@pytest.mark.slow
 def test_a_link_cut_anywhere_loses_and_doubles_nothing(tmp_path: Path) -> None:
     check_cuts(tmp_path, [(True, n) for n in (1, 200, 450, 900)] + [(False, n) for n in (1, 300, 800, 2_000)])
 

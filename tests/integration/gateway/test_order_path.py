@@ -220,6 +220,7 @@ def test_the_fence_holds_across_a_restart(tmp_path: Path) -> None:
     assert check_agreement(tmp_path) == (2, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_flight", [1, 8])
 def test_orders_of_one_instrument_keep_their_order(tmp_path: Path, in_flight: int) -> None:
     orders = [request(1, i, instrument=i % 3) for i in range(24)]
@@ -483,6 +484,7 @@ def test_a_link_that_comes_back_under_the_kill_switch_cancels_what_the_venue_sti
     assert check_agreement(tmp_path) == (1, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
 @pytest.mark.parametrize("cancels", [True, False])
 def test_cancel_on_disconnect(tmp_path: Path, protocol: str, cancels: bool) -> None:

@@ -86,6 +86,7 @@ def test_a_new_leader_has_journal_and_venue_compared(tmp_path: Path, monkeypatch
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_a_balance_is_taken_from_the_venue_when_two_comparisons_agree(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,6 +136,7 @@ def test_nothing_is_said_of_orders_under_way(tmp_path: Path, protocol: str) -> N
     assert check_agreement(tmp_path)[1] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
 def test_orders_that_wait_for_their_turn_meet_the_prices_of_their_own_step(tmp_path: Path, protocol: str) -> None:
     """However slow the venue is: the next cycle's step is asked for while they wait."""
@@ -153,6 +155,7 @@ def test_orders_that_wait_for_their_turn_meet_the_prices_of_their_own_step(tmp_p
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_a_drain_waits_for_what_is_on_the_wire_and_lets_nothing_else_leave(tmp_path: Path) -> None:
     async def work() -> None:
         async with (

@@ -61,6 +61,7 @@ ENTRY_BYTES = {True: 2_900, False: 7_000}
 """The cuts are spread over this many of one entry, in each direction."""
 
 
+@pytest.mark.slow
 def test_a_link_cut_anywhere_loses_and_doubles_nothing(tmp_path: Path) -> None:
     run_cuts(tmp_path, [(True, n) for n in (1, 300, 700, 1_500, 2_800)] + [(False, n) for n in (1, 600, 2_500, 6_000)])
 

@@ -96,6 +96,7 @@ def test_a_list_of_all_symbols_of_20_mb_is_read() -> None:
     assert len(info["permissions"]) == 1_500_001
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handler", "cause"),
     [

@@ -47,6 +47,7 @@ def keep_here(patch: pytest.MonkeyPatch, name: str, address: str, set_addresses:
     patch.setattr(ccxt, name, Here)
 
 
+@pytest.mark.slow
 def test_a_session_has_the_bars_and_books_that_the_exchange_has(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -126,6 +127,7 @@ def minutes(first_ms: int, *closes: float | None) -> list[Row]:
     ]
 
 
+@pytest.mark.slow
 def test_ticks_lots_fees_and_names_are_the_exchanges_own(monkeypatch: pytest.MonkeyPatch) -> None:
     async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
         market = CcxtMarket("kraken", step="1m")
@@ -156,6 +158,7 @@ def test_what_cannot_be_followed_is_refused_with_its_reason(exchange: str, step:
         CcxtMarket(exchange, step=step)
 
 
+@pytest.mark.slow
 def test_a_bar_closes_with_its_last_values_and_a_cut_link_is_followed_anew(monkeypatch: pytest.MonkeyPatch) -> None:
     async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
         market, teller = source(), Teller()
@@ -191,6 +194,7 @@ def test_a_bar_closes_with_its_last_values_and_a_cut_link_is_followed_anew(monke
     with_kraken(monkeypatch, sitting)
 
 
+@pytest.mark.slow
 def test_answers_fill_gaps_and_an_interval_without_a_trade_has_no_bar(monkeypatch: pytest.MonkeyPatch) -> None:
     async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
         running_ms = time.time_ns() // 1_000_000 // MINUTE_MS * MINUTE_MS
@@ -215,6 +219,7 @@ def test_answers_fill_gaps_and_an_interval_without_a_trade_has_no_bar(monkeypatc
     with_kraken(monkeypatch, sitting)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("refusal", "wait_s"),
     [

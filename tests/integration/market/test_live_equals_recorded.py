@@ -45,6 +45,7 @@ def bar(data: MarketData, row: int) -> np.ndarray:
     return np.stack([*prices, data.spec.quantity(bars.volume)])
 
 
+@pytest.mark.slow
 def test_a_strategy_sees_the_same_live_and_recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     folder = written(tmp_path / "prices")

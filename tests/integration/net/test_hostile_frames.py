@@ -157,6 +157,7 @@ async def attack_link(count: int, seed: int) -> None:
         print(f"{count:,} over a link: {b.endpoint.messages_malformed:,} refused, resident {before:,} + {grown:,}")
 
 
+@pytest.mark.slow
 def test_hostile_messages_of_a_member_are_dropped_and_counted() -> None:
     asyncio.run(attack_link(2_000, 3))
 
@@ -231,6 +232,7 @@ def damaged_datagram(random: Random, real: bytes) -> bytes:
     return bytes(changed)
 
 
+@pytest.mark.slow
 def test_hostile_datagrams_begin_nothing_and_disturb_nobody() -> None:
     asyncio.run(attack_socket(3_000, 5))
 

@@ -70,6 +70,7 @@ async def get_http3(address: tuple[str, int], path: str, token: str) -> tuple[in
             return await client.get(path, token)
 
 
+@pytest.mark.slow
 @each_library
 def test_http3_on_the_quic_port_wants_the_token(tmp_path: Path) -> None:
     async def scenario() -> None:

@@ -33,6 +33,7 @@ def telemetry(size: int) -> Application:
     return Application(Channel.TELEMETRY, 1, 0, 0, 0, b"", bytes(range(256)) * (size // 256))
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("multiplexing", [False, True], ids=["one stream", "multiplexed"])
@@ -56,6 +57,7 @@ def test_messages_arrive_whole_and_once_both_ways(run: Runner, multiplexing: boo
     run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize("multiplexing", [False, True])
 def test_eight_mebibytes_pass_flow_control(multiplexing: bool) -> None:
@@ -91,6 +93,7 @@ def test_24_mebibytes_pass_over_one_link(plain: str, monkeypatch: pytest.MonkeyP
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_what_was_delivered_is_heard_although_the_link_is_closed_at_once() -> None:
     large = Application(Channel.ORDER, 0, 0, 0, 0, b"", bytes(2_000_000))
@@ -110,6 +113,7 @@ def test_what_was_delivered_is_heard_although_the_link_is_closed_at_once() -> No
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_keys_are_renewed_under_load(monkeypatch: pytest.MonkeyPatch) -> None:
     renewed: list[object] = []
@@ -133,6 +137,7 @@ def test_keys_are_renewed_under_load(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
     async def scenario() -> None:
@@ -145,6 +150,7 @@ def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_streams_of_finished_rounds_are_gone_on_both_sides() -> None:
     async def scenario() -> None:
@@ -223,6 +229,7 @@ def test_the_lower_id_dials_and_an_operator_always_does() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_peer_that_vanishes_is_noticed_and_its_successor_is_dialled() -> None:
     async def scenario() -> None:
@@ -264,6 +271,7 @@ def test_a_restarted_dialler_replaces_its_stale_connection() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_peer_that_stalls_for_300_ms_keeps_its_link() -> None:
     async def scenario() -> None:
@@ -444,6 +452,7 @@ def test_the_instrument_is_told_of_both_halves() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_reconnect_resumes_with_early_data_when_asked_to() -> None:
     async def scenario() -> None:
@@ -467,6 +476,7 @@ def test_a_reconnect_resumes_with_early_data_when_asked_to() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_an_acceptor_without_resumption_gives_a_full_handshake() -> None:
     async def scenario() -> None:

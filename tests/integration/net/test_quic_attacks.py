@@ -70,6 +70,7 @@ def addressed_to_another(scene: Scene) -> None:
     scene.target = OTHER
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize(
     ("attack", "reason"),
@@ -135,6 +136,7 @@ def test_nothing_is_read_on_another_stream_before_the_proof(monkeypatch: pytest.
     assert set(acceptor.endpoint.refusals) == {HandshakeRefusal.SPOKE_BEFORE_PROOF}
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize(
     "data",
@@ -151,6 +153,7 @@ def test_a_malformed_proof_is_refused(monkeypatch: pytest.MonkeyPatch, data: byt
     assert set(acceptor.endpoint.refusals) == {HandshakeRefusal.MALFORMED_PROOF}
 
 
+@pytest.mark.slow
 @each_library
 def test_who_proves_nothing_is_closed_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     acceptor = asyncio.run(attempt(monkeypatch, lambda link: None, TransportSettings(proof_s=0.2)))
@@ -274,6 +277,7 @@ def test_a_ticket_counts_only_from_a_link_that_was_up() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_replayed_ticket_gets_nothing() -> None:
     """The first flight of a resumed dial, copied and sent again: no early data is read, no identity vouched for."""
@@ -325,6 +329,7 @@ def test_a_replayed_ticket_gets_nothing() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_ticket_of_another_identity_is_refused() -> None:
     async def scenario() -> None:

@@ -57,6 +57,7 @@ async def connected(dialler: Member, acceptor: Member) -> None:
     await until(lambda: dialler.endpoint.links()[0].round_trip_ms > 0, "a heartbeat, and the ticket with it")
 
 
+@pytest.mark.slow
 @each_library
 def test_a_restarted_dialler_resumes_and_is_answered_before_its_proof(tmp_path: Path) -> None:
     async def scenario() -> None:
@@ -81,6 +82,7 @@ def test_a_restarted_dialler_resumes_and_is_answered_before_its_proof(tmp_path: 
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_a_restarted_acceptor_still_takes_its_ticket_once(tmp_path: Path) -> None:
     async def scenario() -> None:
@@ -98,6 +100,7 @@ def test_a_restarted_acceptor_still_takes_its_ticket_once(tmp_path: Path) -> Non
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
     async def scenario() -> None:
@@ -117,6 +120,7 @@ def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_only_questions_ride_in_early_data(tmp_path: Path) -> None:
     async def scenario() -> None:
@@ -144,6 +148,7 @@ def expired(roster: Roster) -> Roster:
     return Roster([replace(entry, expires_s=1.0) if entry.id == 0 else entry for entry in roster])
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize(
     ("change", "refusal"), [(gone, "unknown identity"), (expired, "expired roster entry")], ids=["gone", "expired"]
@@ -184,6 +189,7 @@ def test_a_dial_that_nobody_answers_keeps_its_ticket(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_the_store_redeems_once_bounds_itself_and_survives_damage(tmp_path: Path) -> None:
     async def tickets() -> list:

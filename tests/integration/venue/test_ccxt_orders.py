@@ -49,6 +49,7 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.005)
 
 
+@pytest.mark.slow
 def test_create_fetch_and_cancel(tmp_path: Path) -> None:
     async def work() -> None:
         async with connected(tmp_path) as (exchange, venue):
@@ -86,6 +87,7 @@ def test_create_fetch_and_cancel(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_watch_orders_and_trades(tmp_path: Path) -> None:
     async def work() -> None:
         async with connected(tmp_path) as (exchange, venue):
@@ -106,6 +108,7 @@ def test_watch_orders_and_trades(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_watch_the_market(tmp_path: Path) -> None:
     async def work() -> None:
         async with connected(tmp_path) as (exchange, venue):
@@ -132,6 +135,7 @@ def test_watch_the_market(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_a_wrong_secret_is_refused(tmp_path: Path) -> None:
     async def work() -> None:
         async with connected(tmp_path, secret="wrong") as (exchange, _):

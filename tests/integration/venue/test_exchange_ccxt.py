@@ -21,6 +21,7 @@ def _home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
 
 
+@pytest.mark.slow
 def test_a_client_reads_trades_and_watches(tmp_path: Path) -> None:
     async def work() -> None:
         async with asyncio.timeout(30), running_exchange(tmp_path, "--bar", "1s") as (venue, address):

@@ -55,6 +55,7 @@ def signed(venue: Venue, **params: Any) -> dict[str, Any]:
     return params | {"signature": signature(keys.secret, params)}
 
 
+@pytest.mark.slow
 def test_an_order_may_be_filled_long_after_its_receive_window(tmp_path: Path) -> None:
     async def work(venue: Venue, address: str) -> None:
         async with connect(f"ws://{address}/ws-api/v3") as link:
@@ -71,6 +72,7 @@ def test_an_order_may_be_filled_long_after_its_receive_window(tmp_path: Path) ->
     run(tmp_path, work, "--late-rate", "1", "--late", "400ms")
 
 
+@pytest.mark.slow
 def test_an_account_has_as_many_older_trades_as_asked_for(tmp_path: Path) -> None:
     async def work(venue: Venue, address: str) -> None:
         async with connect(f"ws://{address}/ws-api/v3") as link:
@@ -87,6 +89,7 @@ def test_an_account_has_as_many_older_trades_as_asked_for(tmp_path: Path) -> Non
     run(tmp_path, work, "--older-trades", "5000")
 
 
+@pytest.mark.slow
 def test_connections_end_with_their_time_a_ban_and_too_many_messages(tmp_path: Path) -> None:
     async def work(venue: Venue, address: str) -> None:
         old = await connect(f"ws://{address}/stream?streams=msft@trade")

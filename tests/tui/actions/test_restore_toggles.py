@@ -125,6 +125,7 @@ def test_who_leaves_is_told_where_the_toggles_are_not_back(keys, impatient):
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_who_leaves_waits_no_longer_than_is_sensible(monkeypatch):
     monkeypatch.setattr(tui.actions.experiment, "SETTLE_S", 0.05)
 

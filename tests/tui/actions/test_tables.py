@@ -77,6 +77,7 @@ def test_order_and_filter():
     assert shown.rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_every_screen_has_a_table_where_a_row_can_be_chosen_and_opened(size):
     async def body(app, client, pilot):
@@ -111,6 +112,7 @@ def test_sorting_shows_the_largest_whatever_row_was_chosen():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_a_click_chooses_the_wheel_moves_and_a_second_click_opens():
     async def body(app, client, pilot):
         lines = (await settle(app, pilot)).split("\n")
@@ -129,6 +131,7 @@ def test_a_click_chooses_the_wheel_moves_and_a_second_click_opens():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_spans_are_sorted_by_a_header_filtered_and_the_small_ones_hidden():
     async def body(app, client, pilot):
         lines = (await settle(app, pilot)).split("\n")
@@ -159,6 +162,7 @@ def test_spans_are_sorted_by_a_header_filtered_and_the_small_ones_hidden():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_a_table_without_rows_has_no_cursor_on_what_it_says_instead():
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["orders"])
@@ -176,6 +180,7 @@ def test_a_table_without_rows_has_no_cursor_on_what_it_says_instead():
     drive(SIZES[2], body)
 
 
+@pytest.mark.slow
 def test_the_chosen_order_stays_and_opens_when_newer_ones_have_pushed_it_out():
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["orders"])
@@ -197,6 +202,7 @@ def test_the_chosen_order_stays_and_opens_when_newer_ones_have_pushed_it_out():
     drive(SIZES[2], body)
 
 
+@pytest.mark.slow
 def test_the_palette_saves_the_table_that_lies_on_top(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
@@ -227,6 +233,7 @@ def test_what_is_typed_right_behind_the_slash_belongs_to_the_filter():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_a_panel_fills_the_screen_and_goes_back(size):
     async def body(app, client, pilot):
@@ -246,6 +253,7 @@ def test_a_panel_fills_the_screen_and_goes_back(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_a_row_is_copied_and_a_table_saved_as_text(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
@@ -285,6 +293,7 @@ def test_text_stays_text_in_a_spreadsheet(tmp_path):
         write_table(file, ["a"], [])
 
 
+@pytest.mark.slow
 def test_every_table_is_sorted_by_every_column():
     async def body(app, client, pilot):
         client.session.unheard = {3}
@@ -304,6 +313,7 @@ def test_every_table_is_sorted_by_every_column():
     drive(SIZES[2], body)
 
 
+@pytest.mark.slow
 def test_chart_and_book_follow_the_chosen_order():
     async def body(app, client, pilot):
         await pilot.press("4")
@@ -318,6 +328,7 @@ def test_chart_and_book_follow_the_chosen_order():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_a_click_on_a_key_of_tables_in_the_last_line_acts():
     async def body(app, client, pilot):
         await pilot.press("down")

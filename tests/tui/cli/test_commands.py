@@ -50,6 +50,7 @@ def test_every_argument_and_command_has_its_help() -> None:
     assert sorted(listed) == sorted(known or ())
 
 
+@pytest.mark.slow
 def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     heavy = ("numba", "duckdb", "textual", "numpy", "aioquic", "cryptography")
     program = (
@@ -154,6 +155,7 @@ def test_what_a_process_writes_to_its_log_is_plain() -> None:
     assert done.stderr.endswith("ValueError: c]0;d\n")
 
 
+@pytest.mark.slow
 def test_a_reader_that_leaves_ends_the_command_quietly() -> None:
     program = "from tui.cli.commands import ResultsConsole\nc = ResultsConsole()\nwhile True: c.print('x' * 1000)"
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as writer:
@@ -184,6 +186,7 @@ def sessions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[Session]:
     return [create_session(load_settings(), root / name) for name in ("20261218-231801-123", "20261219-080000-9")]
 
 
+@pytest.mark.slow
 def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
     sessions: list[Session], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -211,6 +214,7 @@ def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
     assert capsys.readouterr().err == f"session {newer.directory.name}\n"
 
 
+@pytest.mark.slow
 def test_without_a_name_it_is_the_session_that_runs(sessions: list[Session], monkeypatch: pytest.MonkeyPatch) -> None:
     older, newer = sessions
     session_that_runs(older.directory, monkeypatch)
@@ -227,6 +231,7 @@ def test_completion_knows_commands_flags_and_sessions(shell: str) -> None:
     assert all(word in text for word in ("verify", "replicates", "_tradetui_sessions" if shell != "bash" else "ls "))
 
 
+@pytest.mark.slow
 def test_bash_completes_what_the_script_says(sessions: list[Session], tmp_path: Path) -> None:
     file = tmp_path / "completion"
     file.write_text(script(build_parser(), "bash"), encoding="utf-8")
@@ -247,6 +252,7 @@ def test_roles_are_those_of_a_roster() -> None:
     assert keys.ROLES == ROLES
 
 
+@pytest.mark.slow
 def test_an_experiment_takes_its_session_as_a_word_too(
     sessions: list[Session], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -271,6 +277,7 @@ def test_the_version_is_that_of_the_installed_package(
     assert said(capsys, monkeypatch, "--version") == (0, "tradetui 1.2.3\n", "")
 
 
+@pytest.mark.slow
 def test_of_several_swarms_the_one_that_is_taken_is_named(
     sessions: list[Session], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -66,6 +66,7 @@ def session(shown: Shown, tmp_path: Path) -> Session:
     return create_session(load_settings(), tmp_path / "home" / "sessions" / "one")
 
 
+@pytest.mark.slow
 def test_whoever_only_looks_on_does_not_start_a_stopped_swarm(
     shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -80,6 +81,7 @@ def test_whoever_only_looks_on_does_not_start_a_stopped_swarm(
     assert shown.monitor["owns_swarm"], "this command started it"
 
 
+@pytest.mark.slow
 def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_not_applied(
     shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,6 +101,7 @@ def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_no
     assert (shown.monitor["read_only"], shown.monitor["owns_swarm"]) == (True, False)
 
 
+@pytest.mark.slow
 def test_who_leaves_is_told_how_to_come_back(
     shown: Shown, session: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -144,6 +147,7 @@ def test_two_swarms_at_one_address_share_no_experiments(tmp_path: Path, monkeypa
     assert place("two").kept_experiments() == []
 
 
+@pytest.mark.slow
 def test_a_swarm_that_is_being_stopped_is_not_shown_but_another_started(
     shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -94,6 +94,7 @@ def test_the_page_asks_no_other_host(tmp_path, monkeypatch):
     serve(Session(tmp_path), "127.0.0.1", 8000, control=False, console=Console())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "headers",
     [
@@ -127,6 +128,7 @@ def test_the_page_cannot_be_framed_cached_or_tracked_and_never_holds_the_token(s
     served(visit, "--control")
 
 
+@pytest.mark.slow
 def test_only_the_printed_token_gives_control(served):
     async def visit(client):
         assert f"http://127.0.0.1:8000/?token={served.token} " in served.printed, "on one line in a narrow terminal"
@@ -145,6 +147,7 @@ def test_only_the_printed_token_gives_control(served):
     assert served.token != first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("flags", "mode"), [(["--control", "--no-token"], "control"), (["--no-token"], "read-only")])
 def test_without_a_token_control_decides_alone(served, flags, mode):
     async def visit(client):
@@ -154,6 +157,7 @@ def test_without_a_token_control_decides_alone(served, flags, mode):
     assert "token" not in served.printed
 
 
+@pytest.mark.slow
 def test_a_page_beyond_the_limit_gets_a_sentence_and_no_process(served):
     async def visit(client):
         pages = await asyncio.gather(*(client.ws_connect("/ws") for _ in range(12)))
@@ -167,6 +171,7 @@ def test_a_page_beyond_the_limit_gets_a_sentence_and_no_process(served):
     served(visit, "--control")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("read_only", "attached", "role"), [(True, 8, "observers"), (False, 7, "operators")])
 def test_other_monitors_count_and_one_operator_is_left_for_the_kill_switch(served, read_only, attached, role):
     async def visit(client):
@@ -182,6 +187,7 @@ def test_other_monitors_count_and_one_operator_is_left_for_the_kill_switch(serve
     assert served.processes == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("message", "sentence"),
     [
@@ -201,6 +207,7 @@ def test_the_page_is_told_why_it_ended(served, message, sentence):
     served(visit)
 
 
+@pytest.mark.slow
 def test_proxies_come_from_the_flag_then_the_environment_then_the_session(served, monkeypatch):
     def accepts(wanted):
         async def visit(client):
@@ -217,12 +224,14 @@ def test_proxies_come_from_the_flag_then_the_environment_then_the_session(served
     assert f"https://flag.test/#token={served.token}" in served.printed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("flag", "value"), [("--proxy", "*"), ("--proxy", "https://a.test/path"), ("--port", "70000")])
 def test_invalid_arguments_are_named(served, flag, value):
     with pytest.raises(ConfigError, match=re.escape(value)):
         served(None, flag, value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("host", "url", "warns"), [("::1", "http://[::1]:8000 ", False), ("0.0.0.0", "http://127.0.0.1:8000 ", True)]
 )

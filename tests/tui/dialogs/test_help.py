@@ -24,6 +24,7 @@ def test_every_screen_has_its_help_and_every_short_text_fits() -> None:
     assert words == sorted(words)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
     async def body(app, client, pilot):
@@ -50,6 +51,7 @@ def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_keys_stand_beside_one_another():
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["cycle"], "question_mark")
@@ -61,6 +63,7 @@ def test_keys_stand_beside_one_another():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_what_is_typed_right_behind_the_slash_is_searched_and_a_later_slash_too():
     async def body(app, client, pilot):
         await pilot.press("question_mark")
@@ -74,6 +77,7 @@ def test_what_is_typed_right_behind_the_slash_is_searched_and_a_later_slash_too(
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_the_tour_opens_the_help_that_it_tells_of():
     async def body(app, client, pilot):
         app.action_tour()

@@ -68,6 +68,7 @@ def test_a_setting_is_explained_checked_changed_and_written(size, tmp_path):
     assert path.read_text(encoding="utf-8").startswith("# mine\nnodes = 9 # five\n")
 
 
+@pytest.mark.slow
 def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_act(tmp_path):
     path = tmp_path / "swarm.toml"
 
@@ -88,6 +89,7 @@ def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_a
     assert load_settings(path).keys == "freeze=F9"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_web", [False, True])
 def test_whom_to_alert_holds_for_the_running_swarm_unless_a_web_page_says_it(is_web, tmp_path, monkeypatch):
     running = tmp_path / "session.toml"
@@ -192,6 +194,7 @@ def test_a_capital_k_that_is_typed_pulls_no_kill_switch(keys, tmp_path):
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_a_file_that_is_not_valid_is_said_to_be(tmp_path):
     path = tmp_path / "swarm.toml"
     path.write_text("nodes = 99\n", encoding="utf-8")
@@ -207,6 +210,7 @@ def test_a_file_that_is_not_valid_is_said_to_be(tmp_path):
     asyncio.run(session())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_the_tour_is_one_screen_and_any_key_closes_it(size, tmp_path):
     async def session():
@@ -247,6 +251,7 @@ def test_the_first_start_is_the_first_one_only(tmp_path):
     assert not is_first_start(mark)
 
 
+@pytest.mark.slow
 def test_a_key_of_ones_own_acts_at_once_and_in_the_next_monitor_until_it_is_taken_back(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
 
@@ -267,6 +272,7 @@ def test_a_key_of_ones_own_acts_at_once_and_in_the_next_monitor_until_it_is_take
     assert own_keys() == {}
 
 
+@pytest.mark.slow
 def test_a_change_is_not_dropped_without_a_word():
     async def body(app, client, pilot):
         await pilot.press("S", "enter", "ctrl+u", "8", "enter", "escape")

@@ -28,6 +28,7 @@ async def opened(app, pilot, kind: str, key: str | int = "") -> str:
     return " ".join(" ".join(lines).split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_a_span_says_what_it_measures_how_long_it_took_and_which_toggle_was_measured_to_help(size):
     async def body(app, client, pilot):
@@ -48,6 +49,7 @@ def test_a_span_says_what_it_measures_how_long_it_took_and_which_toggle_was_meas
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_a_toggle_is_switched_from_the_page_that_names_it():
     async def body(app, client, pilot):
         await opened(app, pilot, "span", "order_confirmation")
@@ -73,6 +75,7 @@ def test_a_toggle_is_switched_from_the_page_that_names_it():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["trading_cycle_total", "untimed", "own/part"])
 def test_the_whole_cycle_what_is_untimed_and_what_never_ran_have_a_page(name):
     async def body(app, client, pilot):
@@ -82,6 +85,7 @@ def test_the_whole_cycle_what_is_untimed_and_what_never_ran_have_a_page(name):
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
     async def body(app, client, pilot):
@@ -113,6 +117,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
@@ -144,6 +149,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_enter_in_the_life_cycle_of_orders_opens_the_denied_decisions():
     async def body(app, client, pilot):
         await pilot.press("4", "h", "h")
@@ -168,6 +174,7 @@ def test_an_order_that_nobody_can_tell_of_shows_what_the_table_knows_and_why():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_a_node_shows_its_place_its_links_and_what_was_said_of_it(size):
     async def body(app, client, pilot):
@@ -189,6 +196,7 @@ def test_a_node_shows_its_place_its_links_and_what_was_said_of_it(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_enter_opens_the_row_that_the_cursor_is_on():
     async def body(app, client, pilot):
         await pilot.press("down", "down", "enter")
@@ -222,6 +230,7 @@ def test_what_several_nodes_tell_alike_is_one_event_of_all_of_them():
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_the_settings_of_an_experiment_on_several_toggles_are_told_in_words():
     async def body(app, client, pilot):
         play(app, client, ("b", "p"))

@@ -103,6 +103,7 @@ def test_errors_quote_no_withheld_value(on_page):
     on_page(invalid_file, f'on_alert = "tell {SECRET} > file"\n')
 
 
+@pytest.mark.slow
 def test_events_and_captions_name_no_alert_command_or_password(on_page):
     texts = (f"on_alert: /bin/{SECRET} ended with code 1", f"ws://ann:{SECRET}@127.0.0.1:1 is down", "node 2 is back")
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from core.model.records import StrategyStatus
 from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
@@ -40,6 +42,7 @@ def test_the_red_line_of_a_strategy_goes_once_it_answers_again():
         assert len(builder.build(snapshot, session.now_ns).alerts) == lines
 
 
+@pytest.mark.slow
 def test_frozen_figures_do_not_say_that_a_halted_swarm_trades_and_escape_goes_on():
     async def body(app, client, pilot):
         await pilot.press("space")

@@ -54,6 +54,7 @@ def test_distance_worked_by_hand() -> None:
     assert dtw_distance(*shifted, 1) == 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [1, 2, 3, 4, 5, 7, 8, 13])
 @pytest.mark.parametrize("band", [0, 1, 2, 3, 5, 13])
 def test_every_kernel_equals_the_definition(steps: int, band: int) -> None:

@@ -85,6 +85,7 @@ def test_path_is_whole_cheapest_and_within_its_region(case: tuple[Series, Series
     assert math.sqrt(((a[path[:, 0]] - b[path[:, 1]]) ** 2).sum()) == pytest.approx(distance, rel=1e-9)
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(pairs(), st.integers(0, 30))
 def test_band_is_symmetric_and_widening_it_never_raises_the_distance(
@@ -107,6 +108,7 @@ def test_band_is_symmetric_and_widening_it_never_raises_the_distance(
         assert distance == dtw_distance(a, b, band)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", range(2, 15))
 @pytest.mark.parametrize("m", range(2, 15))
 def test_least_band_is_the_least_that_a_path_gets_through(n: int, m: int) -> None:
@@ -143,6 +145,7 @@ def test_bad_input_is_refused(call: Callable[[], object], message: str) -> None:
         call()
 
 
+@pytest.mark.slow
 def test_strided_series_give_the_right_answer() -> None:
     a, b = np.arange(12.0)[::2], np.arange(16.0, dtype=np.float32)[::2]
     region = sakoe_chiba(6, 8, 2)

@@ -46,6 +46,7 @@ rows = st.tuples(st.integers(1, 40), st.integers(1, 40), st.integers(0, 45), st.
 plain = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 
 
+@pytest.mark.slow
 @given(rows)
 @plain
 def test_distances_are_the_compiled_ones(drawn):
@@ -75,6 +76,7 @@ def test_top_k_is_the_stable_order_of_its_own_distances(m):
     np.testing.assert_allclose(distances, library_topk(made[200:], library, 32, 6)[1], rtol=4e-6)
 
 
+@pytest.mark.slow
 @given(rows)
 @plain
 def test_envelopes_of_a_library_are_those_of_its_patterns(drawn):

@@ -49,6 +49,7 @@ def by_definition(row: list[tuple[float, float, float, float]], period: int) -> 
     return total
 
 
+@pytest.mark.slow
 @given(st.integers(0, 1000), st.integers(1, 3), st.integers(2, 30), st.integers(1, 10))
 def test_the_series_is_its_definition_and_steps_are_the_series(seed: int, n: int, t: int, period: int) -> None:
     data = quotes(seed, n, t)

@@ -149,6 +149,7 @@ def test_bad_input_is_refused(call: Callable[[], object], message: str) -> None:
         call()
 
 
+@pytest.mark.slow
 def test_command_shows_every_method_with_its_backtest(tmp_path: Path) -> None:
     console, path = Console(file=io.StringIO(), width=120), tmp_path / "risk.json"
     show_risk("us-stocks", 0.99, 60, path, console)

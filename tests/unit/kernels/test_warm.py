@@ -56,6 +56,7 @@ def test_every_kernel_is_compiled_and_reported(kernels: tuple[Kernel, ...]) -> N
     assert all(value > 0.0 for value in seconds.values())
 
 
+@pytest.mark.slow
 def test_their_names_are_known_without_loading_numba(home: Path) -> None:
     assert tuple(kernel.name for kernel in KERNELS) == TRADING
     code = (
@@ -65,6 +66,7 @@ def test_their_names_are_known_without_loading_numba(home: Path) -> None:
     assert python(code, environment(home)) == "False False"
 
 
+@pytest.mark.slow
 def test_the_command_that_starts_a_swarm_does_not_load_numba(home: Path) -> None:
     code = "import sys, core.launch.run; from core.launch.start import check_data; from core.runtime.settings import *;"
     code += "check_data(load_settings()); print('numba' in sys.modules)"
@@ -158,6 +160,7 @@ print([sum(f.stats.cache_misses.values()) for f in called], [sum(f.stats.cache_h
     assert set(home.rglob("*.nbc")) == compiled
 
 
+@pytest.mark.slow
 def test_directory_follows_the_sources_and_is_private(home: Path) -> None:
     env = environment(home)
     chosen = Path(python(CHOSEN, env))
@@ -175,6 +178,7 @@ def test_directory_follows_the_sources_and_is_private(home: Path) -> None:
     assert edited != chosen
 
 
+@pytest.mark.slow
 def test_a_mark_of_other_sources_counts_for_nothing_in_a_directory_that_the_user_set(home: Path) -> None:
     env = environment(home, NUMBA_CACHE_DIR=str(home / "theirs"))
     asked = "from kernels import cache; print(cache.is_compiled('risk'))"
@@ -198,6 +202,7 @@ def test_directory_that_the_user_set_is_kept(home: Path) -> None:
     assert python(CHOSEN, environment(home, NUMBA_CACHE_DIR="/some/where")) == "/some/where"
 
 
+@pytest.mark.slow
 def test_home_that_cannot_be_written_falls_back_to_a_private_temporary_folder(home: Path) -> None:
     blocked = home / "file"
     blocked.write_text("no folder", encoding="utf-8")
@@ -212,11 +217,13 @@ def test_home_that_cannot_be_written_falls_back_to_a_private_temporary_folder(ho
     assert other.parent != chosen.parent
 
 
+@pytest.mark.slow
 def test_numba_imported_first_still_gets_the_directory(home: Path) -> None:
     code = "import numba, kernels, os; print(numba.config.CACHE_DIR == os.environ['NUMBA_CACHE_DIR'])"
     assert python(code, environment(home)) == "True"
 
 
+@pytest.mark.slow
 def test_old_directories_of_other_states_are_removed(home: Path) -> None:
     env = environment(home)
     chosen = Path(python(CHOSEN, env))

@@ -29,6 +29,7 @@ def test_the_key_is_made_once_and_only_for_its_owner(tmp_path: Path) -> None:
     assert [child.name for child in path.parent.iterdir()] == ["node.pem"]
 
 
+@pytest.mark.slow
 def test_processes_that_start_at_once_agree_on_one_key(tmp_path: Path) -> None:
     program = (
         "import sys; from pathlib import Path; from net.identity import Identity;"

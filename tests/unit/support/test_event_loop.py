@@ -11,6 +11,7 @@ import pytest
 from tests.support.event_loop import LATE_S, SteadyLoop
 
 
+@pytest.mark.slow
 def test_an_answer_that_waits_in_a_socket_is_read_before_the_time_is_over() -> None:
     async def work() -> None:
         ours, theirs = socket.socketpair()

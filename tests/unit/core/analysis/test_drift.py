@@ -94,6 +94,7 @@ def test_a_switch_or_another_leader_starts_it_again():
         assert tracker.looks == 2
 
 
+@pytest.mark.slow
 def test_noise_alone_is_seldom_called_a_drift():
     """Uses 40 seeded sessions of six windows each."""
     called = 0
@@ -104,6 +105,7 @@ def test_noise_alone_is_seldom_called_a_drift():
     assert called == 0
 
 
+@pytest.mark.slow
 def test_forty_per_cent_slower_are_found_on_recorded_noise():
     """The recorded cycles of a busy machine, in stretches as drawn. A quarter slower is found in 14 of these 20."""
     recorded = recorded_ms()
@@ -156,6 +158,7 @@ class Swarm:
         self.cycles.extend(self._further)
 
 
+@pytest.mark.slow
 def test_watch_begins_with_the_next_cycles_and_has_a_line_for_each_window(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -196,6 +196,7 @@ def test_without_a_certain_winner_the_old_setting_comes_back():
     assert experiment.toggles_after == BASELINE
 
 
+@pytest.mark.slow
 def test_the_slowest_cycles_are_compared_too():
     """Every 50th cycle takes ten times as long; batching leaves the median alone and halves those."""
     experiment = InterleavedExperiment(DESIGN, Plan(replicates_min=48, replicates_max=48))
@@ -232,6 +233,7 @@ def log_ratios(replicates: int, seed: int, *, bursts: bool = False) -> np.ndarra
     return order * (first - second - third + fourth) / 2.0
 
 
+@pytest.mark.slow
 def test_without_an_effect_at_most_five_of_a_hundred_experiments_are_ever_certain():
     """However often somebody looks, and whenever he accepts."""
     experiments, replicates = 400, 300
@@ -242,6 +244,7 @@ def test_without_an_effect_at_most_five_of_a_hundred_experiments_are_ever_certai
     assert wrong / experiments <= 0.05
 
 
+@pytest.mark.slow
 def test_load_that_comes_and_goes_is_seldom_taken_for_an_effect():
     """One bootstrap-t interval in ten left out 1 here."""
     experiments, replicates = 1_000, 24
@@ -305,6 +308,7 @@ def test_keys_that_are_no_toggles_are_refused():
     assert toggle_design(BASELINE, ["9"]).cells[1] == pressed(BASELINE, "9")
 
 
+@pytest.mark.slow
 def test_the_interval_covers_as_often_as_it_says():
     random = np.random.default_rng(5)
     hits = 0

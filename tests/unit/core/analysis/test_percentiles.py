@@ -12,6 +12,7 @@ from core.model.toggles import BASELINE, OPTIMISED
 from tests.support.tui.fixtures import FakeSession
 
 
+@pytest.mark.slow
 def test_merged_percentiles_are_those_of_all_cycles_together():
     records = list(FakeSession(seed=4, cycles=900).cycles)
     # The second node is ten times as slow: the mean of two medians would be far from the median of all.

@@ -249,6 +249,7 @@ def test_our_own_readme_shows_the_figures_that_are_kept():
         assert "times" not in shown, "figures without the file that they came from"
 
 
+@pytest.mark.slow
 def test_a_resampled_market_loads_like_any_other(tmp_path):
     path = tmp_path / "market.parquet"
     write_market(path, 64, seed=1)

@@ -163,6 +163,7 @@ def server() -> Iterator[tuple[str, list[tuple[str, Any]]]]:
     thread.join()
 
 
+@pytest.mark.slow
 def test_a_web_address_gets_it_and_no_answer_sends_it_elsewhere(server: tuple[str, list[tuple[str, Any]]]) -> None:
     address, posted = server
     assert asyncio.run(post(f"{address}/hook", {"text": HOSTILE})) == ""
@@ -172,6 +173,7 @@ def test_a_web_address_gets_it_and_no_answer_sends_it_elsewhere(server: tuple[st
     assert posted[0][1] == {"text": HOSTILE}
 
 
+@pytest.mark.slow
 def test_the_recorder_hands_on_what_it_sees(server: tuple[str, list[tuple[str, Any]]]) -> None:
     address, posted = server
     failures: list[str] = []
@@ -193,6 +195,7 @@ def test_the_recorder_hands_on_what_it_sees(server: tuple[str, list[tuple[str, A
     assert failures == []
 
 
+@pytest.mark.slow
 def test_a_running_swarm_tells_whom_its_settings_name_now(tmp_path: Path, server) -> None:
     address, posted = server
     failures: list[str] = []

@@ -124,6 +124,7 @@ class Swarm:
         }
 
 
+@pytest.mark.slow
 def test_a_pair_runs_under_both_and_puts_the_toggles_back() -> None:
     swarm, told = Swarm(), list[str]()
     first, second = asyncio.run(take_pair(swarm, OPTIMISED, BASELINE, 1.0, told.append))

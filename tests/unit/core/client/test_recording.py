@@ -38,6 +38,7 @@ def opened(path: Path, now_s: list[float] | None = None) -> Replay:
     return Replay(SessionRecording(path, read_only=True), 1.0, clock=lambda: times[0])
 
 
+@pytest.mark.slow
 def test_each_moment_is_what_a_monitor_saw_then(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path)
@@ -54,6 +55,7 @@ def test_each_moment_is_what_a_monitor_saw_then(tmp_path):
         assert (shown.equity, shown.captions, shown.leader) == (snapshot.equity, snapshot.captions, snapshot.leader)
 
 
+@pytest.mark.slow
 def test_a_seek_shows_what_was_shown_from_the_start_and_reads_no_cycle_twice(tmp_path, monkeypatch):
     """Forth and back by any distance, with more cycles than are shown."""
     path, keep = tmp_path / "recording.duckdb", 40
@@ -77,6 +79,7 @@ def test_a_seek_shows_what_was_shown_from_the_start_and_reads_no_cycle_twice(tmp
         assert all(getattr(shown[0], name).flags.c_contiguous for name in ARRAYS)
 
 
+@pytest.mark.slow
 def test_a_recording_from_before_a_span_was_added_is_read_and_goes_on(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path)[-1]
@@ -98,6 +101,7 @@ def test_a_recording_from_before_a_span_was_added_is_read_and_goes_on(tmp_path):
     assert [cycle_to_dict(each) for each in newest] == [cycle_to_dict(each) for each in (without[-1], again)]
 
 
+@pytest.mark.slow
 def test_the_csv_is_the_same_byte_for_byte(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path)
@@ -108,6 +112,7 @@ def test_the_csv_is_the_same_byte_for_byte(tmp_path):
     assert (tmp_path / "live.csv").read_text(encoding="utf-8").startswith("span,cycles,count")
 
 
+@pytest.mark.slow
 def test_a_cycle_from_before_the_first_state_is_shown_as_of_its_end(tmp_path):
     """A recorder that was killed before its first write takes in what the nodes still keep."""
     path = tmp_path / "recording.duckdb"
@@ -119,6 +124,7 @@ def test_a_cycle_from_before_the_first_state_is_shown_as_of_its_end(tmp_path):
         assert replay.snapshot().taken_ns == replay.now_ns < live.taken_ns
 
 
+@pytest.mark.slow
 def test_replay_goes_at_its_speed_and_stops_at_the_end(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path)
@@ -135,6 +141,7 @@ def test_replay_goes_at_its_speed_and_stops_at_the_end(tmp_path):
     assert replay.now_ns == began_ns
 
 
+@pytest.mark.slow
 def test_a_recording_goes_on_after_the_recorder_was_started_again(tmp_path):
     path = tmp_path / "recording.duckdb"
     session = FakeSession(seed=5, cycles=30)
@@ -165,6 +172,7 @@ def test_cycles_that_came_late_are_recorded_and_those_that_had_to_go_are_not(tmp
     recording.close()
 
 
+@pytest.mark.slow
 def test_a_stopped_session_is_given_the_cycles_that_its_recorder_missed(tmp_path):
     """Its recorder was killed before it wrote, heard the later ones alone, or never came to run."""
     snapshot = FakeSession(seed=5, cycles=30).snapshot()
@@ -196,6 +204,7 @@ def test_a_recorder_that_hears_of_old_cycles_bit_by_bit_records_none_twice(tmp_p
     recording.close()
 
 
+@pytest.mark.slow
 def test_no_event_is_recorded_twice_by_a_recorder_that_was_started_again(tmp_path):
     """Whoever attaches is told of the session's events from the first one on."""
     path = tmp_path / "recording.duckdb"
@@ -231,6 +240,7 @@ def test_orders_that_a_snapshot_has_no_room_for_are_recorded(tmp_path):
         assert db.execute("SELECT count(*), count(DISTINCT client_order_id) FROM orders").fetchone() == (900, 900)
 
 
+@pytest.mark.slow
 def test_moments_written_together_are_as_those_written_one_by_one(tmp_path):
     session = FakeSession(seed=5, cycles=30)
     recordings = [SessionRecording(tmp_path / name) for name in ("one by one", "together")]
@@ -264,6 +274,7 @@ def test_what_a_later_release_recorded_is_left_aside():
         snapshot_from_dict(values | {"nodes": 7})
 
 
+@pytest.mark.slow
 def test_toggles_of_a_later_release_are_refused_with_a_way_out(tmp_path):
     """Cycles under a setting that is not known here would be mixed with others."""
     path = tmp_path / "recording.duckdb"
@@ -275,6 +286,7 @@ def test_toggles_of_a_later_release_are_refused_with_a_way_out(tmp_path):
         recording.snapshot(live.taken_ns, 10, 0, 0)
 
 
+@pytest.mark.slow
 def test_every_duckdb_that_is_allowed_opens_a_recording(tmp_path):
     path = tmp_path / "recording.duckdb"
     record(path, ticks=2)
@@ -353,6 +365,7 @@ def test_a_halted_swarm_does_not_fill_the_disk(tmp_path):
         assert recording.bytes_on_disk() <= bytes_max
 
 
+@pytest.mark.slow
 def test_after_the_clock_was_set_back_the_newest_stays(tmp_path):
     session = FakeSession(seed=5, cycles=30)
     recording = SessionRecording(tmp_path / "recording.duckdb")
@@ -372,6 +385,7 @@ def test_after_the_clock_was_set_back_the_newest_stays(tmp_path):
     recording.close()
 
 
+@pytest.mark.slow
 def test_a_recorder_that_was_killed_while_it_halved_loses_nothing_and_leaves_nothing(tmp_path):
     path = tmp_path / "recording.duckdb"
     record(path)
@@ -384,6 +398,7 @@ def test_a_recorder_that_was_killed_while_it_halved_loses_nothing_and_leaves_not
     assert [file.name for file in tmp_path.iterdir()] == ["recording.duckdb"]
 
 
+@pytest.mark.slow
 def test_parquet_is_plain_to_read(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path)
@@ -430,6 +445,7 @@ def test_an_event_that_is_told_behind_later_ones_is_recorded(tmp_path):
     recording.close()
 
 
+@pytest.mark.slow
 def test_a_recording_is_read_while_another_process_writes_it(tmp_path):
     path = tmp_path / "recording.duckdb"
     record(path, ticks=2)

@@ -12,6 +12,7 @@ def path(tmp_path):
     return tmp_path / "recording.duckdb"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("read_only", [True, False])
 def test_a_stored_query_in_place_of_a_table_is_refused(path, tmp_path, read_only):
     (tmp_path / "key").write_text("secret", encoding="utf-8")
@@ -29,6 +30,7 @@ def test_a_stored_macro_cannot_read_another_file(path, tmp_path):
         SessionRecording(path, read_only=True).cycle_count()
 
 
+@pytest.mark.slow
 def test_an_export_goes_to_a_folder_of_any_name_also_twice(path, tmp_path):
     folder = tmp_path / "it's {} [1]*"
     for _ in range(2):

@@ -34,6 +34,7 @@ def session(tmp_path_factory) -> Session:
     return session
 
 
+@pytest.mark.slow
 def test_a_report_is_masked(session):
     evidence = read_evidence(session)
     assert evidence.captions == (f"headlines from {MASKED}",)

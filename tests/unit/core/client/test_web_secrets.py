@@ -71,6 +71,7 @@ def test_a_feed_gets_its_password_and_key_and_shows_neither(server):
     assert feed.caption == f"headlines from {headline.source}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "timeout_s", "words"),
     [

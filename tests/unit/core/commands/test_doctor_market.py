@@ -33,6 +33,7 @@ def said(folder: Path, market: str, step: str = "1s", ahead_ms: int = 0) -> tupl
     return asyncio.run(sitting())
 
 
+@pytest.mark.slow
 def test_a_market_that_can_be_followed(tmp_path: Path) -> None:
     passed, text = said(tmp_path, "binance:AAPL,KO")
     assert passed, text
@@ -43,6 +44,7 @@ def test_a_market_that_can_be_followed(tmp_path: Path) -> None:
     assert int(late[1]) < 1_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("market", "step", "ahead_ms", "refusal"),
     [

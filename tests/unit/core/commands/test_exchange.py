@@ -34,6 +34,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
     assert (exchange.assets.name(0), exchange.scale.quote_asset) == ("ETHBTC", "USD")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [

@@ -115,6 +115,7 @@ def test_what_was_finished_before_a_failure_is_written(tmp_path: Path, monkeypat
     assert found["replicates"] == 12
 
 
+@pytest.mark.slow
 def test_results_that_cannot_be_written_leave_nothing_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     swarm, said = Swarm(), io.StringIO()
     attach(monkeypatch, swarm)

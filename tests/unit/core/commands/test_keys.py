@@ -45,6 +45,7 @@ def test_a_key_is_made_once_shown_and_put_into_a_roster(
     assert [entry.name for entry in Roster.load(roster_file)] == ["desk"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "problem"),
     [

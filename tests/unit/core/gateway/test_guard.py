@@ -264,6 +264,7 @@ def test_one_leaders_word_makes_no_step_look_decided(mode: Mode) -> None:
     assert not bring(guard, replace(later, epoch=2, certificate=replace(later.certificate, epoch=2)))
 
 
+@pytest.mark.slow
 def test_random_orders_of_arrival_refuse_exactly_what_the_state_machine_calls_a_duplicate() -> None:
     chance = random.Random(7)
     for _ in range(50):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def test_less_than_a_lot_waits_for_more() -> None:
 trades = st.lists(st.tuples(st.booleans(), st.integers(1, 5_000), st.integers(1, 9_000_000)), max_size=30)
 
 
+@pytest.mark.slow
 @given(trades, st.decimals(0, 1, places=8))
 def test_position_and_cash_are_those_of_the_account(steps: list[tuple[bool, int, int]], dust: Decimal) -> None:
     """A thousandth of each purchase goes, in all digits of the exchange, and of each sale's cash."""

@@ -47,6 +47,7 @@ def submitted(directory: Path, count: int = 1) -> tuple[OrderLedger, OrderJourna
     return ledger, journal
 
 
+@pytest.mark.slow
 def test_any_order_and_repetition_of_news_ends_alike(tmp_path: Path) -> None:
     for number, news in enumerate(itertools.permutations([*NEWS, NEWS[2]])):
         if number % 24:  # 30 of the 720 orders

@@ -93,6 +93,7 @@ def test_no_swarm_goes_on_whose_start_the_full_disk_ended(tmp_path: Path, monkey
     assert started[0].wait(10) == -signal.SIGTERM
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [socket.SOCK_DGRAM, socket.SOCK_STREAM])
 def test_a_port_that_another_program_has_is_named_before_anything_starts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: socket.SocketKind
@@ -174,6 +175,7 @@ def test_what_the_system_refuses_is_told_with_a_way_out() -> None:
     assert explained(OSError(errno.EIO, "Input/output error", "x")) == "x: Input/output error"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variables", "shown"),
     [
@@ -194,6 +196,7 @@ def test_every_locale_shows_what_it_can(variables: dict[str, str], shown: str) -
     assert [text.decode(encoding).strip() for text in (ended.stdout, ended.stderr)] == [shown, shown]
 
 
+@pytest.mark.slow
 def test_the_command_tells_of_a_refused_file_in_one_line(tmp_path: Path) -> None:
     (tmp_path / "session.toml").write_text("nodes = 4\n", encoding="utf-8")
     (tmp_path / "machine.json").mkdir()

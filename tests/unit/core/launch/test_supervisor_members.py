@@ -87,6 +87,7 @@ def test_a_removed_node_that_hangs_or_is_paused_is_gone_when_the_swarm_has_stopp
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_a_node_that_is_wanted_again_waits_until_its_last_process_has_let_go_of_its_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -10,6 +10,7 @@ import pytest
 from tests.support.processes.supervised import states_of, supervised, until
 
 
+@pytest.mark.slow
 def test_no_node_ends_before_a_recorder_that_is_being_started_hears_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

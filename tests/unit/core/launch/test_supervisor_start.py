@@ -36,6 +36,7 @@ def test_a_process_that_does_nothing_towards_its_start_is_named(
     assert why_it_stopped(session).startswith("failed: node-1 is stuck: not ready, and idle for 0.1 s; see ")
 
 
+@pytest.mark.slow
 def test_a_slow_process_is_waited_for_as_long_as_it_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     go = tmp_path / "go"
     session, supervisor = starting(tmp_path, monkeypatch, f"until [ -e {go} ]; do sleep 0.01; done; {OBEYS}")

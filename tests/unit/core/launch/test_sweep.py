@@ -110,6 +110,7 @@ def nothing(done: int, of: int) -> None:
     return
 
 
+@pytest.mark.slow
 def test_a_sweep_that_was_broken_off_goes_on_and_runs_nothing_twice(tmp_path):
     spec, path = read_spec(written(tmp_path)), tmp_path / "out.duckdb"
     first = Invented(stop_after=7)

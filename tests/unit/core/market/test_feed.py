@@ -49,6 +49,7 @@ def test_the_layout_of_the_shipped_panel() -> None:
     assert not step.best_bid.any()
 
 
+@pytest.mark.slow
 def test_a_new_feed_has_only_its_warm_up(data: MarketData) -> None:
     feed = Feed(data)
     assert feed.step is None

@@ -20,6 +20,7 @@ def leaks(data: MarketData, step: int, leak: str | None = None) -> list[str]:
     return differences(observe(Feed(data), step), observe(Feed(spoilt), step))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("market", ["us-stocks", "futures-ticks"])
 def test_shipped_steps_show_nothing_of_the_rows_after_them(market: str) -> None:
     data = load_market(market)
@@ -27,6 +28,7 @@ def test_shipped_steps_show_nothing_of_the_rows_after_them(market: str) -> None:
         assert leaks(data, step) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("leak", "shown"),
     [

@@ -67,6 +67,7 @@ def test_shipped_files_are_verified_when_loaded(tmp_path: Path, monkeypatch: pyt
         load_market("futures-ticks")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", SUFFIXES)
 def test_a_panel_of_the_user(tmp_path: Path, suffix: str) -> None:
     sheet = panel()
@@ -147,6 +148,7 @@ TICK_REFUSALS: dict[str, tuple[Callable[[Sheet], None], int | None, str, str]] =
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", SUFFIXES)
 @pytest.mark.parametrize("case", TICK_REFUSALS)
 def test_ticks_are_refused_whole(tmp_path: Path, case: str, suffix: str) -> None:
@@ -172,6 +174,7 @@ def test_the_first_bad_row_is_named_when_many_are_bad(tmp_path: Path) -> None:
     refused(sheet.write(tmp_path / "prices.parquet"), 44, "close")
 
 
+@pytest.mark.slow
 def test_what_is_no_recording_is_refused(tmp_path: Path) -> None:
     refused(tmp_path / "nowhere", None, None, "neither a file or directory", "us-stocks, futures-ticks")
     refused(tmp_path, None, None, "has no .parquet or .csv file")
@@ -203,6 +206,7 @@ def test_the_error_survives_pickling() -> None:
     assert str(pickle.loads(pickle.dumps(error))) == str(error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
 @pytest.mark.parametrize("last", [True, False], ids=["newline at the end", "none at the end"])
 def test_the_last_row_counts_with_or_without_a_newline_after_it(tmp_path: Path, newline: str, last: bool) -> None:

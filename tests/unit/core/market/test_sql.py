@@ -10,6 +10,7 @@ from core.market.sql import connect, identifier, input_file, literal, output_fil
 AWKWARD = ["it's", 'a"b', "{}", "{0}", "?", "a[1]", "*", "$1", "; --"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", AWKWARD)
 def test_names_and_literals_stay_text(text: str) -> None:
     with connect() as connection:
@@ -17,6 +18,7 @@ def test_names_and_literals_stay_text(text: str) -> None:
         assert (result.description[0][0], result.fetchall()) == (text, [(text,)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", AWKWARD)
 def test_the_given_files_are_read_and_replaced(tmp_path: Path, name: str) -> None:
     source, target = tmp_path / f"{name}.csv", tmp_path / f"{name}.out"
@@ -28,6 +30,7 @@ def test_the_given_files_are_read_and_replaced(tmp_path: Path, name: str) -> Non
     assert target.read_text() == "x\n1\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["memory", "writable", "read-only"])
 @pytest.mark.parametrize(
     "statement",

@@ -59,6 +59,7 @@ def units(
     return ranges, units_for(names, ticks, [each.highest for each in ranges], [1.0] * len(prices), Wanted(cash, lots))
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.lists(st.floats(1e-7, 1e7), min_size=1, max_size=6), st.floats(1.0, 1e12))
 def test_every_amount_fits_whatever_the_prices_and_the_cash(prices: list[float], cash: float) -> None:
@@ -89,6 +90,7 @@ def test_lots_that_are_set_are_what_orders_are_multiples_of() -> None:
             load_settings(lot_sizes=text)
 
 
+@pytest.mark.slow
 def test_a_session_keeps_units_of_each_instrument(tmp_path: Path) -> None:
     path = closes(BTC=(60_416.14, 2), PEPE=(1.21e-5, 8)).write(tmp_path / "coins.csv")
     settings = load_settings(data=str(path), starting_cash=10_000, lot_sizes="PEPE=100000")
@@ -100,6 +102,7 @@ def test_a_session_keeps_units_of_each_instrument(tmp_path: Path) -> None:
     assert load_market(path).spec.traded != traded
 
 
+@pytest.mark.slow
 def test_a_capture_has_units_of_each_symbol(tmp_path: Path) -> None:
     sheets = {"btcusdt": capture(), "dogeusdt": capture(1.0)}
     for name, columns in (("trades", ["px"]), ("quotes", ["bid", "ask"]), ("depth", ["px"])):
@@ -114,6 +117,7 @@ def test_a_capture_has_units_of_each_symbol(tmp_path: Path) -> None:
     assert np.allclose(data.closes(0, 50)[1] * 1e6, load_market(tmp_path / "mine").closes(0, 50)[1] * 1e6)
 
 
+@pytest.mark.slow
 def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     said: list[str] = []
     check_data(Settings(data="futures-ticks", starting_cash=10_000), say=said.append)

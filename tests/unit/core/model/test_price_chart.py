@@ -76,6 +76,7 @@ def test_what_is_no_chart_is_refused(node: Any) -> None:
         PriceChart.from_dict(values | {"closes": b""})
 
 
+@pytest.mark.slow
 def test_a_recording_has_a_chart_of_any_moment(tmp_path: Path) -> None:
     session, recording = FakeSession(seed=5), SessionRecording(tmp_path / "recording.duckdb")
     recorder = Recorder(recording, 10**9)

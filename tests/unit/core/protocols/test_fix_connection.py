@@ -86,6 +86,7 @@ def test_a_message_counts_as_received_once_what_follows_from_it_is_durable(tmp_p
     asyncio.run(work())
 
 
+@pytest.mark.slow
 def test_a_long_resend_yields_and_waits_for_a_side_that_reads_slowly(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

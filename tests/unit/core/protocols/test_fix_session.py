@@ -334,6 +334,7 @@ def test_a_damaged_message_is_ignored_and_its_number_asked_for() -> None:
     assert venue.delivered == ["one", "three"]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.sampled_from(["client", "venue", "cut", "lose"]), max_size=40), st.randoms(use_true_random=False))
 def test_each_message_arrives_once_and_in_order_whatever_the_link_does(script: list[str], source) -> None:  # type: ignore[no-untyped-def]

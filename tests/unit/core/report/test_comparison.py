@@ -45,6 +45,7 @@ def test_pairs_of_the_same_code_pass():
     assert len(alarms) <= 1, alarms
 
 
+@pytest.mark.slow
 def test_a_profile_does_not_differ_from_itself():
     own_ms = drawn_own_ms(CYCLES, 1)
     result = compare(own_ms, own_ms, 1)
@@ -117,6 +118,7 @@ def test_bad_tables_are_refused():
         compare(good[:, :-1], good, 1)
 
 
+@pytest.mark.slow
 def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     session = recorded_session(tmp_path / "session")
     sides = load_series(session.directory)

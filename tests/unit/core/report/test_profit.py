@@ -23,6 +23,7 @@ def curve(profits: NDArray[np.float64], first_step: int = 0, market: str = "us-s
     return EquityCurve("session", market, steps, equity, nothing, nothing, nothing, 252.0)
 
 
+@pytest.mark.slow
 def test_equal_ones_are_seldom_told_apart_and_an_edge_is_found() -> None:
     told_apart = found = 0
     for seed in range(PAIRS):

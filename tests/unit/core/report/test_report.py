@@ -48,6 +48,7 @@ def report(session):
     return make_report(read_evidence(session, BASELINE), {"x": 2.0})
 
 
+@pytest.mark.slow
 def test_all_three_accountings_add_up(report):
     ranking = report.profile.ranking
     assert {row.name for row in ranking} == {*NAMES, "untimed"}
@@ -83,6 +84,7 @@ def test_no_figure_mixes_two_settings_and_the_first_cycles_after_a_switch_are_ou
     assert cycles[switch + 3].cycle in kept
 
 
+@pytest.mark.slow
 def test_cycles_before_the_kernels_were_compiled_are_left_out(tmp_path):
     cycles = load()[0].cycles
     early = tuple(replace(r, numpy_kernels=8, wall_ms=r.wall_ms * 9) for r in cycles[:30])
@@ -92,6 +94,7 @@ def test_cycles_before_the_kernels_were_compiled_are_left_out(tmp_path):
     assert not any(record.numpy_kernels for found in evidence.by_toggles.values() for record in found)
 
 
+@pytest.mark.slow
 def test_captions_are_of_the_whole_time_of_the_cycles(tmp_path):
     """A fault that was switched off before the end was there all the same; one of another setting's time was not."""
     sitting, _, _ = load()
@@ -117,6 +120,7 @@ def test_captions_are_of_the_whole_time_of_the_cycles(tmp_path):
     assert "fault: node 3 drops" not in series[BASELINE].captions
 
 
+@pytest.mark.slow
 def test_the_end_is_that_of_the_last_cycle_not_of_the_stop_after_it(tmp_path):
     sitting, _, _ = load()
     session = recorded_session(tmp_path / "stopped")
@@ -146,6 +150,7 @@ def _section(report, title):
     return next(section.blocks for section in document_of(report).sections if section.title == title)
 
 
+@pytest.mark.slow
 def test_where_experiments_began_is_profiled_or_else_what_ran_most(session, tmp_path):
     assert read_evidence(session).toggles == BASELINE
     assert read_evidence(session, OPTIMISED).toggles == OPTIMISED
@@ -261,6 +266,7 @@ def test_each_experiment_is_a_sentence_without_a_key(session):
     assert "b- s=msgpack" not in page
 
 
+@pytest.mark.slow
 def test_fills_are_counted_with_the_cycle_that_sent_the_order(tmp_path):
     """A fill comes cycles later: those of orders from before a switch are no fills of the setting after it."""
     sitting, _, _ = load()
@@ -293,6 +299,7 @@ def test_the_first_page_needs_no_explanation(report):
     assert text.index("## Summary") < text.index("## Ranking") < text.index("Days and risk")
 
 
+@pytest.mark.slow
 def test_a_line_that_was_cut_short_costs_that_experiment_alone(tmp_path):
     batching, multiplexed = replace(BASELINE, batching=True), replace(BASELINE, stream_multiplexing=True)
     session = recorded_session(tmp_path / "cut", experiments=[experiment(BASELINE, batching, 2.0, {})])
@@ -363,6 +370,7 @@ def test_an_optimisation_that_costs_time_ranks_before_one_without_an_estimate(se
     assert ranked["optimistic execution"][1] == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [{"consensus": Consensus.RAFT}, {"serialization": Serialization.MSGPACK_COLUMNS}])
 def test_all_together_is_measured_by_key_9_from_any_profile(session, change):
     evidence = read_evidence(session, BASELINE)
@@ -500,6 +508,7 @@ def test_days_are_refused_whole():
             parse_days(bad)
 
 
+@pytest.mark.slow
 def test_intervals_cover_what_they_should():
     """In 200 series of correlated times, the interval of a share holds the true one about 95 % of the time."""
     random = np.random.default_rng(3)

@@ -26,6 +26,7 @@ from tests.support.sessions.recorded import experiment, recorded_session
 from tui.cli.commands import build_parser
 
 
+@pytest.mark.slow
 def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):
     with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
         archive.extractall(tmp_path / "traded", filter="data")
@@ -39,6 +40,7 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, cap
     assert f"valued at the close of step {earned.steps[-1]:,}" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
     evidence = read_evidence(recorded_session(tmp_path / "session"), BASELINE)
     text, cycles = to_markdown(document_of(make_report(evidence, {}))), evidence.end.cycles
@@ -47,6 +49,7 @@ def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
     assert f"In all {len(cycles)} recorded cycles" in text
 
 
+@pytest.mark.slow
 def test_a_report_begins_with_what_was_measured(tmp_path):
     cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
     batching = experiment(BASELINE, pressed(BASELINE, "b"), 4.0, {"quic_consensus": (80.0, 20.0)})
@@ -55,6 +58,7 @@ def test_a_report_begins_with_what_was_measured(tmp_path):
     assert text.index("**Batching on") < text.index("all optimisations was not measured")
 
 
+@pytest.mark.slow
 def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     session, text = recorded_session(tmp_path / "session"), tmp_path / "report.md"
@@ -65,6 +69,7 @@ def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
     assert text.exists()
 
 
+@pytest.mark.slow
 def test_a_report_says_that_a_strategy_was_silent(tmp_path):
     evidence = read_evidence(recorded_session(tmp_path / "session"))
     told = (StrategyStatus("mine.py", "", 357, 62, "mine.py, line 7: ValueError", 0),)

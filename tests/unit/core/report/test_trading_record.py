@@ -51,6 +51,7 @@ def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.Monke
         performance_of(Session(tmp_path / "empty"), settings, data)
 
 
+@pytest.mark.slow
 def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """0.4 of a lot, its commission in BNB, then a restart of the gateway, then 10 lots bought and sold."""
     exchange = ScriptedExchange()

@@ -13,6 +13,7 @@ from core.runtime.settings import load_settings, write_settings
 from tests.support.paths import REPOSITORY
 
 
+@pytest.mark.slow
 def test_packages_of_the_current_folder_are_not_taken_for_ours(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for package in ("core", "kernels", "net", "tui"):
         (tmp_path / package).mkdir()

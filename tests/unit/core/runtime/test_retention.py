@@ -82,6 +82,7 @@ def test_a_session_that_traded_or_may_have_traded_outside_is_kept():
     assert not embedded.exists()
 
 
+@pytest.mark.slow
 def test_a_session_with_a_process_but_no_supervisor_is_kept():
     locked, named, opened, idle = (stored(name, 30, "node-0/log") for name in ("locked", "named", "opened", "idle"))
     stored("newest", 1)

@@ -82,6 +82,7 @@ def test_a_running_session_below_a_relative_home_is_found_and_not_dropped_as_old
     assert running.settings_file.exists()
 
 
+@pytest.mark.slow
 def test_after_the_clock_was_set_back_the_sessions_of_before_go_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,6 +100,7 @@ def test_a_session_that_is_made_through_a_link_is_known_by_where_it_is(tmp_path:
     assert create_session(load_settings(), tmp_path / "link" / "one").directory == (tmp_path / "there/one").resolve()
 
 
+@pytest.mark.slow
 def test_a_session_keeps_its_instruments_and_their_units_whatever_its_data_becomes(tmp_path: Path) -> None:
     sheet = panel(symbols=("AAA", "BBB"))
     path = sheet.write(tmp_path / "mine.csv")
@@ -114,6 +116,7 @@ def test_a_session_keeps_its_instruments_and_their_units_whatever_its_data_becom
         load_market(path, traded)
 
 
+@pytest.mark.slow
 def test_a_capture_is_read_in_the_units_of_its_session(tmp_path: Path) -> None:
     path = write_capture(tmp_path / "mine", {"btcusdt": capture()})
     finer = replace(load_market(path).spec.traded, tick_size=0.0001, lot_size=0.001)
@@ -122,6 +125,7 @@ def test_a_capture_is_read_in_the_units_of_its_session(tmp_path: Path) -> None:
     assert (data.closes(0, 50) == load_market(path).closes(0, 50)).all()
 
 
+@pytest.mark.slow
 def test_a_second_supervisor_of_a_session_ends_with_a_sentence_and_leaves_the_first_ones_word(tmp_path: Path) -> None:
     session = Session(tmp_path.resolve())
     write_settings(load_settings(), session.settings_file)

@@ -71,6 +71,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", REFUSED)
 def test_bad_files_are_refused_in_a_short_message(load, words):
     with pytest.raises(ConfigError, match=words) as caught:

@@ -80,6 +80,7 @@ def test_a_typed_value_is_checked_as_a_person_typed_it() -> None:
         with_text(settings, "colour", "red")
 
 
+@pytest.mark.slow
 @given(st.text(st.characters(blacklist_categories=("Cs", "Cc")), max_size=30), st.sampled_from(["", "  # why", " #"]))
 def test_any_text_comes_back_as_it_was_typed(tmp_path_factory: pytest.TempPathFactory, text: str, comment: str) -> None:
     path = tmp_path_factory.mktemp("config") / "swarm.toml"

@@ -67,6 +67,7 @@ def strategy(tmp_path):
     return str(file)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [("attach",), ("--session",)])
 def test_nothing_starts_unless_the_answer_is_yes(user, received, strategy, tmp_path, command):
     session = received(strategy=strategy, on_alert="notify --urgent", headlines="http://127.0.0.1:9/feed?key=SECRET")
@@ -81,6 +82,7 @@ def test_nothing_starts_unless_the_answer_is_yes(user, received, strategy, tmp_p
     ]
 
 
+@pytest.mark.slow
 def test_a_yes_is_remembered_outside_the_session_until_the_code_changes(user, received, strategy):
     session = received(strategy=strategy)
     files = sorted(session.directory.rglob("*"))
@@ -93,6 +95,7 @@ def test_a_yes_is_remembered_outside_the_session_until_the_code_changes(user, re
         user.run("attach", session.directory)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [("attach", "--trust"), ("--trust", "attach"), ("--trust", "--session")])
 def test_the_flag_answers_yes(user, received, words):
     session = received(on_alert="notify")
@@ -102,6 +105,7 @@ def test_the_flag_answers_yes(user, received, words):
     assert (user.questions, user.started) == (0, 2)
 
 
+@pytest.mark.slow
 def test_without_a_terminal_it_refuses_and_does_not_show_the_alert_command(user, received):
     with pytest.raises(SessionError, match="in a terminal") as refusal:
         user.run("attach", received(on_alert="notify").directory, answer="y", terminal=False)
@@ -109,6 +113,7 @@ def test_without_a_terminal_it_refuses_and_does_not_show_the_alert_command(user,
     assert user.started == 0
 
 
+@pytest.mark.slow
 def test_own_sessions_and_harmless_ones_need_no_question(user, received, tmp_path):
     own = create_session(load_settings(on_alert="notify"), tmp_path / "own")
     below_home = shutil.copytree(own.directory, tmp_path / "home" / "copy")
@@ -117,12 +122,14 @@ def test_own_sessions_and_harmless_ones_need_no_question(user, received, tmp_pat
     assert (user.questions, user.started) == (0, 3)
 
 
+@pytest.mark.slow
 def test_a_session_unpacked_where_an_own_one_was_is_not_trusted(user, received, tmp_path):
     shutil.rmtree(create_session(load_settings(on_alert="notify"), tmp_path / "received").directory)
     with pytest.raises(SessionError):
         user.run("attach", received(on_alert="notify").directory)
 
 
+@pytest.mark.slow
 def test_links_out_of_the_session_and_members_on_other_hosts_are_listed(user, received, tmp_path):
     session = received()
     (session.directory / "supervisor.lock").symlink_to(tmp_path / "notes.txt")
@@ -134,6 +141,7 @@ def test_links_out_of_the_session_and_members_on_other_hosts_are_listed(user, re
     assert f"overwrite {tmp_path}/notes.txt through the link supervisor.lock" in user.said
 
 
+@pytest.mark.slow
 def test_a_command_cannot_hide_itself_from_the_list(user, received):
     with pytest.raises(SessionError):
         user.run("attach", received(on_alert="harm '\r\x1b[2K\n  - nothing'").directory)

@@ -120,6 +120,7 @@ def test_lies_are_vetoed_not_believed() -> None:
         check(np.zeros(1), flat, MARKS, LIMITS)
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

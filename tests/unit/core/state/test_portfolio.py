@@ -105,6 +105,7 @@ fills_strategy = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(fills_strategy)
 @settings(max_examples=80, deadline=None)
 def test_money_is_conserved_and_a_checkpoint_goes_on_alike(rows: list[tuple[int, int, int, int, int]]) -> None:

@@ -49,6 +49,7 @@ def said(settings: Settings, *markets: Market, **parameters: float) -> tuple[Ens
     return ensemble, asyncio.run(ask())
 
 
+@pytest.mark.slow
 def test_each_strategy_has_a_column_and_the_weight_that_the_log_gives_it(tmp_path: Path) -> None:
     settings = written(
         tmp_path,
@@ -133,6 +134,7 @@ def test_one_without_a_share_has_no_say_though_it_never_started(tmp_path: Path) 
     assert told == [("broken.weight", 0.0), ("idle.weight", 0.0), ("good.weight", 1.0)]
 
 
+@pytest.mark.slow
 def test_two_of_one_name_and_more_switches_than_keys_are_refused(tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     one, other = written(tmp_path, same="pass").strategy, written(tmp_path / "other", same="pass").strategy
@@ -208,6 +210,7 @@ def test_one_that_reads_order_books_is_judged_by_limits_alone(tmp_path: Path) ->
     assert 'order books are for strategies with needs = ("book",)' in trader.strategies[0].fault
 
 
+@pytest.mark.slow
 def test_the_built_in_agents_trade_as_a_users_strategy_too(tmp_path: Path) -> None:
     built_in = Ensemble((), 5.0, lambda *_: None)
     found = built_in.ask_now(Question(MARKET, BASELINE, {}, leads=True))

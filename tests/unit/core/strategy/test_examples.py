@@ -49,6 +49,7 @@ def signals_of(file: Path) -> np.ndarray:
     return np.array(said, np.float64)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", EXAMPLES, ids=lambda file: file.stem)
 def test_an_example_trades_and_its_two_forms_say_the_same(file: Path) -> None:
     off, on = signals_of(file)
@@ -61,6 +62,7 @@ def test_there_are_examples() -> None:
     assert {file.stem for file in EXAMPLES} >= {"moving_averages", "pairs", "two_forms"}
 
 
+@pytest.mark.slow
 def test_a_new_strategy_trades_and_passes_its_test(tmp_path: Path) -> None:
     strategy, test = new_strategy("my_idea", tmp_path)
     assert (signals_of(strategy)[0] != 0).any()

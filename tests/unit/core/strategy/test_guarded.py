@@ -113,6 +113,7 @@ def test_a_fault_silences_it_and_is_told_once_with_file_and_line(tmp_path: Path,
     assert told in own.status.fault
 
 
+@pytest.mark.slow
 def test_a_call_that_never_ends_is_stopped_at_its_line_and_the_next_one_runs(tmp_path: Path) -> None:
     body = (
         "    calls = 0\n\n    def signals(self, market):\n        self.calls += 1\n"
@@ -186,6 +187,7 @@ def test_what_it_prints_stands_in_the_events_and_not_in_the_process_output(
     assert events == [(Severity.INFO, "mine.py prints: ready")] * 10
 
 
+@pytest.mark.slow
 def test_what_cannot_be_loaded_is_refused_with_file_and_line(tmp_path: Path) -> None:
     for head, told in (
         ("import nowhere\n", "mine.py, line 1: module 'nowhere' is not installed"),
@@ -216,6 +218,7 @@ def test_the_setting_names_a_file_or_a_class_of_a_module(tmp_path: Path, monkeyp
         Settings(strategy="mine")
 
 
+@pytest.mark.slow
 def test_the_market_has_bars_volumes_and_indicators_and_nothing_of_the_future() -> None:
     data = load_market("futures-ticks")
     market = market_before(data, BarHistory(data), 5.0)
@@ -253,6 +256,7 @@ def test_the_page_about_it_is_right(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert own.status.switches == (OwnSwitch("t", "vectorised", "loop", "numpy"),)
 
 
+@pytest.mark.slow
 def test_switches_have_keys_and_more_than_there_are_keys_are_refused(tmp_path: Path) -> None:
     head = HEAD.replace("Strategy\n", "Strategy, switch\n", 1)
     body = "    {}\n\n    def signals(self, market):\n        return [self.one, self.two]\n"
@@ -277,6 +281,7 @@ PARAMETERS = """\
 """
 
 
+@pytest.mark.slow
 def test_parameters_have_the_values_of_the_moment_and_in_start_those_of_the_beginning(tmp_path: Path) -> None:
     file = strategy_file(tmp_path, PARAMETERS, HEAD.replace("Strategy\n", "Strategy, parameter\n", 1))
     (signals,), own, _ = asked(file, began={"steps": 4.0}, now={"steps": 5.0, "of_another": 1.0})
@@ -294,6 +299,7 @@ def test_parameters_have_the_values_of_the_moment_and_in_start_those_of_the_begi
         check_strategies(Settings(strategy_parameters="steps=5"))
 
 
+@pytest.mark.slow
 def test_a_watched_file_ends_the_session_once_it_can_be_loaded_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

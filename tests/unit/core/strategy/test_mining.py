@@ -93,6 +93,7 @@ def test_a_stopped_run_goes_on_and_gives_the_same(library: MinedLibrary, tmp_pat
     assert not tmp_path.exists()
 
 
+@pytest.mark.slow
 def test_a_library_that_cannot_be_saved_does_not_cost_the_work_again(library: MinedLibrary, tmp_path: Path) -> None:
     console, out = Console(file=io.StringIO(), width=120), tmp_path / "patterns.npz"
     out.mkdir()  # a folder cannot be replaced by a file
@@ -157,6 +158,7 @@ def test_library_is_what_it_says(library: MinedLibrary) -> None:
     assert 0.0 < library.p_value <= 1.0
 
 
+@pytest.mark.slow
 def test_clusters_are_tighter_than_the_grid_they_start_from(tmp_path: Path) -> None:
     inside, _ = _samples(SMALL)
     windows = inside.windows(np.arange(len(inside)))
@@ -180,6 +182,7 @@ def test_samples_share_no_row_and_stay_in_the_librarys_part() -> None:
     assert inside.first_end == SMALL.window - 1
 
 
+@pytest.mark.slow
 def test_returns_that_patterns_foretell_are_found_and_others_are_not(tmp_path: Path) -> None:
     # eight shapes in a random order, each with its own next step; or a random walk
     for foretold in (True, False):
@@ -320,6 +323,7 @@ def test_patterns_of_the_future_that_is_traded_are_refused(library: MinedLibrary
         Trader(settings, same_day, None, tmp_path, lambda severity, text: None)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_a_library_without_dates_is_traded_under_a_caption(library: MinedLibrary, tmp_path: Path) -> None:
     path, old = tmp_path / "patterns.npz", tmp_path / "old.npz"
     save_library(path, SMALL, library)

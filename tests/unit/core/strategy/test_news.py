@@ -109,6 +109,7 @@ def test_sentiment_decays_and_market_news_reaches_everybody() -> None:
     assert aggregator.update(13, [], [], lap=1).tolist() == [0.0, 0.0]
 
 
+@pytest.mark.slow
 def test_rss_file_is_read_in_the_background_and_tagged(tmp_path: Path) -> None:
     path = tmp_path / "feed.xml"
     path.write_bytes(atom("GE wins order", "Apple beats", "general talk \x7f"))
@@ -141,6 +142,7 @@ def test_a_feed_that_cannot_be_read_is_an_event_and_no_more(tmp_path: Path) -> N
         feed.close()
 
 
+@pytest.mark.slow
 def test_rss_over_http_with_an_error_then_an_answer() -> None:
     answers = [(500, b""), (200, atom("Over the wire"))]
 
@@ -197,6 +199,7 @@ def test_an_answer_that_is_no_http_is_an_event_and_the_next_one_is_read(answer: 
             server.shutdown()
 
 
+@pytest.mark.slow
 def test_headlines_that_waited_too_long_are_not_news(tmp_path: Path) -> None:
     path, now = tmp_path / "feed.xml", [1_000.0]
     path.write_bytes(atom("Heard as a follower"))
@@ -221,6 +224,7 @@ def rss(*items: tuple[str, float | None]) -> bytes:
     return f'<rss version="2.0"><channel><title>x</title>{entries}</channel></rss>'.encode()
 
 
+@pytest.mark.slow
 def test_what_the_feed_itself_dates_long_ago_is_no_news(tmp_path: Path) -> None:
     now_s = 1_800_000_000.0
     path = tmp_path / "feed.xml"
@@ -238,6 +242,7 @@ def test_what_the_feed_itself_dates_long_ago_is_no_news(tmp_path: Path) -> None:
         feed.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("title", "text"),
     [
@@ -254,6 +259,7 @@ def test_titles_in_html_are_read_as_their_text(title: str, text: str) -> None:
     assert parse_titles(ATOM.format(f"<entry>{title}</entry>").encode()) == [text]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("markup", ["&lt;!--", "&lt;a ", "&lt;br ", "&lt;"])
 @pytest.mark.timeout(60)
 def test_a_title_of_markup_that_never_ends_is_read_in_one_pass(markup: str) -> None:
@@ -276,6 +282,7 @@ def test_a_packed_document_is_unpacked_within_bounds() -> None:
         unpacked(gzip.compress(bytes(DOCUMENT_BYTES_MAX + 1)))
 
 
+@pytest.mark.slow
 def test_a_feed_is_asked_for_changes_alone_and_read_in_the_encoding_of_its_header() -> None:
     asked: list[tuple[str | None, str | None]] = []
     bodies = {'"1"': "Nestlé up", '"2"': "Nestlé down"}
@@ -318,6 +325,7 @@ def test_a_feed_is_asked_for_changes_alone_and_read_in_the_encoding_of_its_heade
         server.server_close()
 
 
+@pytest.mark.slow
 def test_the_queue_is_bounded_and_keeps_the_newest(tmp_path: Path) -> None:
     path = tmp_path / "many.xml"
     path.write_bytes(atom(*(f"headline {i}" for i in range(QUEUE_MAX + 10))))
@@ -331,6 +339,7 @@ def test_the_queue_is_bounded_and_keeps_the_newest(tmp_path: Path) -> None:
     assert found[-1].text == "headline 0"  # the first entry of a feed is its newest
 
 
+@pytest.mark.slow
 def test_bad_settings_and_documents_are_refused() -> None:
     for address in ("ftp://host/x", "javascript:alert(1)"):
         with pytest.raises(ValueError, match="http"):

@@ -71,6 +71,7 @@ def test_counts_that_do_not_divide(stocks: MarketData) -> None:
     assert len(build_library(stocks, count=3)) == 3
 
 
+@pytest.mark.slow
 def test_a_short_recording_gives_every_window_it_has(stocks: MarketData) -> None:
     library = build_library(stocks, count=EVERY_WINDOW, length=64, horizon=1)
     rows = stocks.layout.library_rows

@@ -65,6 +65,7 @@ def test_a_large_library_is_matched_in_parts_to_the_same_forecast(
         np.testing.assert_array_equal(forecasts[0], other)
 
 
+@pytest.mark.slow
 def test_messages_are_answered_while_a_large_market_is_matched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def matched(windows: Any, blocks: Any, count: int, band: int) -> np.ndarray:
         time.sleep(0.1)
@@ -93,6 +94,7 @@ def test_messages_are_answered_while_a_large_market_is_matched(tmp_path: Path, m
     trader.close()
 
 
+@pytest.mark.slow
 def test_a_window_longer_than_the_feed_remembers_is_refused_before_anything_starts(tmp_path: Path) -> None:
     path = panel(steps=200).write(tmp_path / "short.csv")
     longest = load_market(path).layout.history_rows

@@ -101,6 +101,7 @@ def test_it_rebalances_learns_and_is_deterministic(tmp_path: Path) -> None:
     assert replay(tmp_path / "b", 0, 250).state_hash == one.state_hash
 
 
+@pytest.mark.slow
 def test_a_lap_ends_flat(tmp_path: Path) -> None:
     last = load_market("us-stocks").layout.steps_per_lap
     end = replay(tmp_path, last - 20, 20)

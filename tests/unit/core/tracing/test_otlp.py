@@ -112,6 +112,7 @@ def received():
         yield found
 
 
+@pytest.mark.slow
 def test_a_cycle_is_one_trace_with_its_root_and_unix_times(received):
     found = spans(received)
     assert {span.trace_id for _, span in received.spans()} == {trace_id("s", RECORD.cycle)}
@@ -127,6 +128,7 @@ def test_a_cycle_is_one_trace_with_its_root_and_unix_times(received):
     assert attributes["tradetui.toggles"].string_value == RECORD.toggles.label()
 
 
+@pytest.mark.slow
 def test_every_span_hangs_below_the_one_that_holds_it(received):
     by_id = {span.span_id: span for _, span in received.spans()}
     assert len(by_id) == len(received.spans()), "identities are unique"
@@ -138,6 +140,7 @@ def test_every_span_hangs_below_the_one_that_holds_it(received):
             assert span.end_time_unix_nano <= parent.end_time_unix_nano
 
 
+@pytest.mark.slow
 def test_the_peers_work_is_in_the_trace_by_the_step_that_was_named(received):
     found = spans(received)
     ((judging, judged),) = found["judges proposals"]
@@ -154,6 +157,7 @@ def parent_of(received, span):
     return resource["service.instance.id"], parent
 
 
+@pytest.mark.slow
 def test_an_order_goes_on_at_gateway_and_venue_in_the_trace_of_its_cycle(received):
     found = spans(received)
     by_process = {(resource["service.name"], span.kind): span for resource, span in found["venue/order.place"]}
@@ -174,12 +178,14 @@ def test_an_order_goes_on_at_gateway_and_venue_in_the_trace_of_its_cycle(receive
     assert len(found["gateway/execute"]) == 2, "and nothing of other cycles, or of orders of nobody"
 
 
+@pytest.mark.slow
 def test_orders_prepared_during_the_vote_hang_below_it(received):
     ((resource, prepared),) = spans(received)["gateway/prepare"]
     assert (resource["service.instance.id"], prepared.kind) == ("gateway", SpanKind.CONSUMER)
     assert parent_of(received, prepared)[1].name == "quic_consensus"
 
 
+@pytest.mark.slow
 def test_the_kinds_of_nodes_spans_say_who_waits_for_whom(received):
     kinds = {name: {span.kind for _, span in each} for name, each in spans(received).items()}
     assert kinds[ROOT] == kinds["risk_calculations"] == {SpanKind.INTERNAL}
@@ -188,6 +194,7 @@ def test_the_kinds_of_nodes_spans_say_who_waits_for_whom(received):
     assert kinds["handles messages"] == {SpanKind.CONSUMER}
 
 
+@pytest.mark.slow
 def test_what_becomes_known_after_a_cycle_was_sent_is_sent_by_itself():
     backlog = TraceBacklog()
     with otlp_receiver() as found:
@@ -234,6 +241,7 @@ def test_a_cycle_is_sent_only_with_its_record():
     assert ready(TRACE, [replace(RECORD, cycle=RECORD.cycle + 1)]) == []
 
 
+@pytest.mark.slow
 def test_metrics_count_each_cycle_in_its_bucket():
     snapshot = SESSION.snapshot()
     cycles = [replace(RECORD, wall_ms=ms) for ms in (0.5, 1.0, 1.1, 40.0, 9_000.0)]
@@ -384,6 +392,7 @@ def test_a_date_in_retry_after_is_read():
     assert retry_after_s("soon") is None
 
 
+@pytest.mark.slow
 def test_a_collector_that_is_away_raises_and_no_more():
     with otlp_receiver() as found:
         url = found.url

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -88,6 +89,7 @@ def test_background_is_no_part_of_the_cycle() -> None:
     assert tracer.finish()[1].background_ms.sum() == 0.0
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.sampled_from(NAMES), st.integers(0, 1000), st.integers(0, 1000)).map(

@@ -132,6 +132,7 @@ def queues(exchange: Exchange) -> list[list[tuple[int, int, int]]]:
     return [exchange._books[0].queue(side, price) for side in (BUY, SELL) for price in range(9_900, 10_100)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_no_answer_depends_on_what_memory_still_holds_or_on_restarts(tmp_path: Path, seed: int) -> None:
     source = random.Random(seed)
@@ -238,6 +239,7 @@ def test_damage_before_the_checkpoint_is_still_refused(tmp_path: Path) -> None:
     assert path.read_bytes() == bytes(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", ["gone", "garbage", "format", "torn"])
 def test_what_is_no_archive_is_made_anew_from_the_journal(
     tmp_path: Path, content: str, monkeypatch: pytest.MonkeyPatch

@@ -58,6 +58,7 @@ def assert_is_book_of(prices: PriceSource, feed: Feed, step: int) -> None:
         assert all(type(number) is int and number > 0 for level in bids + asks for number in level)
 
 
+@pytest.mark.slow
 def test_the_recorded_book_is_that_of_the_current_step(tmp_path: Path) -> None:
     data = load_market(write_capture(tmp_path / "mine", {"btcusdt": capture(), "ethusdt": capture(1.0)}))
     prices, feed = ReplayedPrices(data), Feed(data)
@@ -67,6 +68,7 @@ def test_the_recorded_book_is_that_of_the_current_step(tmp_path: Path) -> None:
         assert held(0) == book_of(prices)(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", CAPTURE_SOURCES)
 def test_the_exchange_shows_a_long_capture(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     data = load_market(long_capture(source, tmp_path_factory))

@@ -63,6 +63,7 @@ def test_the_recording_begins_again_at_its_end() -> None:
     assert [bar.first_id for bar in bars] == [ROWS - 1, ROWS]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 5_000), max_size=12).map(sorted))
 def test_our_trades_are_numbered_among_the_recorded_ones(times: list[int]) -> None:
     tape = Tape(ticks(), Pace(first_row=50, start_ms=NOW))

@@ -44,6 +44,7 @@ def test_senseless_bounds_are_refused(arguments: dict[str, float]) -> None:
         Batcher(BatchPolicy.TIMER, **arguments)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(list(BatchPolicy)),
     st.integers(1, 6),

@@ -261,6 +261,7 @@ def test_all_that_is_said_arrives_whole_and_once_over_any_link(
         assert network.end(side)._cryptos[ONE_RTT].recv.key_phase == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kinds", KINDS, ids=["both short", "dialler short", "acceptor short"])
 def test_no_key_protects_more_packets_than_it_may(
     kinds: tuple[type[LinkConnection], type[LinkConnection]], monkeypatch: pytest.MonkeyPatch
@@ -315,6 +316,7 @@ def speak_of_everything(network: Network, said: tuple[dict[int, bytearray], dict
         network.run(source.random() * 0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_who_rests_has_nothing_to_say_and_all_arrives_though_timers_are_lazy(seed: int) -> None:
     limits = [{}, {"max_data": 20_000, "max_stream_data": 6_000}, {"max_data": 200_000, "max_stream_data": 100_000}]

@@ -90,6 +90,7 @@ def test_a_real_exchange_by_ccxt_gets_no_recorded_prices() -> None:
     assert why_kept_here(settings("okx:sandbox", "ccxt")) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "address"), [("binance", "wss://exchange.example"), ("fix", "tls://fix.example:1")]
 )

@@ -81,6 +81,7 @@ def settings_at(folder: Path, **more: Any) -> Settings:
     return load_settings(data=str(panel), **({"gateway_protocol": "ccxt", "venue_address": "okx:sandbox"} | more))
 
 
+@pytest.mark.slow
 def test_doctor_tells_the_exchange_s_rules_and_orders_nothing(tmp_path: Path, okx: Okx) -> None:
     console = Console(width=200, record=True)
     assert doctor_venue(settings_at(tmp_path), console)
@@ -91,6 +92,7 @@ def test_doctor_tells_the_exchange_s_rules_and_orders_nothing(tmp_path: Path, ok
     assert not [each for each in okx.asked if "order" in each or not each.startswith("GET")]
 
 
+@pytest.mark.slow
 def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, okx: Okx) -> None:
     given = settings_at(tmp_path)
     settings, traded = take_from_exchange(given, check_data(given), print)
@@ -103,6 +105,7 @@ def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, okx: Okx) 
     assert steps == pytest.approx([0.0001, 0.001])
 
 
+@pytest.mark.slow
 def test_an_exchange_that_counts_finer_than_we_can_is_traded_in_coarser_lots(
     tmp_path: Path, okx: Okx, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +118,7 @@ def test_an_exchange_that_counts_finer_than_we_can_is_traded_in_coarser_lots(
     assert settings.lot_sizes == "BTCUSDT=0.000001,ETHUSDT=0.00001"
 
 
+@pytest.mark.slow
 def test_what_cannot_be_asked_is_refused_with_the_reason(
     tmp_path: Path, okx: Okx, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -50,6 +50,7 @@ def assert_book_is(feed: Feed, instrument: int, expected: Book, levels: int) -> 
         np.testing.assert_array_equal(spec.quantity(ours[:, 1]), [q for _, q in theirs])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".parquet", ".csv"])
 def test_a_capture_becomes_steps_and_books(tmp_path: Path, suffix: str) -> None:
     directory = write_capture(tmp_path / "mine", {"btcusdt": capture(), "ethusdt": capture(1.0)}, suffix)
@@ -237,6 +238,7 @@ def test_depth_without_a_snapshot_is_refused(tmp_path: Path) -> None:
     _refused_depth(tmp_path, depth, 1, "snap", "no row is part of a snapshot")
 
 
+@pytest.mark.slow
 def test_a_missing_part_is_refused(tmp_path: Path) -> None:
     without_trades = {part: sheet for part, sheet in capture().items() if part != "trades"}
     directory = write_capture(tmp_path / "a", {"btcusdt": without_trades})
@@ -256,6 +258,7 @@ def test_files_beside_a_capture_are_refused(tmp_path: Path) -> None:
     refused(directory, None, None, "not part of the capture", file=directory / "prices.csv")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", CAPTURE_SOURCES)
 def test_a_long_capture_agrees_with_its_quotes(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     data = load_market(long_capture(source, tmp_path_factory))
@@ -267,6 +270,7 @@ def test_a_long_capture_agrees_with_its_quotes(source: str, tmp_path_factory: py
         assert agreement.agreed / agreement.checks >= 0.999
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", CAPTURE_SOURCES)
 def test_a_long_capture_rebuilds_as_one_row_at_a_time(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     directory = long_capture(source, tmp_path_factory)
@@ -277,6 +281,7 @@ def test_a_long_capture_rebuilds_as_one_row_at_a_time(source: str, tmp_path_fact
             assert_book_is(feed, index, replayed(directory / f"spot_{symbol}_depth.parquet", step.ts_ns), levels=500)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", CAPTURE_SOURCES)
 def test_a_long_capture_drains_every_event(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     directory = long_capture(source, tmp_path_factory)

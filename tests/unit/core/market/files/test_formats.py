@@ -77,6 +77,7 @@ def panel_forms() -> dict[str, str | bytes]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", panel_forms())
 def test_a_panel_in_another_form_is_the_same_panel(tmp_path: Path, expected: MarketData, name: str) -> None:
     content = panel_forms()[name]
@@ -113,6 +114,7 @@ def test_a_folder_with_a_file_for_each_instrument(tmp_path: Path, expected: Mark
     same(load_market(folder), expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".csv", ".parquet"])
 def test_the_exact_forms_are_read_as_ever(tmp_path: Path, suffix: str) -> None:
     for sheet in (panel(), ticks()):
@@ -120,6 +122,7 @@ def test_the_exact_forms_are_read_as_ever(tmp_path: Path, suffix: str) -> None:
         same(load_market(path), load_market(path, reading="exact"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("unit", "word"), [(10**3, "microseconds"), (10**6, "milliseconds"), (10**9, "seconds")])
 def test_a_unix_time_is_of_the_unit_that_its_size_says(tmp_path: Path, unit: int, word: str) -> None:
     days = panel()
@@ -141,6 +144,7 @@ def test_trades_with_times_that_are_no_numbers(tmp_path: Path) -> None:
     same(load_market(path), load_market(text))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_ns", [-(10**17), 10**9])
 def test_nanoseconds_are_taken_at_their_word_where_no_other_unit_fits(tmp_path: Path, first_ns: int) -> None:
     """A recording from before 1980 into our time, and one that a program counted from 1970."""
@@ -169,6 +173,7 @@ def write(path: Path, header: str, rows: Sequence[str]) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_days_and_months_that_the_file_leaves_open_are_refused(tmp_path: Path) -> None:
     # the first days of each month alone
     days = [f"{day:02}/{month:02}/{year}" for year in (2022, 2023) for month in range(1, 13) for day in range(1, 8)]
@@ -207,6 +212,7 @@ def test_a_text_in_a_wide_table_is_named_and_an_empty_cell_is_no_price(tmp_path:
         load_market(write(tmp_path / "mine.csv", "Date,AAA,BBB,CCC", rows))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".csv", ".parquet"])
 @pytest.mark.parametrize("text", ["", "null", "NaN"])
 def test_a_row_of_a_panel_may_have_no_price(tmp_path: Path, text: str, suffix: str) -> None:
@@ -268,6 +274,7 @@ def test_steps_that_not_all_share_are_left_out_or_filled(tmp_path: Path) -> None
     assert load_market(path, reading="without=BBB").closes(0, 230).tolist() == whole[[0, 2]].tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".csv", ".parquet"])
 @pytest.mark.parametrize("sheet", [panel(600), ticks(600)])
 def test_a_span_of_a_longer_recording(tmp_path: Path, sheet: Sheet, suffix: str) -> None:
@@ -284,6 +291,7 @@ def test_a_span_of_a_longer_recording(tmp_path: Path, sheet: Sheet, suffix: str)
         load_market(path, reading="from=1999-01-01,until=2000-01-01")
 
 
+@pytest.mark.slow
 def test_more_rows_than_memory_holds_are_refused_with_the_way_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -311,6 +319,7 @@ def test_what_was_understood_is_said_in_a_paragraph(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_it_is_said_before_trading_starts(tmp_path: Path) -> None:
     said: list[str] = []
     path = panel().write(tmp_path / "prices.csv")

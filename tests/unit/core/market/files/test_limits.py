@@ -44,6 +44,7 @@ def test_a_column_name_is_never_run(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert not Path("marker.csv").exists()
 
 
+@pytest.mark.slow
 def test_awkward_instrument_and_file_names_stay_text(tmp_path: Path) -> None:
     symbols = ("?", "A{}B", "CAST(c1 AS", "it's")
     folder = tmp_path / "it's {0} [a]*?"
@@ -55,6 +56,7 @@ def test_awkward_instrument_and_file_names_stay_text(tmp_path: Path) -> None:
     assert open_partitions(folder).symbols == symbols
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.csv.gz", "a.csv.zst", "a.zip"])
 def test_unpacked_size_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     path, text = tmp_path / name, "".join(["date,close\r\n", *(f"{day},1\n" for day in DAYS[:200])]).encode()
@@ -77,6 +79,7 @@ def test_unpacked_size_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert load_market(path, traded).spec.steps_total == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("select", "problem"),
     [
@@ -93,6 +96,7 @@ def test_parquet_expansion_is_limited(
         load_market(parquet(tmp_path / "a.parquet", select))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "problem"),
     [
@@ -110,6 +114,7 @@ def test_shapes_beyond_a_limit_are_refused(tmp_path: Path, name: str, text: str,
         load_market(tmp_path / name)
 
 
+@pytest.mark.slow
 def test_a_sparse_panel_is_refused_without_its_table(tmp_path: Path) -> None:
     path = tmp_path / "a.csv"
     path.write_text("date,symbol,close\n" + "".join(f"{day},S{step},1\n" for step, day in enumerate(DAYS)))
@@ -122,6 +127,7 @@ def test_a_sparse_panel_is_refused_without_its_table(tmp_path: Path) -> None:
         tracemalloc.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("header", "more"), [("time,symbol,close", ""), ("time,symbol,price,size", ",1")])
 def test_carried_prices_are_limited(tmp_path: Path, header: str, more: str) -> None:
     rows = [f"1700000000,S{step},1{more}\n{1_700_000_001 + step},S0,1{more}\n" for step in range(4000)]

@@ -54,6 +54,7 @@ def test_a_trade_of_quantity_zero_keeps_its_price(tmp_path: Path) -> None:
     assert "quantity 0" in data.understood
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", [HOURS, MINUTES], ids=["hours", "minutes"])
 @pytest.mark.parametrize("order", [1, -1])
 def test_local_times_cross_the_autumn_change(tmp_path: Path, times: list[datetime], order: int) -> None:
@@ -72,6 +73,7 @@ def test_trades_in_local_time_are_not_interleaved_silently(tmp_path: Path) -> No
     assert played(load_market(path, reading="timezone=US/Eastern"))[1] == PRICES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", [" %Z", " US/Eastern", " ET", "%z[America/New_York]"])
 def test_a_zone_after_the_time_is_applied(tmp_path: Path, zone: str) -> None:
     path = write(tmp_path / "a.csv", "date,close", local_rows(HOURS, f"%F %T{zone}"))
@@ -126,6 +128,7 @@ def test_quotes_are_played_at_their_middle(tmp_path: Path, times: list[str]) -> 
     assert "Rows without a bid or an ask: 1. There are no trades: prices are the middle" in data.understood
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tickers", ["AAPL,C,JPM", "AAPL,O,V", "AAPL,LOW", "C,LOW,O,V", "C,H,L,O,V,XOM", "bac,c,jpm"])
 def test_tickers_named_like_fields_keep_their_columns(tmp_path: Path, tickers: str) -> None:
     names = tickers.split(",")

@@ -43,6 +43,7 @@ def whole(source: str, reading: str = "") -> np.ndarray:
     return data.closes(0, data.layout.library_rows)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("decimals", [0, 2, 5, 12])
 def test_a_panel_has_the_numbers_of_the_whole_recording(tmp_path: Path, decimals: int) -> None:
     source = panel(tmp_path / "panel.csv", walk(decimals))
@@ -51,6 +52,7 @@ def test_a_panel_has_the_numbers_of_the_whole_recording(tmp_path: Path, decimals
     np.testing.assert_array_equal(found, whole(source))
 
 
+@pytest.mark.slow
 def test_shipped_recordings_and_their_files_are_one(tmp_path: Path) -> None:
     for market, file in (("us-stocks", "us_stocks_daily.parquet"), ("futures-ticks", "futures_ticks.parquet")):
         path = tmp_path / file
@@ -71,6 +73,7 @@ def test_rows_may_come_in_any_order(tmp_path: Path) -> None:
     assert found.span_ns == (data.ts_ns[0], data.ts_ns[data.layout.library_rows - 1])
 
 
+@pytest.mark.slow
 def test_a_panel_is_read_as_trading_reads_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = panel(tmp_path / "panel.csv", [row for k, row in enumerate(walk(2, "ABC")) if k not in (7, 100)])
     assert closes_of(source).shape == (3, 80)
@@ -85,6 +88,7 @@ def test_a_panel_is_read_as_trading_reads_it(tmp_path: Path, monkeypatch: pytest
         np.testing.assert_array_equal(closes_of(source, reading=reading), whole(source, reading))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -105,6 +109,7 @@ def test_what_cannot_be_used_is_refused_and_leaves_nothing(tmp_path: Path, cache
     assert [path.name for path in cache.iterdir() if path.suffix != ".lock"] == []
 
 
+@pytest.mark.slow
 def test_another_recording_under_the_same_name_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "panel.csv"
     source = panel(path, walk(2))

@@ -102,12 +102,14 @@ def check(data: MarketData, length: timedelta, delay_s: int = 0) -> None:
     assert data.ts_ns.tolist() == [round((START + k * length).timestamp() + delay_s) * 10**9 for k in range(STEPS)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step", "maker"), [(step, maker) for step, forms in BARS.items() for maker in forms])
 def test_bars(tmp_path: Path, step: str, maker: str) -> None:
     length = timedelta(**{f"{step}s": 1})
     check(load_market(write(tmp_path / "mine.csv", BARS[step][maker], length)), length)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("maker", TRADES)
 def test_trades(tmp_path: Path, maker: str) -> None:
     length = timedelta(seconds=3)
@@ -116,6 +118,7 @@ def test_trades(tmp_path: Path, maker: str) -> None:
     assert data.events.bars(0).volume.tolist() == [5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["DATE", "TIMESTAMP", "TIMESTAMP_NS", "TIMESTAMPTZ"])
 def test_parquet_has_times_of_several_types(tmp_path: Path, kind: str) -> None:
     text = write(tmp_path / "mine.csv", ("day,price,volume", "{t:%Y-%m-%d},{p},5"), timedelta(days=1))

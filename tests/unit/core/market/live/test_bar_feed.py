@@ -57,6 +57,7 @@ def test_a_bar_of_the_stream_wakes_who_waits_for_it_and_is_not_asked_for() -> No
     asyncio.run(sitting())
 
 
+@pytest.mark.slow
 def test_a_refusal_is_obeyed_by_requests_and_by_links(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(link, "FIRST_WAIT_S", 0.01)
     monkeypatch.setattr(bar_feed, "LOOK_S", 0.01)

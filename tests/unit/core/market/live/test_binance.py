@@ -84,6 +84,7 @@ class Teller:
         self.closed_bars[instrument, opened.opening_ms] = opened
 
 
+@pytest.mark.slow
 def test_a_market_is_opened_once_and_its_stream_says_what_its_answers_say(tmp_path: Path) -> None:
     async def sitting() -> None:
         async with running_exchange(tmp_path, "--bar", "1s") as (_, address):
@@ -115,6 +116,7 @@ def test_a_market_is_opened_once_and_its_stream_says_what_its_answers_say(tmp_pa
     asyncio.run(sitting())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("symbols", "step", "reason"),
     [
@@ -163,6 +165,7 @@ def test_after_a_429_nothing_is_asked_before_its_time(tmp_path: Path) -> None:
     asyncio.run(sitting())
 
 
+@pytest.mark.slow
 def test_nodes_that_share_an_address_stay_below_its_limit_together(tmp_path: Path) -> None:
     """Each counts for itself, as processes do, and learns from the answers what the others used."""
 

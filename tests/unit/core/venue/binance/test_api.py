@@ -194,6 +194,7 @@ FIELDS = ["symbol", "side", "type", "timeInForce", "price", "quantity", "newClie
 METHODS = ["order.place", "order.cancel", "order.status", "myTrades", "depth", "replay.advance", "account.status", "x"]
 
 
+@pytest.mark.slow
 @given(st.sampled_from(METHODS), st.dictionaries(st.sampled_from(FIELDS), JSON))
 def test_any_signed_parameters_get_an_answer(method: str, params: dict[str, Any]) -> None:
     base = {"symbol": "AAA", "origClientOrderId": "q"}

@@ -87,6 +87,7 @@ def test_a_symbol_that_is_not_traded_is_named(tmp_path: Path) -> None:
     trade(tmp_path, exchange, work)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["answer", "ban", "handshake"])
 def test_nothing_is_asked_before_the_exchange_wants_it(tmp_path: Path, way: str) -> None:
     """429 with `retryAfter`, a ban (418), and a handshake refused with `Retry-After`."""
@@ -205,6 +206,7 @@ def test_an_order_that_a_filter_forbids_is_not_sent(tmp_path: Path) -> None:
     trade(tmp_path, exchange, work)
 
 
+@pytest.mark.slow
 def test_an_order_without_an_answer_is_unknown_until_the_exchange_has_settled_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -268,6 +270,7 @@ def test_a_stranger_s_trade_is_shown_once_and_in_any_lots(tmp_path: Path) -> Non
     assert {state for state, _ in trader.states} == {VenueState.RECONCILING, VenueState.CONNECTED}
 
 
+@pytest.mark.slow
 def test_trades_that_come_late_drop_no_link_and_over_500_are_read(tmp_path: Path) -> None:
     exchange = ScriptedExchange()
     empty = iter(range(2))
@@ -289,6 +292,7 @@ def test_trades_that_come_late_drop_no_link_and_over_500_are_read(tmp_path: Path
     assert [state for state, _ in trader.states] == [VenueState.RECONCILING, VenueState.CONNECTED]
 
 
+@pytest.mark.slow
 def test_a_question_that_is_lost_is_asked_again(tmp_path: Path) -> None:
     exchange = ScriptedExchange()
     lost = iter(range(1))
@@ -318,6 +322,7 @@ def test_a_commission_in_an_asset_without_a_price_counts_by_the_account_s_rate(t
     trade(tmp_path, exchange, work)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["answer", "events", "questions"])
 def test_fills_may_be_of_parts_of_a_lot(tmp_path: Path, way: str) -> None:
     """The exchange counts in thousandths of our lots. 2.75 lots of ten are filled, then ten of ten."""
@@ -372,6 +377,7 @@ async def _one_by_one(told: list[Awaitable[None]]) -> None:
         await each
 
 
+@pytest.mark.slow
 def test_an_archived_order_has_ended(tmp_path: Path) -> None:
     exchange = ScriptedExchange()
 
@@ -388,6 +394,7 @@ def test_an_archived_order_has_ended(tmp_path: Path) -> None:
     trade(tmp_path, exchange, work, answer_timeout_ms=300.0)
 
 
+@pytest.mark.slow
 def test_a_cancelled_order_is_found_though_it_has_another_name(tmp_path: Path) -> None:
     """The answer to the cancel is lost."""
     exchange = ScriptedExchange()
@@ -406,6 +413,7 @@ def test_a_cancelled_order_is_found_though_it_has_another_name(tmp_path: Path) -
     trade(tmp_path, exchange, work, answer_timeout_ms=300.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("why", ["serverShutdown", "its age"])
 def test_a_connection_is_replaced_before_it_is_cut(tmp_path: Path, why: str) -> None:
     """The order on the old one is answered there, and nobody hears of a lost link."""

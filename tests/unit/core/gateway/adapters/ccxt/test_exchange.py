@@ -39,6 +39,7 @@ from tests.support.gateway.ccxt_offline import (
 ORDER = request()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXCHANGES)
 def test_an_order_is_placed_found_met_again_after_a_restart_and_cancelled(name: str) -> None:
     async def work() -> None:
@@ -83,6 +84,7 @@ def test_trades_of_all_instruments_are_asked_for_once_where_one_question_tells_t
     asyncio.run(work())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "in_force", "words"),
     [
@@ -147,6 +149,7 @@ def test_what_is_not_supported_is_refused_by_name_and_reason(address: str, why: 
         venue_address(load_settings(gateway_protocol="ccxt", venue_address=address))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WAYS)
 def test_a_sandbox_is_there_where_we_say_so(name: str, tmp_path: Path) -> None:
     if name == "kucoineu" and not hasattr(ccxt.pro, name):  # ccxt 4.5.64 has it, 4.5.98 does not
