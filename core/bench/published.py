@@ -18,9 +18,10 @@ HEADLINE = "all.cycles_per_s.3ms"
 FILE_BYTES_MAX = 4 * MIB
 
 _METHOD = """\
-- The two sides of each row alternate within one run, so a change in the machine's speed affects both alike. Ratios are
+- Each row compares a variant with a baseline. The two alternate within one run,
+  so a change in the machine's speed affects both alike. Ratios are
   therefore more reliable than absolute times.
-- Rows with a number of cycles come from one running swarm, which switches between the two settings in blocks of cycles
+- Rows that state a cycle count come from one running swarm, which switches between the two settings in blocks of cycles
   (A B B A). Their values are geometric means of the blocks' medians. The swarm has four nodes and trades the shipped
   data unless the row says otherwise.
 - The other rows alternate in rounds. Their values are medians, and their speed-up is the median of the rounds' ratios,

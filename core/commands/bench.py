@@ -259,7 +259,7 @@ def add_transport_benches(subjects: Any) -> None:
         type=float,
         default=0.0,
         metavar="S",
-        help="afterwards run rounds at full rate for this many seconds",
+        help="after the selected cases, run a soak test at full message rate for this many seconds",
     )
     quic.add_argument("--rounds", type=int, default=11, help="interleaved rounds; medians are shown")
     add_json_flag(quic)

@@ -88,7 +88,7 @@ def _add_limits(exchange: argparse.ArgumentParser) -> None:
         "--orders",
         default="50/10s,160000/1d",
         metavar="N/TIME,…",
-        help="orders without a fill allowed in each interval",
+        help="rate limit: the maximum number of unfilled orders per interval",
     )
     exchange.add_argument(
         "--ban",

@@ -32,7 +32,7 @@ def add_keys_command(commands: Any) -> None:
         action = actions.add_parser(name, help=text)
         action.add_argument("file", type=Path, metavar="FILE", help="the private key")
         action.set_defaults(run=_new if name == "new" else _show)
-    roster = actions.add_parser("roster", help="show every member; --add and --remove change the file")
+    roster = actions.add_parser("roster", help="list the members in a roster file, or edit it with --add and --remove")
     roster.add_argument("file", type=Path, metavar="FILE", help="the roster, such as a session's roster.toml")
     roster.add_argument(
         "--add", metavar="NAME", help="add a member, with --id, --role and --public-key; replaces one with the same id"

@@ -112,7 +112,7 @@ def _chosen_lots(symbols: Sequence[str], wanted: Wanted) -> dict[int, float]:
     lots = wanted.lots or {}
     unknown = sorted(set(lots) - {"", *symbols})
     if unknown:
-        raise ValueError(f"lot_sizes names {unknown[0]}, which the data does not hold")
+        raise ValueError(f"lot_sizes: the symbol {unknown[0]} is not in the market data")
     found = {at: lots.get(symbol, lots.get("")) for at, symbol in enumerate(symbols)}
     return {at: lot for at, lot in found.items() if lot is not None}
 

@@ -273,7 +273,7 @@ async def _download(address: str, timeout_s: float, more: Mapping[str, str]) -> 
                 data += part
             return bytes(data), response.headers
     except TimeoutError:
-        raise TimeoutError(f"not finished within {timeout_s:g} s") from None
+        raise TimeoutError(f"the download was not finished within {timeout_s:g} s") from None
     except aiohttp.TooManyRedirects:
         raise OSError("too many redirects") from None
     except aiohttp.InvalidURL:

@@ -289,7 +289,7 @@ class Parameter(Generic[Number]):
         instance.__dict__[f"_parameter_{self.name}"] = self.checked(value)
 
     def checked(self, value: float) -> Number:
-        """Return `value` converted to the type of the default.
+        """Return `value` converted to the type of this parameter's default, int or float.
 
         Raises ValueError if it is not finite, is out of range, or has a fraction although the default is an integer.
         """

@@ -83,7 +83,7 @@ def test_lots_that_are_set_are_what_orders_are_multiples_of() -> None:
     assert (found.lot_sizes, found.order_lots) == ((1.0, 1.0), (1, 1)), "whole shares, whatever they cost"
     with pytest.raises(ValueError, match=r"of S0 in steps of 0\.00000001 are too fine for 1,000,000,000 of cash"):
         units([60_416.14], 1e9, {"S0": 1e-8})
-    with pytest.raises(ValueError, match="names DOGE, which the data does not hold"):
+    with pytest.raises(ValueError, match="the symbol DOGE is not in the market data"):
         units([1.0], 1e6, {"DOGE": 1.0})
     for text in ("BTC=", "BTC=0", "x", "BTC=1e999"):
         with pytest.raises(ConfigError, match="invalid lot size"):
@@ -128,5 +128,5 @@ def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     path = closes(BTC=(60_416.14, 2)).write(tmp_path / "btc.csv")
     check_data(Settings(data=str(path), starting_cash=10_000), say=said.append)
     assert "minimum order" not in said[-1]
-    with pytest.raises(MarketDataError, match="names ETH, which the data does not hold"):
+    with pytest.raises(MarketDataError, match="the symbol ETH is not in the market data"):
         load_market(path, wanted=Settings(lot_sizes="ETH=1").wanted_units)
