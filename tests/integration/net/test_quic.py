@@ -504,6 +504,8 @@ def test_the_acknowledgement_rides_with_the_reply() -> None:
             b.endpoint._on_message = lambda peer, message: b.endpoint.send(peer, message)  # type: ignore[assignment,return-value]
             a.endpoint._on_message = lambda peer, message: unacknowledged.append(link.quic.unacknowledged_bytes())
             for number in range(1, 7):
+                # qh3 acknowledges no sooner than 1 ms after its last send. After a stall, `until` can return earlier.
+                await asyncio.sleep(0.003)
                 assert a.endpoint.send(1, vote(number))
                 await until(lambda want=number: len(unacknowledged) == want, "the reply")
             assert unacknowledged[1:] == [0] * 5  # the end of the handshake may still be under way beside the first
