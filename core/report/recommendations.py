@@ -150,5 +150,5 @@ def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendatio
     orders = profile.summary.orders_sent / profile.summary.cycles
     if orders <= 1.0:
         yield Recommendation(
-            "Parallel orders will not help.", "at most one order per cycle", f"{orders:.2f} orders a cycle"
+            "Parallel orders will not help.", "at most one order per cycle", f"{orders:.2f} orders per cycle"
         )

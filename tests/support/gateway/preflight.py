@@ -13,7 +13,7 @@ from tests.support.gateway.scripted_exchange import KEYS, ScriptedExchange
 def settings_at(
     exchange: ScriptedExchange, folder: Path, monkeypatch: pytest.MonkeyPatch, symbols: int = 2
 ) -> Settings:
-    """Those of a small panel, and of the exchange."""
+    """Shared by the small panel and the exchange."""
     monkeypatch.setenv("TRADETUI_VENUE_API_KEY", KEYS.api_key)
     monkeypatch.setenv("TRADETUI_VENUE_API_SECRET", KEYS.secret)
     lines = [

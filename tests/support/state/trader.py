@@ -18,7 +18,7 @@ CASH = 10**12
 
 
 def state_of(instruments: int) -> Any:
-    """As much of a flat account as a trader looks at."""
+    """Return the parts of a flat account that a trader reads."""
     portfolio, limits = Portfolio(instruments, CASH), limits_for_equity(CASH)
     return SimpleNamespace(portfolio=portfolio, limits=limits, toggles=BASELINE, parameters={})
 

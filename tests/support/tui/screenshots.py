@@ -2,7 +2,7 @@
 
 Writes `{screen}-{80x24,120x40,200x50}.svg` by Textual's export and the same as PNG by resvg with Fira Code. Where that
 font is not installed it says so and takes the machine's own monospace. Most show a recorded sitting, which
-`tests.support.recorded.sitting` records anew; experiment and traced cycle are of the invented session, and their
+`tests.support.recorded.sitting` regenerates; experiment and traced cycle are of the invented session, and their
 caption says so.
 The picture of a live market is taken of a swarm that trades for a minute.
 """

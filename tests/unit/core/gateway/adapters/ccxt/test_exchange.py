@@ -190,5 +190,5 @@ def test_the_page_shows_what_ccxt_sends_today() -> None:
     elsewhere = {"bybiteu", "kucoineu", "myokx", "okxus"}
     assert set(EXCHANGES) | elsewhere == set(WAYS)
     assert asyncio.run(table()) in PAGE.read_text(encoding="utf-8"), (
-        "python -m tests.support.gateway.ccxt_offline writes it anew"
+        "python -m tests.support.gateway.ccxt_offline regenerates it"
     )
