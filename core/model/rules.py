@@ -1,10 +1,7 @@
 """Versions of the rules by which the replicated state machine applies the entries of the log.
 
-Rules 1 are those of release 0.1, with one tick and one lot for a whole market. Under rules 2 each instrument has its
-own, and the state's hash covers them; what the account gains or loses by no order is in the portfolio; and the log
-changes parameters of the user's own strategy, and holds the market's prices where a strategy names limit prices. Each
-epoch names its rules (`net.consensus.epoch`), so every node changes to new ones at the same entry, and an old log
-replays as it was decided. docs/consensus.md says how to add a version.
+Each epoch names its rules (`net.consensus.epoch`), so every node changes to new rules at the same entry, and an old log
+replays as it was decided. docs/consensus.md lists what each version contains and explains how to add one.
 """
 
 from __future__ import annotations
@@ -12,9 +9,13 @@ from __future__ import annotations
 from typing import Final
 
 RULES_OF_OWN_UNITS: Final = 2
-"""The first under which each instrument has its own tick and lot."""
-NEWEST_RULES: Final = 2
-"""The newest that this release knows; new sessions start with them."""
+"""The first version in which each instrument has its own tick size and lot size."""
+RULES_OF_STRATEGY_STATE: Final = 3
+"""The first version that replicates what a user's strategy needs between steps, such as its stops."""
+RULES_OF_GENERATIONS: Final = 3
+"""The first version in which the log appoints the one gateway generation that may send each decision."""
+NEWEST_RULES: Final = 3
+"""The newest version that this release supports; new sessions start with it."""
 
 
 class UnknownRulesError(ValueError):

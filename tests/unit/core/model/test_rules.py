@@ -144,21 +144,21 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     state = make_state()
-    payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 3)
+    payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 4)
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
-    with pytest.raises(ValueError, match="rules 3 need a newer release; this one supports rules up to 2"):
+    with pytest.raises(ValueError, match="rules 4 need a newer release; this one supports rules up to 3"):
         make_state().apply(entry)
-    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 3)
+    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 4)
     denied = make_state()
     denied.apply(entry, denied=True)
-    assert denied.rules == 2
+    assert denied.rules == 3
     assert not state.apply(entry).problem
-    assert state.rules == 3
+    assert state.rules == 4
     snapshot, restored = take_snapshot(state), make_state()
     restore_snapshot(restored, snapshot)
-    assert (restored.rules, restored.state_hash()) == (3, state.state_hash())
+    assert (restored.rules, restored.state_hash()) == (4, state.state_hash())
     monkeypatch.undo()
-    with pytest.raises(ValueError, match=r"^rules 3 need a newer release"):
+    with pytest.raises(ValueError, match=r"^rules 4 need a newer release"):
         restore_snapshot(make_state(), snapshot)
 
 
@@ -175,38 +175,38 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "session.toml"
-    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 3)
-    write_settings(Settings(rules=3), file)
-    assert read_settings(file).rules == 3
+    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 4)
+    write_settings(Settings(rules=4), file)
+    assert read_settings(file).rules == 4
     file.write_text("nodes = 4\n", encoding="utf-8")
 
     class LaterSettings(Settings):
-        rules: int = 3
+        rules: int = 4
 
     monkeypatch.setattr("core.runtime.settings.Settings", LaterSettings)
-    assert load_settings().rules == 3
+    assert load_settings().rules == 4
     assert read_settings(file).rules == 1
-    monkeypatch.setenv("TRADETUI_RULES", "3")
+    monkeypatch.setenv("TRADETUI_RULES", "4")
     assert read_settings(file).rules == 1, "whatever the environment of today says"
     monkeypatch.undo()
-    with pytest.raises(ConfigError, match="rules = 3: rules 3 need a newer release"):
-        load_settings(rules=3)
+    with pytest.raises(ConfigError, match="rules = 4: rules 4 need a newer release"):
+        load_settings(rules=4)
 
 
 def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(tmp_path: Path) -> None:
     state, data = make_state(), encode_membership(MEMBERS)
     members = GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members")
-    assert not members.heard(0, 2, Mode.BFT, data, 3)
+    assert not members.heard(0, 2, Mode.BFT, data, 4)
     assert not members.heard(1, 2, Mode.BFT, data), "silence means the first rules"
-    assert members.heard(2, 2, Mode.BFT, data, 3)
-    assert members.rules == {1: 1, 2: 3}
-    assert GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members").rules == {1: 1, 2: 3}
+    assert members.heard(2, 2, Mode.BFT, data, 4)
+    assert members.rules == {1: 1, 2: 4}
+    assert GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members").rules == {1: 1, 2: 4}
     guard, voters = make_guard(), state.membership
     bought = byzantine(payload_of((0, Side.BUY, 10, 5000)))
     guard.set_members(voters, members.modes, members.rules)
     guard.verify(bought)
     for epoch, error, words in (
-        (2, GuardError, "entry 1: rules 3 need a newer release"),
+        (2, GuardError, "entry 1: rules 4 need a newer release"),
         (3, UnknownEpochError, "epoch 3: too few nodes have reported it yet"),
     ):
         with pytest.raises(error, match=words):
