@@ -326,7 +326,7 @@ class SwarmClient(SwarmLink):
             raise SessionError(READ_ONLY)
         holder = self.holder()
         if holder is not None and holder.operator != self.operator:
-            raise SessionError(f"{holder.name} is in control; C takes over")
+            raise SessionError(f"{holder.name} is in control; press C to take over")
         self._place.signal(node, number)
 
     def _greet(self, peer: int) -> None:

@@ -279,7 +279,9 @@ class Dialer:
                 await greet()
         except TimeoutError:
             await close()
-            raise ConnectorError(f"venue at {host}:{port} does not answer") from None
+            raise ConnectorError(
+                f"venue at {host}:{port} does not answer; check that it is running and that the address is right"
+            ) from None
         except (ConnectorError, OSError):
             await close()
             raise

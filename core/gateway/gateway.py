@@ -223,7 +223,9 @@ class Gateway(Generic[CertificateT]):
     def refuse_in_flight(in_flight: int) -> None:
         """Raises ValueError for a number that makes no sense: below one, no order would ever leave again."""
         if not 1 <= in_flight <= IN_FLIGHT_ASKED_MAX:
-            raise ValueError(f"in_flight = {in_flight}; must be 1 to {IN_FLIGHT_ASKED_MAX}")
+            raise ValueError(
+                f"in_flight = {in_flight}; must be 1 to {IN_FLIGHT_ASKED_MAX} orders awaiting the venue's response"
+            )
 
     def deny(self, requests: Sequence[OrderRequest], reason: str) -> None:
         """Journal orders that must not be sent as DENIED; those that are known beyond INITIALISED stay as they are.
@@ -370,7 +372,9 @@ class Gateway(Generic[CertificateT]):
         names = [order.request.client_order_id for order in orders]
         fresh = {n: o for n, o in zip(names, orders, strict=True) if o.state is OrderState.INITIALISED}
         if len(fresh) > self._placement.room():
-            raise GatewayFull(f"{self.settings.queued_max} orders wait for the venue; slow down")
+            raise GatewayFull(
+                f"the gateway's queue is full: {self.settings.queued_max} orders wait for the venue; slow down trading"
+            )
         requests = [order.request for order in fresh.values()]
         encoded = [self._preparations.encoded(request) or self._connector.encode(request) for request in requests]
         reports = self._journal_submitted(list(fresh.values()), authority)

@@ -135,7 +135,7 @@ class OrderGuard:
         if known is None and epoch > max(self._modes) and mode is not Mode.BFT:
             raise UnknownEpochError(
                 f"cannot verify a certificate of epoch {epoch} in mode {mode.name.lower()}: too few nodes have "
-                "reported it yet"
+                "reported it yet to the gateway"
             )
         if known is not None and mode is not known:
             raise GuardError(
@@ -151,7 +151,9 @@ class OrderGuard:
         """
         epoch, running = committed.epoch, max(self._modes)
         if epoch > running:
-            raise UnknownEpochError(f"cannot verify an entry of epoch {epoch}: too few nodes have reported it yet")
+            raise UnknownEpochError(
+                f"cannot verify an entry of epoch {epoch}: too few nodes have reported it yet to the gateway"
+            )
         try:
             check_known(self._rules.get(epoch, self._rules.get(running, FIRST_RULES)))
         except UnknownRulesError as error:
@@ -189,7 +191,9 @@ class OrderGuard:
         wanted = {r.position: r for r in self.requests(committed.epoch, committed.entry.index, payload)}
         missing = [position for position in positions if position not in wanted]
         if missing:
-            raise GuardError(f"entry {committed.entry.index} has no order at positions {missing}")
+            raise GuardError(
+                f"log entry {committed.entry.index} has no order at the requested proposal indexes {missing}"
+            )
         return [wanted[position] for position in positions]
 
     def check(self, committed: Committed, requests: list[OrderRequest], part: int = 0) -> dict[str, str]:
@@ -212,7 +216,9 @@ class OrderGuard:
             if self.trading is TradingState.HALTED:
                 denials[request.client_order_id] = "trading is halted"
             elif self.trading is TradingState.REDUCING and not reducing[row]:
-                denials[request.client_order_id] = "trading is reducing: this order would add exposure"
+                denials[request.client_order_id] = (
+                    "only orders that reduce positions are allowed now, and this order would add exposure"
+                )
             elif veto or limit:
                 source = "vetoed by the peers" if veto else "outside the gateway's limits"
                 denials[request.client_order_id] = f"{source}: {_veto_name(veto or limit)}"
@@ -270,10 +276,12 @@ class OrderGuard:
         for request in requests:
             stated = batch.limit_vetoes[request.position] if batch.limit_vetoes else Veto.NONE
             if stated:
-                raise GuardError(f"entry {index}: the swarm denied position {request.position}: {_veto_name(stated)}")
+                raise GuardError(
+                    f"entry {index}: the swarm denied the proposal at index {request.position}: {_veto_name(stated)}"
+                )
             if self.decided.before(request.instrument, (index, part)) >= batch.step:
                 text = f"step {batch.step} of instrument {request.instrument} was decided before"
-                raise GuardError(f"entry {index}: the swarm denied position {request.position}: {text}")
+                raise GuardError(f"entry {index}: the swarm denied the proposal at index {request.position}: {text}")
 
     def _all_decisions(self, committed: Committed) -> list[tuple[int, DecisionBatch]]:
         """The decisions of an entry, each with which payload it is; others may share it. Raises GuardError for none."""
@@ -294,7 +302,7 @@ class OrderGuard:
         if not isinstance(batch, DecisionBatch):
             raise GuardError("cannot create orders: the payload holds no decisions")
         if batch.proposals.size and int(batch.proposals["instrument"].max()) >= self._portfolio.instruments:
-            raise GuardError("a decision names an instrument that is not traded")
+            raise GuardError("cannot create orders: a decision names an instrument that is not traded")
         return batch
 
     def _refuse_unwitnessed(self, committed: Committed, rows: NDArray[np.void]) -> None:

@@ -96,7 +96,10 @@ class OrderJournal:
         self._db.executescript(_SCHEMA)
         found = int(self._meta("format", str(FORMAT)))
         if found != FORMAT:
-            raise GatewayJournalError(f"{directory}: journal format {found}, this program writes {FORMAT}")
+            raise GatewayJournalError(
+                f"cannot open the order journal in {directory}: it has journal format {found}, but this release uses "
+                f"format {FORMAT}; use the release that wrote it"
+            )
         self._db.execute(_PUT_META, ("format", str(FORMAT)))
         self._traded: tuple[int, dict[int, int]] | None = None
         """Cash and lots by instrument of all fills, once somebody has asked."""

@@ -82,7 +82,7 @@ class KillSwitch:
         try:
             change = decode_trading(bytes(unpack(message.body)["change"]))
             if change.signer != sender:
-                raise ValueError(f"operator {sender} sent a command signed by {change.signer}")
+                raise ValueError(f"command refused: operator {sender} sent a command signed by {change.signer}")
             self._take(lambda: self._gate.hear(change))
             waits = "" if self._gate.state is change.state else ", until the swarm has committed this"
             text = f"the gateway is {self._gate.state}{waits}"
@@ -157,7 +157,7 @@ class KillSwitch:
         try:
             if self._limits.committed(change):
                 self._guard.set_limits(change.limits)
-                self._feed.event(Severity.WARNING, f"applied the limits of {whose}")
+                self._feed.event(Severity.WARNING, f"the gateway applied the trading limits set by {whose}")
         except (ValueError, OSError) as error:
             self._refused(sender, error)
 

@@ -199,9 +199,9 @@ class Ladders(MonitorAnswers):
         values = unpack(message.body)
         symbol, levels = str(values["instrument"]), int(values["levels"])
         if symbol not in self._scale.instruments:
-            raise ValueError(f"{symbol!r} is not traded")
+            raise ValueError(f"cannot show an order book: {symbol!r} is not traded in this session")
         if not 1 <= levels <= LEVELS_MAX:
-            raise ValueError(f"{levels} levels: must be 1 to {LEVELS_MAX}")
+            raise ValueError(f"cannot show an order book with {levels} levels: must be 1 to {LEVELS_MAX}")
         if not isinstance(self._connector, BookSource):
             raise ConnectorError("the gateway's protocol does not provide order books")
         instrument = self._scale.instruments.index(symbol)

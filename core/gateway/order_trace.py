@@ -144,7 +144,9 @@ class VenueTimes:
                 answer = await self._get(f"after={after_ns}&timestamp={time.time_ns() // 1_000_000}")
             return [(str(name), int(start), int(end)) for name, start, end in answer["orders"]]
         except UNREADABLE as error:
-            raise ConnectorError(f"the venue's timings are unavailable: {str(error) or repr(error)}") from error
+            raise ConnectorError(
+                f"the venue's timings for this order are unavailable: {str(error) or repr(error)}"
+            ) from error
 
     async def _get(self, query: str) -> Any:
         keys = self._credentials()

@@ -11,7 +11,7 @@ from core.market.live.responses import INTEGER_BOUND, integer_of
 
 def checked_update(update: VenueUpdate) -> VenueUpdate:
     if type(update.client_order_id) is not str:
-        raise ValueError(f"{update.client_order_id!r:.40} is not an order id")
+        raise ValueError(f"invalid report from the venue: {update.client_order_id!r:.40} is not an order id")
     integer_of(update.venue_order_id, -1)  # Binance reports -1 for a rejected order
     integer_of(update.cumulative_quantity)
     integer_of(update.ts_ns)
@@ -28,7 +28,7 @@ def checked_trade(trade: VenueTrade) -> VenueTrade:
     if trade.settlement is not None:
         integer_of(trade.settlement.aside_quanta, -INTEGER_BOUND)
         if type(trade.settlement.fee_asset) is not str:
-            raise ValueError(f"{trade.settlement.fee_asset!r:.40} is not an asset")
+            raise ValueError(f"invalid report from the venue: {trade.settlement.fee_asset!r:.40} is not an asset")
     return trade
 
 

@@ -42,7 +42,7 @@ from core.model.orders import FINAL, OPEN, PREFIX, ExecutionReport, Order, Order
 from core.model.records import OrderState as S
 
 NEVER_REACHED: Final = "never reached the venue"
-FORGOTTEN: Final = "the venue took it and does not know it any more"
+FORGOTTEN: Final = "the venue accepted the order but no longer knows it"
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
 """Only what the venue acknowledged is asked to be cancelled."""
 _BALANCE_TRIES: Final = 3
@@ -161,8 +161,8 @@ class Reconciler:
                 return
             if lag_s is None:
                 raise ConnectorError(
-                    f"venue says {update.cumulative_quantity} lots of {request.client_order_id} are filled"
-                    f" but its trades add up to {missing.cumulative_quantity}"
+                    f"the venue reports that {update.cumulative_quantity} lots of {request.client_order_id} are "
+                    f"filled but its trades add up to {missing.cumulative_quantity}"
                 )
             await asyncio.sleep(lag_s)
 

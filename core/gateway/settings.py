@@ -12,26 +12,26 @@ class GatewaySettings:
     """All times in milliseconds."""
 
     directory: Path
-    """Holds the order journal; made when missing."""
+    """Directory of the order journal; created if it is missing."""
     synchronous: Literal["FULL", "NORMAL"] = "FULL"
     """FULL: journalled orders and reports survive a power cut. NORMAL: they survive the death of the process."""
     in_flight_max: int = 8
-    """Orders that wait for the venue's answer at once, at most, whatever a caller asks."""
+    """Maximum number of orders awaiting the venue's response, whatever a caller requests."""
     queued_max: int = 10_000
-    """Orders released and not yet sent."""
+    """Maximum number of orders that are released but not yet sent."""
     prepared_max: int = 1_000
-    """Orders that one node has prepared, and that nobody released yet; older ones are dropped."""
+    """Maximum number of prepared but unreleased orders per node; older ones are dropped."""
     answer_timeout_ms: float = 5_000.0
-    """An order without an answer after this time is unknown, and asked after. Keep it above the venue's latency."""
+    """An order without a response after this time is in doubt and is queried. Keep it above the venue's latency."""
     recv_window_ms: int = 2_000
-    """The venue refuses a request older than this; so long may an order that is not there still arrive."""
+    """The venue refuses older requests, so an order that it does not know yet can still arrive for this long."""
     heartbeat_ms: float = 1_000.0
-    """A silent connection is pinged after this time, and given up after three times it."""
+    """A silent connection is pinged after this time, and closed after three times as long."""
     reconcile_interval_s: float = 30.0
-    """Journal and venue are compared each so many seconds, beside every connect and change of leader; 0: only then."""
+    """Interval between reconciliations of journal and venue; 0: only after a reconnect or a change of leader."""
     backoff_min_ms: float = 25.0
     backoff_max_ms: float = 1_000.0
-    """Time between attempts to connect; doubles from the one to the other."""
+    """The delay between connection attempts doubles from `backoff_min_ms` up to `backoff_max_ms`."""
     connection_lifetime_s: float = 82_800.0
     """A connection is replaced by a new one after this time; Binance cuts it after 24 hours."""
 

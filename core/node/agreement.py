@@ -51,7 +51,9 @@ class PendingCommits:
         vote for, RuntimeError for too many at once.
         """
         if len(self._futures) + len(payloads) > PENDING_MAX:
-            raise RuntimeError(f"more than {PENDING_MAX} payloads are waiting for consensus")
+            raise RuntimeError(
+                f"cannot submit another log entry: more than {PENDING_MAX} payloads are waiting for consensus"
+            )
         loop = asyncio.get_running_loop()
         futures: list[asyncio.Future[Decided]] = [loop.create_future() for _ in payloads]
         self._futures.update(zip(payloads, futures, strict=True))

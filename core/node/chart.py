@@ -35,7 +35,7 @@ class ChartHistory:
         """The last `steps` of an instrument, fewer where fewer are known; without fills. Raises ValueError."""
         symbols = self._data.spec.symbols
         if symbol not in symbols:
-            raise ValueError(f"{symbol!r} is not traded")
+            raise ValueError(f"cannot draw a chart: {symbol!r} is not traded in this session")
         if not 1 <= steps <= STEPS_MAX:
             raise ValueError(f"cannot chart {steps} steps: must be 1 to {STEPS_MAX}")
         layout, step = self._data.layout, self._step()
@@ -53,7 +53,7 @@ class ChartHistory:
                 return self._data.closes(max(0, last + 1 - length), last + 1)
             except LookupError:
                 continue
-        raise ValueError("this node has no prices yet")
+        raise ValueError("cannot draw a chart: this node has no prices yet")
 
     def _equity_at(self, steps: NDArray[np.int64]) -> NDArray[np.float64]:
         """Where nothing was decided at a step, the equity of the one before stands."""

@@ -63,7 +63,9 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
     """
     found = history.between(index, index)
     if not found:
-        raise ValueError(f"this node only keeps the log from entry {history.first_index:,} onwards")
+        raise ValueError(
+            f"cannot show the decision: this node only keeps the log from entry {history.first_index:,} onwards"
+        )
     for payload in payloads_of(found[0].entry):
         if client_order_id(epoch, index, position, hashlib.sha256(payload).digest()) == order:
             batch = decode(payload)

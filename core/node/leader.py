@@ -133,7 +133,7 @@ class Leader:
             except LeadershipLostError as error:
                 if not self._agreement.leads():
                     return
-                self._event(Severity.WARNING, f"restarting as leader: {error}")
+                self._event(Severity.WARNING, f"this node is restarting its work as leader after an error: {error}")
                 await asyncio.sleep(0.05)
             except asyncio.CancelledError:
                 raise
@@ -274,13 +274,16 @@ class Leader:
             except RefusedError as error:
                 return ToggleAnswer(f"refused: {error}")
             if state.toggles_signed_ns != change.signed_ns:
-                return ToggleAnswer(f"refused: {applied.problem}; press again", applied.stale)
+                return ToggleAnswer(f"refused: {applied.problem}; press the key again", applied.stale)
         await self._follow_order()
         if state.toggles == change.toggles:
             return ToggleAnswer(f"now {in_words(state.toggles)}")
         if state.switch_order is not None:
             return ToggleAnswer(f"consensus is still {state.toggles.consensus}; the switch is in progress")
-        text = f"consensus stays {state.toggles.consensus}: another epoch began before the switch; press again"
+        text = (
+            f"consensus stays {state.toggles.consensus}: another epoch began before the switch; request the switch "
+            "again"
+        )
         return ToggleAnswer(text, stale=True)
 
     def stand_down(self) -> None:
@@ -299,7 +302,9 @@ class Leader:
         deadline = time.monotonic() + SWITCH_TIMEOUT_S
         while self._state.switch_order == order:
             if time.monotonic() > deadline:
-                self._event(Severity.ERROR, f"consensus did not switch within {SWITCH_TIMEOUT_S:g} s; still trying")
+                self._event(
+                    Severity.ERROR, f"the consensus mode did not switch within {SWITCH_TIMEOUT_S:g} s; still trying"
+                )
                 return
             await asyncio.sleep(0.002)
 

@@ -321,7 +321,8 @@ class Node(FormerNodeMethods):
         if self._lost_disk:
             self._event(
                 Severity.WARNING,
-                "the log is gone: this node votes again once the other nodes have admitted it with its new disk",
+                "this node's log is gone: this node votes again once the other nodes have admitted it with its new "
+                "disk",
             )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
@@ -344,7 +345,7 @@ class Node(FormerNodeMethods):
         source = source_for(market, Pause(self._session.pause_file))
 
         def lost(reason: str) -> None:
-            self._event(Severity.WARNING, f"no order books: {reason}")
+            self._event(Severity.WARNING, f"the strategy gets no order books: {reason}")
 
         books = LiveBooks(source, len(market.traded.symbols), BOOK_LEVELS, market.step_ms, lost)
         self._trader.live_books = books.book

@@ -130,7 +130,7 @@ class ConsensusObserver:
             if isinstance(part.payload, TradingChange | LimitsChange) and not part.problem:
                 self._operator_changed(entry, part.payload)
             if isinstance(part.payload, ParametersChange) and not part.problem:
-                text = f"new parameters, entry {entry.entry.index}: {parameters_text(self._state)}"
+                text = f"new strategy parameters from log entry {entry.entry.index}: {parameters_text(self._state)}"
                 self._event(Severity.INFO, text)
             self._pending.committed(payload, (entry, part))
 
@@ -139,16 +139,23 @@ class ConsensusObserver:
         running = self._state.toggles.consensus
         if MODE_OF[running] is not order.mode and self._leader.leads:
             wanted = CONSENSUS_OF[order.mode]
-            text = f"consensus stays {running}: another epoch began before it could become {wanted}; press again"
+            text = (
+                f"consensus stays {running}: another epoch began before it could become {wanted}; request the switch "
+                "again"
+            )
             self._event(Severity.WARNING, text)
 
     def _operator_changed(self, entry: Committed, change: TradingChange | LimitsChange) -> None:
         state = self._state
         if isinstance(change, LimitsChange):
-            self._event(Severity.WARNING, f"new limits, entry {entry.entry.index}: {limits_text(state)}")
+            self._event(
+                Severity.WARNING, f"new trading limits from log entry {entry.entry.index}: {limits_text(state)}"
+            )
         else:
             severity = Severity.INFO if state.trading is TradingState.ACTIVE else Severity.WARNING
-            self._event(severity, f"trading is {state.trading}, entry {entry.entry.index}: {state.trading_reason}")
+            self._event(
+                severity, f"trading is {state.trading} from log entry {entry.entry.index}: {state.trading_reason}"
+            )
         self._operators_entries[type(change)] = entry
         self.tell_operators_words()
 
@@ -177,7 +184,10 @@ class ConsensusObserver:
         self._trader.learn()
         state = self._checkpoint.take(index)
         if len(state) > STATE_BYTES_MAX:
-            text = f"the state takes {len(state):,} bytes, a checkpoint at most {STATE_BYTES_MAX:,}: no compaction"
+            text = (
+                f"the log cannot be compacted: the state takes {len(state):,} bytes, but a checkpoint holds at most "
+                f"{STATE_BYTES_MAX:,}"
+            )
             self._event(Severity.ERROR, text)
         return state
 
@@ -191,14 +201,14 @@ class ConsensusObserver:
         self._orders.gateway_lost(f"the state was restored at entry {index}")
         self.apply_toggles()
         self.tell_operators_words()
-        self._event(Severity.INFO, f"restored from the snapshot at entry {index:,}")
+        self._event(Severity.INFO, f"this node's state was restored from the snapshot at entry {index:,}")
 
     def leader_changed(self, leader: int | None, term: int) -> None:
         if leader == self._node:
             mode = self._replica.mode
             # A Byzantine leader that starts again has given up its view: another one may have led for long.
             if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
-                self._event(Severity.INFO, f"leads in {mode.name.lower()} term {term}")
+                self._event(Severity.INFO, f"this node leads in {mode.name.lower()} term {term}")
             self.tell_operators_words()
             self._leader.start()
         else:
@@ -206,7 +216,10 @@ class ConsensusObserver:
 
     def epoch_started(self, epoch: int, mode: Mode, base_index: int, membership: Membership) -> None:
         voters = ", ".join(map(str, membership.voters))
-        self._event(Severity.INFO, f"epoch {epoch}: {mode.name.lower()} from index {base_index + 1}, voters {voters}")
+        self._event(
+            Severity.INFO,
+            f"epoch {epoch} begins: {mode.name.lower()} consensus from log index {base_index + 1}, voters {voters}",
+        )
         self._opinions.set_voters(self._state.membership.voters, self._state.opinion_quorum)
         self._gossip.set_members(membership.keys)
         for peer in self.peers():

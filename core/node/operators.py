@@ -78,10 +78,11 @@ class ControlClaims:
             return f"{self._names[sender]} gave up control"
         if claim.claimed_ns > max(self._clock_ns(), self.latest_ns) + int(AHEAD_MAX_S * 1e9):
             raise ValueError(
-                f"the claim's timestamp is more than {AHEAD_MAX_S:g} s ahead; correct that machine's clock"
+                f"cannot take control: the request's timestamp is more than {AHEAD_MAX_S:g} s ahead of this node's "
+                "clock; correct the clock of the monitor's machine"
             )
         if claim.claimed_ns < self.latest_ns:
-            raise ValueError(f"superseded by a newer claim: {self._held_by()}")
+            raise ValueError(f"the request for control was superseded by a newer claim: {self._held_by()}")
         self.latest_ns = claim.claimed_ns
         self.holder = InControl(sender, self._names[sender], claim.label, claim.claimed_ns)
         return self._held_by()
@@ -99,7 +100,7 @@ class ControlClaims:
             return "an observer has read-only access"
         if kind in SIGNED or kind == Control.CLAIM or self.holder is None or self.holder.operator == sender:
             return None
-        return f"{self.holder.name} is in control; C takes over"
+        return f"{self.holder.name} is in control; press C to take over"
 
     def _held_by(self) -> str:
         return "nobody is in control" if self.holder is None else f"{self.holder} is in control"
@@ -245,7 +246,7 @@ class OperatorCommands:
             raise ValueError("a process cannot pause itself")
         self.faults.fault = fault
         if fault is not Fault.NONE:
-            self.event(Severity.WARNING, f"fault on purpose: {CAPTIONS[fault]}")
+            self.event(Severity.WARNING, f"injected fault: {CAPTIONS[fault]}")
             return f"node {self.node} {CAPTIONS[fault]}"
         self.event(Severity.INFO, "the injected fault was cleared")
         return f"node {self.node} behaves normally again"
@@ -255,7 +256,10 @@ class OperatorCommands:
         change = decode_toggles(data)
         if not self.state.may_change(change):
             raise ValueError("the toggle change is not signed by an operator")
-        not_taken: dict[str, object] = {"text": f"node {self.node} is not the leader; press again", "again": True}
+        not_taken: dict[str, object] = {
+            "text": f"node {self.node} is not the leader; press the key again",
+            "again": True,
+        }
         if not self.leader.leads:
             return not_taken
         try:
@@ -269,7 +273,7 @@ class OperatorCommands:
         change = decode_trading(data)
         if not change.is_signed(self.state.trading_keys):
             raise ValueError("the trading state change is not signed by an authorised member")
-        if (refusal := await self._commit(encode_trading_change(change), "press again")) is not None:
+        if (refusal := await self._commit(encode_trading_change(change), "press the key again")) is not None:
             return refusal
         if self.state.trading_pressed_ns != change.pressed_ns:
             text = f"superseded by a newer change: trading is {self.state.trading}"

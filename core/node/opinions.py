@@ -121,7 +121,10 @@ class Opinions:
         `REQUESTS_IN_FLIGHT_MAX` requests are open.
         """
         if len(self._requests) >= REQUESTS_IN_FLIGHT_MAX:
-            raise RuntimeError(f"more than {REQUESTS_IN_FLIGHT_MAX} opinion requests are open")
+            raise RuntimeError(
+                f"cannot ask the other nodes to judge more proposals: more than {REQUESTS_IN_FLIGHT_MAX} opinion "
+                "requests are open"
+            )
         self._last_id += 1
         request_id = self._last_id
         message = self._request(request_id, step, proposals, bars)

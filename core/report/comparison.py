@@ -250,11 +250,11 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
 
 def _of_file(values: Any, name: str) -> ProfileSeries:
     if not isinstance(values, dict) or values.get("format") != FORMAT:
-        raise ValueError("the file's format marker is missing or different")
+        raise ValueError("the file's format marker is missing or is not that of a saved profile")
     spans = values["own_ns"]
     own_names = tuple(values.get("strategy_spans", ()))
     if ROWS[0] not in spans or not set(spans) <= {*ROWS, *own_names}:
-        raise ValueError("its span names do not match the spans of a cycle")
+        raise ValueError("the profile's span names do not match the spans of a cycle")
     if len(spans[ROWS[0]]) > FILE_CYCLES_MAX or len(own_names) > FILE_STRATEGY_SPANS_MAX:
         raise LimitError(
             f"{name} has more than {FILE_CYCLES_MAX:,} cycles or {FILE_STRATEGY_SPANS_MAX} strategy spans, the limits"
@@ -266,7 +266,9 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
     nothing = [0] * len(spans[ROWS[0]])
     own_ms = np.array([spans.get(row, nothing) for row in (*ROWS, *own_names)], np.float64).T / 1e6
     if own_ms.ndim != 2 or len(own_ms) < CYCLES_MIN or not np.isfinite(own_ms).all() or (own_ms < 0).any():
-        raise ValueError(f"expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers")
+        raise ValueError(
+            f"invalid profile: expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers"
+        )
     return ProfileSeries(
         values.get("name", name),
         from_dict(values["toggles"]),

@@ -81,8 +81,8 @@ def _summary(report: Report) -> Section:
     ]
     if len(settings) > 1:
         caption = (
-            "These settings ran one after another, so the times are not directly comparable. Run an experiment to"
-            " compare them."
+            "These toggle settings ran one after another, so the times are not directly comparable. Run an "
+            "experiment to compare them."
         )
         blocks.append(ReportTable(("toggles", "cycles", "p50 ms", "p99 ms"), settings, caption))
     return Section("Summary", tuple(blocks))
@@ -121,11 +121,11 @@ def _ranking(report: Report) -> Section:
         "p99 ms", "background ms", "verdict",
     )  # fmt: skip
     note = (
-        "Exclusive times and untimed add up to wall time; use them to decide what to optimise. Inclusive time counts"
-        " a span with everything nested in it or running concurrently. The flat-sum share divides by the sum of all"
-        " nested timers, for comparison with profiles that count that way. Verdicts use the exclusive share of wall"
-        " time: CRITICAL from 10 %, HIGH from 5 %, MEDIUM from 3 %, ACCEPTABLE from 1 %, otherwise NEGLIGIBLE."
-        " Background time is spent after the cycle ended."
+        "Exclusive span times plus the time outside any span ('untimed') add up to wall time; use them to decide "
+        "what to optimise. Inclusive time counts a span with everything nested in it or running concurrently. The "
+        "flat-sum share divides by the sum of all nested timers, for comparison with profiles that count that way. "
+        "Verdicts use the exclusive share of wall time: CRITICAL from 10 %, HIGH from 5 %, MEDIUM from 3 %, "
+        "ACCEPTABLE from 1 %, otherwise NEGLIGIBLE. Background time is spent after the cycle ended."
     )
     caption = f"Per cycle; {_footing(report)}."
     return Section(
@@ -256,7 +256,9 @@ def _projections(report: Report) -> Section:
             )
         )
     if not rows:
-        blocks = [Paragraph("Every toggle is on in this profile: profile the baseline to see what each could do.")]
+        blocks = [
+            Paragraph("Every toggle is on in this profile: profile the baseline to see what each toggle could gain.")
+        ]
     if report.experiments:
         blocks.append(_experiments(report))
     return Section("Projected and measured", tuple(blocks))

@@ -119,8 +119,9 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
     if len(cycles) < CYCLES_MIN:
         ran = "; ".join(f"{len(found)} with {in_words(setting)}" for setting, found in groups.items())
         raise SessionError(
-            f"{session.directory.name}: {len(cycles)} cycles with {in_words(chosen)}, a report needs {CYCLES_MIN} or"
-            f" more (recorded, after warm-up and with all kernels compiled: {ran or 'none'})"
+            f"cannot write a report on {session.directory.name}: it has {len(cycles)} cycles with {in_words(chosen)}, "
+            f"a report needs {CYCLES_MIN} or more; let the swarm run longer (usable cycles, after warm-up and with "
+            f"all kernels compiled: {ran or 'none'})"
         )
     history = CaptionHistory(np.array(times, np.int64), captions)
     steps = {record.step for record in cycles}

@@ -64,8 +64,8 @@ def _one_after_another(evidence: Evidence) -> str:
             told = dict.fromkeys(each for cycles in (before, after) for each in evidence.caption_history.told(cycles))
             few = f", one of them for {fewest} cycles only" if fewest < CYCLES_MIN else ""
             return (
-                f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. One ran after the other{few}; for a"
-                " confidence interval, run `tradetui experiment 9 --attach`."
+                f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. The two settings ran one after the "
+                f"other{few}; for a confidence interval, run `tradetui experiment 9 --attach`."
             )
     return ALL_NOT_MEASURED
 

@@ -162,7 +162,7 @@ def performance(
         elif isinstance(event, StepAdvanced):
             raise ValueError("the journal has a market event from before the account was opened")
     if replay is None:
-        raise ValueError(f"account {owner} was never opened")
+        raise ValueError(f"the venue's journal shows that account {owner} was never opened")
     return replay.result()
 
 

@@ -84,7 +84,7 @@ def _about_the_data(evidence: Evidence, profile: Profile) -> Iterator[Recommenda
     untimed = profile.table.untimed.exclusive_share
     if untimed >= UNTIMED_MAX:
         yield Recommendation(
-            "Find out what no span covers: export a profile of the leader (key e).",
+            "Find out what takes the time outside all spans: export a profile of the leader (key e).",
             f"untimed at {UNTIMED_MAX:.0%} or more",
             f"{untimed:.1%} untimed",
         )

@@ -50,7 +50,7 @@ STATE_OF: Final = {
     OrderStatus.EXPIRED: S.EXPIRED,
     OrderStatus.EXPIRED_IN_MATCH: S.EXPIRED,
 }
-NEVER_COMMITTED: Final = "prepared, and never committed in this place"
+NEVER_COMMITTED: Final = "the order was prepared, but never committed at this log index"
 """Why journals of earlier versions deny orders that were prepared before their decision; now nothing is journalled."""
 REPORTS: Final = "reports"
 """The folder of the journal's second copy."""
@@ -243,7 +243,11 @@ class _Comparison:
                 if name in self._longest.state.open_decisions:
                     open_count += 1
                 else:
-                    self._found("decision has an order", name, "the journal holds neither order nor denial")
+                    self._found(
+                        "decision has an order",
+                        name,
+                        "the journal holds neither an order nor a denial for this decision",
+                    )
                 continue
             r = order.request
             ours = (decision.instrument, decision.side, decision.quantity, decision.limit_price, decision.step)

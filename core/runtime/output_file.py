@@ -16,7 +16,7 @@ def output_file(text: str) -> Path:
     the argument, where nothing can be written there."""
     path = Path(text)
     if path.is_dir():
-        raise argparse.ArgumentTypeError(f"{path} is a folder; name a file in it")
+        raise argparse.ArgumentTypeError(f"{path} is a folder; give the path of an output file instead")
     if not path.parent.is_dir():
         raise argparse.ArgumentTypeError(f"{path}: there is no folder {path.parent}; create it first")
     if not os.access(path if path.exists() else path.parent, os.W_OK):

@@ -287,8 +287,8 @@ class Session:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError:
                 raise SessionError(
-                    f"{self.directory} has a supervisor already; `tradetui attach --session {self.directory}` shows "
-                    "its swarm, `tradetui stop` ends it"
+                    f"{self.directory} is already running under a supervisor process; `tradetui attach --session "
+                    f"{self.directory}` shows its swarm, `tradetui stop` ends it"
                 ) from None
             yield
 
@@ -313,7 +313,8 @@ class Session:
             state = self.read_swarm()
             last = f" ({state.phase})" if state is not None and state.phase.startswith("failed") else ""
             raise SessionError(
-                f"{self.directory.name} does not run{last}; `tradetui attach --session {self.directory}` starts it"
+                f"the swarm of session {self.directory.name} is not running{last}; `tradetui attach --session "
+                f"{self.directory}` starts it"
             )
 
     def add_event(self, severity: Severity, source: str, text: str) -> None:
@@ -509,7 +510,7 @@ def find_session(directory: Path | None) -> Session:
     running = running_sessions()
     if not running:
         last = max((path.parent.name for path in sessions_root().glob("*/session.toml")), default="")
-        again = f", or the last one again with `tradetui attach {last}`" if last else ""
+        again = f", or restart the last one with `tradetui attach {last}`" if last else ""
         raise SessionError(f"no swarm is running here; start one with `tradetui`{again}")
     return running[0]
 
@@ -562,6 +563,8 @@ async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
     deadline = time.monotonic() + timeout_s
     while session.running() is not None:
         if time.monotonic() > deadline:
-            raise SessionError(f"the supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s")
+            raise SessionError(
+                f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s"
+            )
         await asyncio.sleep(0.05)
     return True

@@ -96,7 +96,7 @@ class Settings(BaseSettings):
     pace: str = "max"
     """Market steps per second: `max`, or a rate such as `1/s` or `20/s`."""
     cycles: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 0
-    """Trade this many cycles, then pause; 0: no limit."""
+    """Number of cycles to trade before the swarm pauses; 0: no limit."""
     data_reading: str = ""
     """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/market-data.md."""
     lot_sizes: str = ""
@@ -109,7 +109,8 @@ class Settings(BaseSettings):
     durability: Literal["strict", "none"] = "strict"
     """`strict` syncs votes and log entries to disk before sending them; `none` does not, and results say so."""
     pattern_count: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
-    """Library size if `patterns` is empty; a million patterns of 64 steps take 1 GB per node, 2 GB at startup."""
+    """Number of patterns in the library if `patterns` is empty; a million patterns of 64 steps take 1 GB per node, 2 GB
+    at startup."""
     patterns: str = ""
     """Pattern library written by `tradetui mine`; empty: evenly spaced windows of the first 40 % of the recording."""
     strategy: str = ""
@@ -130,7 +131,8 @@ class Settings(BaseSettings):
     starting_cash: Annotated[float, Field(gt=0)] = 1_000_000.0
     """Initial cash, in the quote currency."""
     account: Literal["margin", "spot"] = "margin"
-    """A `spot` account cannot sell short. It is the default for a live market; an outside venue's own type applies."""
+    """Account type. A `spot` account cannot sell short, and is the default for a live market; an outside venue's own
+    type applies."""
     starting_holdings: str = ""
     """Initial holdings in addition to cash, with their prices: `BTCUSDT=0.5@60000,ETHUSDT=2@3000`."""
     batch_max: Annotated[int, Field(ge=1, le=256)] = 256
@@ -153,7 +155,7 @@ class Settings(BaseSettings):
     election_timeout_ms: Annotated[float, Field(ge=50, le=60_000)] = 600.0
     """A leader that is silent for this long is replaced (randomised up to twice as long)."""
     fast_path: bool = False
-    """Byzantine decisions in two message delays, with 4 or 5 nodes; limits are then checked after the vote."""
+    """Commit Byzantine decisions in two message delays, with 4 or 5 nodes; limits are then checked after the vote."""
     checkpoint_interval_entries: Annotated[int, Field(ge=0, le=1_000_000)] = 4_096
     """Log entries between checkpoints, at which nodes certify their state and truncate their logs; 0: never."""
     recording_mb_max: Annotated[int, Field(ge=0, le=1_000_000)] = 500
@@ -246,9 +248,11 @@ class Settings(BaseSettings):
             value = as_text(info.field_name, value)
         if isinstance(value, str):
             if len(value) > VALUE_CHARACTERS_MAX:
-                raise ValueError(f"is longer than {VALUE_CHARACTERS_MAX:,} characters, the limit for a setting")
+                raise ValueError(
+                    f"the value is longer than {VALUE_CHARACTERS_MAX:,} characters, the limit for a setting"
+                )
             if re.search(r"[\0\ud800-\udfff]", value):
-                raise ValueError("contains a NUL character or bytes that are not UTF-8")
+                raise ValueError("the value contains a NUL character or bytes that are not UTF-8")
         return value
 
     @field_serializer(*URL_SETTINGS)
@@ -264,13 +268,18 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _fast_path_fits(self) -> Settings:
         if self.fast_path and not fast_path_possible(self.nodes):
-            raise ValueError(f"fast_path needs 4 or 5 nodes, there are {self.nodes}: turn it off, or change nodes")
+            raise ValueError(
+                f"fast_path needs 4 or 5 nodes, there are {self.nodes}: turn fast_path off, or change nodes"
+            )
         return self
 
     @model_validator(mode="after")
     def _rules_have_lots(self) -> Settings:
         if self.lot_sizes and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(f"lot_sizes needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}")
+            raise ValueError(
+                f"lot_sizes needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the setting rules, "
+                "or remove lot_sizes"
+            )
         return self
 
     @field_validator("rules")
@@ -282,7 +291,10 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _one_market(self) -> Settings:
         if self.market and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(f"market needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}")
+            raise ValueError(
+                f"market needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the setting rules, or "
+                "remove market"
+            )
         if self.market and self.data != type(self).model_fields["data"].default:
             raise ValueError(f"market = {self.market!r} and data = {self.data!r}: set only one of them")
         return self
@@ -538,7 +550,7 @@ def parse_alert_target(text: str) -> str:
         return text
     words = shlex.split(text)
     if any(re.match(r"\d?>|<|\|\|?$|&&$|;$", word) for word in shlex.split(text, posix=False)):
-        raise ValueError("the command runs without a shell; to use one, write: sh -c 'COMMAND'")
+        raise ValueError("the alert command runs without a shell; to use one, write: sh -c 'COMMAND'")
     if "/" in "".join(words[:1]):
         words[0] = str(absolute_path(words[0]))
         return shlex.join(words)
@@ -638,7 +650,7 @@ def read_settings(path: Path, *, to_run: bool = True) -> Settings:
     text = read_text(path)
     written = _parsed(path, text)
     if text and not text.endswith("\n"):  # a truncated value can still be valid: 1 instead of 1000
-        raise ConfigError(f"{path} was cut short; start a new session")
+        raise ConfigError(f"{path} is truncated; start a new session")
     try:
         if to_run:
             return _stored(written)

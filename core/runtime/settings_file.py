@@ -27,7 +27,7 @@ _BEFORE_COMMENT = re.compile(r"""(?:"(?:[^"\\]|\\.)*+"|'[^']*+'|[^"'#])*+(?=#)""
 
 
 def with_text(settings: Settings, name: str, text: str) -> Settings:
-    """`settings` with one value as a person typed it. Raises ConfigError that names the setting and what is allowed."""
+    """Return `settings` with one value changed to the typed text. Raises ConfigError naming the allowed values."""
     if name not in Settings.model_fields:
         raise ConfigError(f"{name}: there is no such setting")
     try:
@@ -37,12 +37,12 @@ def with_text(settings: Settings, name: str, text: str) -> Settings:
 
 
 def settings_of(path: Path) -> Settings:
-    """What the file and the environment come to; the defaults where there is no file. Raises ConfigError."""
+    """Resolve the settings from the file, if it exists, and the environment. Raises ConfigError."""
     return load_settings(path if path.is_file() else None)
 
 
 def overridden(path: Path, changes: Mapping[str, object]) -> tuple[str, ...]:
-    """The environment variables that keep written `changes` from counting. Raises ConfigError."""
+    """Return the environment variables that override the written `changes`. Raises ConfigError."""
     resolved = settings_of(path)
     return tuple(
         f"{ENVIRONMENT_PREFIX}{name.upper()}" for name, value in changes.items() if getattr(resolved, name) != value
@@ -95,9 +95,9 @@ def _check(path: Path, before: str, after: str, changes: Mapping[str, object]) -
         old: dict[str, Any] = bounded.parse_toml(before, "it")
         new = bounded.parse_toml(after, "it")
     except (tomllib.TOMLDecodeError, bounded.LimitError) as error:
-        raise ConfigError(f"config file {path} cannot be edited here: {error}; edit it by hand") from None
+        raise ConfigError(f"config file {path} cannot be edited by tradetui: {error}; edit it by hand") from None
     want = old | {
         name: value if isinstance(value, bool | int | float) else str(value) for name, value in changes.items()
     }
     if new != want:
-        raise ConfigError(f"config file {path} is written in a way that cannot be edited here; edit it by hand")
+        raise ConfigError(f"config file {path} is written in a way that tradetui cannot edit; edit it by hand")

@@ -55,7 +55,9 @@ class StrategySource:
             return hashlib.sha256(self.file.read_bytes()).digest()
         spec = importlib.util.find_spec(self.module.partition(".")[0])
         if spec is None or spec.origin is None:
-            raise FileNotFoundError(f"there is no module {self.module}")
+            raise FileNotFoundError(
+                f"there is no module {self.module}; install it, or give the path of a strategy file"
+            )
         origin = Path(spec.origin)
         files = sorted(origin.parent.rglob("*.py")) if spec.submodule_search_locations else [origin]
         whole = hashlib.sha256()
@@ -69,7 +71,7 @@ def absolute_path(text: str) -> Path:
     try:
         return Path(text).expanduser().resolve()
     except (RuntimeError, OSError) as error:
-        raise ValueError(f"the path cannot be resolved: {error}") from None
+        raise ValueError(f"the strategy's path cannot be resolved: {error}") from None
 
 
 def strategy_sources(text: str) -> tuple[StrategySource, ...]:

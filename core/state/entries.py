@@ -221,7 +221,7 @@ def payload_kind(payload: bytes) -> PayloadKind:
     try:
         return PayloadKind(payload[0])
     except (ValueError, IndexError):
-        raise PayloadError(f"unknown payload kind {payload[:1]!r}") from None
+        raise PayloadError(f"the log entry has an unknown payload kind {payload[:1]!r}") from None
 
 
 @functools.lru_cache(maxsize=DECODED_KEPT)
@@ -252,7 +252,7 @@ def decode(payload: bytes) -> Payload:
         # Any member's bytes come here, from the log of every node alike: whatever breaks in reading them, they are
         # malformed, and no reason for a node to end.
         raise PayloadError(f"malformed {kind.name.lower()} payload: {error}") from error
-    raise PayloadError("unsigned toggle change from an older build")
+    raise PayloadError("the log entry holds an unsigned toggle change from an older build")
 
 
 def _decode_decisions(payload: bytes) -> DecisionBatch:
@@ -263,8 +263,8 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
     limit_vetoes = _slice(payload, offset, vetoes_size)
     if limit_vetoes and len(limit_vetoes) != proposals.size:
         raise PayloadError(
-            f"the payload has {len(limit_vetoes)} limit vetoes for {proposals.size} proposals; expected"
-            " one per proposal"
+            f"the log entry's payload has {len(limit_vetoes)} limit vetoes for {proposals.size} proposals; expected "
+            "one per proposal"
         )
     offset += vetoes_size
     opinions = []
@@ -276,7 +276,7 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
         opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
         offset += _SIGNATURE_BYTES
     if offset != len(payload):
-        raise PayloadError(f"the payload has {len(payload) - offset} bytes too many")
+        raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes)
 
 

@@ -357,7 +357,10 @@ class Portfolio:
         self._lots = [deque(_Lot(o, s, q, int(v), int(f)) for o, s, q, v, f in lots) for lots in state["lots"]]
         open_quantity = [sum(lot.quantity for lot in lots) for lots in self._lots]
         if open_quantity != np.abs(self.positions).tolist():
-            raise ValueError(f"open lots {open_quantity} do not add up to positions {self.positions.tolist()}")
+            raise ValueError(
+                f"the portfolio is inconsistent: open lots {open_quantity} do not add up to positions "
+                f"{self.positions.tolist()}"
+            )
         self._open_value = [sum(lot.value for lot in lots) for lots in self._lots]
         self._open_fees = [sum(lot.fee for lot in lots) for lots in self._lots]
         self._seen = [set(ids) for ids in state["seen"]]

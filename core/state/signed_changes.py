@@ -87,7 +87,7 @@ def decode_toggles(data: bytes) -> ToggleChange:
     try:
         toggles, switch, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if type(signed_ns) is not int or type(signer) is not int:
-            raise TypeError("timestamp and signer must be integers")
+            raise TypeError("invalid change of the toggles: timestamp and signer must be integers")
         order = None if switch is None else switch_of(switch)
         change = ToggleChange(from_dict(toggles), order, signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, AttributeError, msgpack.UnpackException) as error:
@@ -96,8 +96,8 @@ def decode_toggles(data: bytes) -> ToggleChange:
         raise ValueError("a change of the toggles is not canonically encoded")
     if order is not None and order.mode is not MODE_OF[change.toggles.consensus]:
         raise ValueError(
-            f"the toggles select consensus mode {change.toggles.consensus}, but the signed switch order"
-            f" selects {order.mode.name}"
+            f"the toggles select consensus mode {change.toggles.consensus}, but the signed request to switch modes "
+            f"selects {order.mode.name}"
         )
     return change
 
@@ -110,7 +110,7 @@ def switch_of(fields: tuple[int, int, bytes]) -> SwitchOrder:
     """The inverse of `switch_fields`. Raises ValueError or TypeError for other values."""
     mode, author, signature = fields
     if type(author) is not int or type(signature) is not bytes or len(signature) != SIGNATURE_BYTES:
-        raise TypeError("invalid switch order: expected a mode, an author and a signature")
+        raise TypeError("invalid switch order: expected a consensus mode, an author and a signature")
     return SwitchOrder(Mode(mode), author, signature)
 
 
@@ -161,7 +161,7 @@ def decode_limits(data: bytes) -> LimitsChange:
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(type(value) is int for value in (*values, signed_ns, signer)):
-            raise TypeError("a limit, the timestamp or the signer is not an integer")
+            raise TypeError("invalid change of the limits: a limit, the timestamp or the signer is not an integer")
         change = LimitsChange(Limits(*values), signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise ValueError(f"invalid change of the limits ({len(data)} bytes): {error}") from error
@@ -222,10 +222,11 @@ def decode_parameters(data: bytes) -> ParametersChange:
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(is_parameter(name) and type(value) is float and isfinite(value) for name, value in values):
-            raise TypeError("invalid parameter name or value")
+            raise TypeError("a change of strategy parameters has an invalid parameter name or value")
         if (type(signed_ns), type(signer)) != (int, int) or not 0 < len(values) <= PARAMETERS_MAX:
             raise TypeError(
-                f"timestamp and signer must be integers, and there must be 1 to {PARAMETERS_MAX} parameter values"
+                "invalid change of parameters: timestamp and signer must be integers, and there must be 1 to "
+                f"{PARAMETERS_MAX} parameter values"
             )
         change = ParametersChange(values, signed_ns, signer, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
@@ -299,7 +300,9 @@ def decode_trading(data: bytes) -> TradingChange:
     try:
         state, pressed_ns, signer, reason = msgpack.unpackb(data[:-SIGNATURE_BYTES])
         if (type(pressed_ns), type(signer), type(reason)) != (int, int, str):
-            raise TypeError("timestamp and signer must be integers, and the reason a string")
+            raise TypeError(
+                "invalid change of the trading state: timestamp and signer must be integers, and the reason a string"
+            )
         change = TradingChange(TradingState(state), pressed_ns, signer, reason, data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise ValueError(f"invalid change of the trading state ({len(data)} bytes): {error}") from error

@@ -103,7 +103,10 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     try:
         values: dict[str, Any] = msgpack.unpackb(data, use_list=False)
         if values["format"] != FORMAT:
-            raise ValueError(f"format {values['format']} is from another build, expected {FORMAT}; start a new session")
+            raise ValueError(
+                f"the snapshot's format {values['format']} is from another build, expected {FORMAT}; start a new "
+                "session"
+            )
         rules = values.get("rules", FIRST_RULES)
         check_known(rules)
         if values.get("units", state.units) != state.units:
@@ -139,7 +142,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         decisions = [_decision(fields, entries) for fields in values["open"]]
         counters = [values[name] for name in ("index", "last_report", "decisions_committed", "decisions_denied")]
         if not all(type(count) is int and count >= 0 for count in counters) or len(values["chain"]) != 32:
-            raise ValueError("the snapshot has counters or hash chain out of range")
+            raise ValueError("the snapshot is damaged: its counters or hash chain are out of range")
     except UnknownRulesError:
         raise
     except (ValueError, KeyError, TypeError, IndexError, AttributeError, msgpack.UnpackException) as error:
@@ -184,7 +187,7 @@ def adopt_proofs(state: SwarmState, data: bytes) -> int:
     try:
         message = decode(data)
     except WireError as error:
-        raise ValueError(f"invalid proofs ({len(data)} bytes): {error}") from error
+        raise ValueError(f"cannot decode the proofs of committed entries ({len(data)} bytes): {error}") from error
     if not isinstance(message, CommittedEntries):
         raise ValueError(f"expected committed entries, but a {type(message).__name__} message holds no proofs")  # noqa: TRY004 - malformed data, not a wrong call
     missing = {d.committed.entry.index for d in state.open_decisions.values() if not is_proven(d.committed)}

@@ -49,11 +49,16 @@ class DecisionConfig:
     def __post_init__(self) -> None:
         """Raises ValueError for weights that are negative or all zero, or another field out of range."""
         if min(self.base_weights) < 0 or sum(self.base_weights) <= 0:
-            raise ValueError(f"base_weights {self.base_weights}: none may be negative, and one must be positive")
+            raise ValueError(
+                f"invalid agent weights base_weights = {self.base_weights}: none may be negative, and at least one "
+                "must be positive"
+            )
         if self.full_signal <= 0 or self.gross_max <= 0 or not 0 <= self.rebalance_fraction <= 1:
-            raise ValueError(f"{self}: full_signal and gross_max must be positive, rebalance_fraction 0 to 1")
+            raise ValueError(
+                f"invalid {self}: full_signal and gross_max must be positive, and rebalance_fraction must be 0 to 1"
+            )
         if self.limit_offset_bps < 0 or self.closing_offset_bps < 0 or self.limit_offset_ticks_min < 0:
-            raise ValueError(f"{self}: offsets must not be negative")
+            raise ValueError(f"invalid {self}: the price offsets must not be negative")
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
     feed or exceeds a limit, and OSError if the child cannot run.
     """
     if not document.strip():
-        raise ValueError("the document is empty")
+        raise ValueError("the news feed's document is empty")
     child = subprocess.run(
         module_command("core.strategy.feed_parser", clean(content_type), str(CPU_MAX_S)),
         input=document,
@@ -54,7 +54,7 @@ def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
         check=False,
     )
     if child.returncode == -signal.SIGXCPU:
-        raise ValueError(f"parsing takes more than {CPU_MAX_S} s of CPU time")
+        raise ValueError(f"parsing the news feed takes more than {CPU_MAX_S} s of CPU time")
     if child.returncode:
         raise OSError(f"the feed parser ended with code {child.returncode}")
     entries, reason = json.loads(child.stdout)
@@ -123,11 +123,11 @@ def unpacked(data: bytes, encoding: str = "") -> bytes:
         try:
             data = unpacker.decompress(data, DOCUMENT_BYTES_MAX + 1)
         except zlib.error as error:
-            raise ValueError(f"the compressed data is damaged: {error}") from None
+            raise ValueError(f"the news feed's compressed data is damaged: {error}") from None
         if not unpacker.eof and len(data) <= DOCUMENT_BYTES_MAX:
-            raise ValueError("the compressed data is truncated")
+            raise ValueError("the news feed's compressed data is truncated")
     if len(data) > DOCUMENT_BYTES_MAX:
-        raise ValueError(f"larger than {DOCUMENT_BYTES_MAX >> 20} MiB")
+        raise ValueError(f"the news feed is larger than {DOCUMENT_BYTES_MAX >> 20} MiB")
     return data
 
 

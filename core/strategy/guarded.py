@@ -338,7 +338,7 @@ class GuardedStrategy:
         if self._thread.is_busy:
             line = self._thread.line(self._source)
             self._thread.interrupt()  # perhaps it caught the last one
-            raise StrategyError(sentence(self._source, line, "is still computing an earlier step"))
+            raise StrategyError(sentence(self._source, line, "the strategy is still computing an earlier step"))
         if not self._thread.is_alive():
             self._thread.start()
         loop = asyncio.get_running_loop()
@@ -401,7 +401,9 @@ class GuardedStrategy:
         self._fault = fault
         if tell and fault not in self._told and len(self._told) < LINES_TOLD:
             self._told.add(fault)
-            self._event(Severity.ERROR, f"{fault}; it gives no signals at such steps, and positions are unchanged")
+            self._event(
+                Severity.ERROR, f"{fault}; the strategy gives no signals at such steps, and positions are unchanged"
+            )
 
     def _pass_on_prints(self, *, tell: bool) -> None:
         text = self._thread.printed.getvalue()

@@ -46,7 +46,9 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
     Raises ValueError on a price that is not positive and finite, or a history shorter than 2 steps.
     """
     if history.ndim != 2 or history.shape[1] < 2:
-        raise ValueError(f"history {history.shape}: must be [instruments, steps] with 2 steps or more")
+        raise ValueError(
+            f"the price history has shape {history.shape}: must be [instruments, steps] with 2 steps or more"
+        )
     if indicators is None:
         indicators = indicator_table(history)
     close = history[:, -1].copy()

@@ -78,7 +78,7 @@ def _class_in(module: types.ModuleType, source: StrategySource) -> type[Strategy
     own = [each for each in classes if each.__module__ == module.__name__]
     if len(own) != 1:
         names = ", ".join(each.__name__ for each in own)
-        many = f"has several strategies: add one of {names} as {source.name}:CLASS"
+        many = f"has several strategies: choose one of {names} by writing {source.name}:CLASS"
         raise StrategyError(f"{source.name} {many if own else 'has no class that inherits from tradetui.Strategy'}")
     return own[0]
 
@@ -127,7 +127,10 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
         if prefix:
             weight = f"{prefix}{WEIGHT.name}"
             if weight in own:
-                raise ConfigError(f"--strategy: {weight} is the strategy's share of the capital: rename its parameter")
+                raise ConfigError(
+                    f"--strategy: the parameter name {weight} is reserved for the strategy's share of the capital: "
+                    "rename its parameter"
+                )
             own = {weight: WEIGHT} | own
         known |= own
         switches += len(described(strategy, Switch))
@@ -137,11 +140,13 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
                 raise ConfigError(f"--strategy: {source.name}: {name} must be a tuple, such as ({value!r},)")
         if unknown := set(strategy.needs) - set(NEEDS):
             raise ConfigError(
-                f"--strategy: {source.name} needs {', '.join(unknown)}; allowed values: {', '.join(NEEDS)}"
+                f"--strategy: {source.name} lists unknown inputs in its `needs` attribute: {', '.join(unknown)}; "
+                f"allowed values: {', '.join(NEEDS)}"
             )
     if switches > len(SWITCH_OF_KEY):
         raise ConfigError(
-            f"--strategy: {switches} switches in all; there are keys for {len(SWITCH_OF_KEY)} switches only"
+            f"--strategy: the strategies declare {switches} switches in all, but there are keys for "
+            f"{len(SWITCH_OF_KEY)} switches only; remove some"
         )
     if agents > AGENTS_MAX:
         raise ConfigError(f"--strategy: the strategies declare {agents} agents in all; the limit is {AGENTS_MAX}")

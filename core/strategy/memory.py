@@ -38,7 +38,8 @@ class BankConfig:
         """Raises ValueError for a size or scale that is not positive."""
         if self.capacity < _CAPACITY_MIN or self.observed_steps < 1 or self.typical_profit_bps <= 0:
             raise ValueError(
-                f"{self}: capacity must be at least {_CAPACITY_MIN}, observed_steps and typical_profit_bps positive"
+                f"invalid {self}: capacity must be at least {_CAPACITY_MIN}, and observed_steps and "
+                "typical_profit_bps must be positive"
             )
 
 
@@ -117,7 +118,7 @@ class ReasoningBank:
         Raises ValueError for k beyond 64 or below 1.
         """
         if not 1 <= k <= 64:
-            raise ValueError(f"vector_search: k = {k}; must be 1 to 64")
+            raise ValueError(f"vector_search: the number of neighbours is k = {k}; must be 1 to 64")
         queries, found = np.asarray(situations, np.float32), min(k, self._count)
         if found == k:
             return self._situations.most_similar(queries, self._count, k)

@@ -67,7 +67,7 @@ class LessonFile:
             self._connection.execute("PRAGMA busy_timeout=0")
         except (sqlite3.Error, OSError) as error:
             raise MemoryFileError(
-                f"memory {path}: {error}; move the file away to start with an empty memory"
+                f"cannot open the trade memory {path}: {error}; move the file away to start with an empty memory"
             ) from error
         self._thread = threading.Thread(target=self._checkpoint_forever, name="memory checkpoint", daemon=True)
         self._thread.start()
@@ -79,7 +79,9 @@ class LessonFile:
         if found is None:
             self._connection.execute("INSERT INTO shape VALUES (?)", (wanted,))
         elif found[0] != wanted:
-            raise sqlite3.DatabaseError(f"the file holds lessons of shape {found[0]}, but this version needs {wanted}")
+            raise sqlite3.DatabaseError(
+                f"the file holds trade records of shape {found[0]}, but this version needs {wanted}"
+            )
         self._connection.execute(_CREATE)
         # A smaller capacity than last time keeps the youngest that fit.
         self._connection.execute(
@@ -110,7 +112,8 @@ class LessonFile:
                 with contextlib.suppress(sqlite3.Error):
                     self._connection.execute("ROLLBACK")
             raise MemoryFileError(
-                f"memory {self._path} cannot be written: {error}; free disk space, or stop the process that locks it"
+                f"the trade memory {self._path} cannot be written: {error}; free disk space, or stop the process that "
+                "locks it"
             ) from error
         self._commits += 1
         if self._commits % CHECKPOINT_EVERY_COMMITS == 0:
@@ -128,7 +131,7 @@ class LessonFile:
                     with_own.execute("PRAGMA wal_checkpoint(PASSIVE)")
                     self.problem = ""
                 except sqlite3.Error as error:
-                    self.problem = f"memory {self._path}: checkpoint failed: {error}"
+                    self.problem = f"the trade memory {self._path}: checkpoint failed: {error}"
         finally:
             with_own.close()
 

@@ -138,7 +138,10 @@ def remove_work(settings: MiningSettings, work: Path) -> None:
 def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
     least = min(settings.window, settings.patterns, settings.horizon, settings.stride, settings.iterations)
     if least < 1 or settings.window < 2 or not 0.0 < settings.band_fraction <= 1.0:
-        raise ValueError("window must be 2 or more; k, horizon, stride and iterations 1 or more; band within (0, 1]")
+        raise ValueError(
+            "invalid mining settings: window must be 2 or more; k, horizon, stride and iterations must be 1 or "
+            "more; band must be within (0, 1]"
+        )
     found = partitions_of(settings.source, settings.reading)
     instruments, rows = found.closes.shape
     split = int(rows * IN_SAMPLE)

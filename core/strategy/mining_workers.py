@@ -162,7 +162,7 @@ class LocalProcesses:
                 self._pool.shutdown(wait=False, cancel_futures=True)
                 if self._losses > LOSSES_MAX:
                     raise WorkersError(
-                        f"workers died {self._losses} times; memory may have run out: try fewer --processes"
+                        f"mining workers died {self._losses} times; memory may have run out: try fewer --processes"
                     ) from error
                 self._pool = self._start()
 

@@ -143,7 +143,8 @@ class RssHeadlines:
             raise ValueError(f"news address {mask_url(address)!r}: must be http://, https:// or the path of a file")
         if min(interval_s, timeout_s, age_max_s) <= 0:
             raise ValueError(
-                f"news: interval {interval_s} s, timeout {timeout_s} s and age {age_max_s} s must be positive"
+                f"news: the polling interval {interval_s} s, timeout {timeout_s} s and maximum headline age "
+                f"{age_max_s} s must be positive"
             )
         self._shown = mask_url(address)
         self.caption = f"headlines from {self._shown}"
@@ -273,7 +274,7 @@ async def _download(address: str, timeout_s: float, more: Mapping[str, str]) -> 
                 data += part
             return bytes(data), response.headers
     except TimeoutError:
-        raise TimeoutError(f"the download was not finished within {timeout_s:g} s") from None
+        raise TimeoutError(f"the news feed's download was not finished within {timeout_s:g} s") from None
     except aiohttp.TooManyRedirects:
         raise OSError("too many redirects") from None
     except aiohttp.InvalidURL:
@@ -307,8 +308,8 @@ class SentimentAggregator:
         """Raises ValueError for a half-life or prior weight that is not positive, or a negative market weight."""
         if half_life_steps <= 0 or prior_weight <= 0 or market_weight < 0:
             raise ValueError(
-                f"sentiment: half_life_steps {half_life_steps} and prior_weight {prior_weight} must be positive,"
-                f" market_weight {market_weight} not negative"
+                f"sentiment: half_life_steps {half_life_steps} and prior_weight {prior_weight} must be positive, and "
+                f"market_weight {market_weight} must not be negative"
             )
         self._row = {symbol: row for row, symbol in enumerate(instruments)}
         self._decay = 0.5 ** (1.0 / half_life_steps)

@@ -39,7 +39,7 @@ class _ShortReads(io.FileIO):
 
     def read(self, size: int | None = -1, /) -> bytes:
         if size is not None and size > MIB:
-            raise zipfile.BadZipFile("the zip archive's directory is too large")
+            raise zipfile.BadZipFile("the zip archive's directory is too large for a pattern library")
         return super().read(size)
 
 

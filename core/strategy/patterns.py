@@ -24,9 +24,9 @@ PRUNED_FROM: Final = 10
 """Patterns for each neighbour asked for, from which on the pruned search is the faster one: in windows of 8 to 128
 steps it then took 0.3 to 1.0 of the batch's time, with fewer patterns up to 1.2."""
 
-UNDATED: Final = "patterns of unknown dates, perhaps of the time traded"
+UNDATED: Final = "patterns of unknown dates: possible look-ahead bias"
 
-HINDSIGHT: Final = "patterns of the time traded or later"
+HINDSIGHT: Final = "patterns from the traded period or later: look-ahead bias"
 
 _SEED: Final = 64
 
@@ -67,7 +67,9 @@ def build_library(
     from kernels.dtw import z_normalise
 
     if min(count, length, horizon) < 1:
-        raise ValueError(f"count {count}, length {length} and horizon {horizon} must be at least 1")
+        raise ValueError(
+            f"the pattern library's count {count}, length {length} and horizon {horizon} must be at least 1"
+        )
     rows = data.layout.library_rows
     if rows < length + horizon:
         raise ValueError(
@@ -100,8 +102,9 @@ def mined_library(path: Path, length: int) -> PatternLibrary:
     patterns, horizon = arrays["patterns"], int(arrays["horizon"].item())
     if patterns.shape[1] != length or horizon != 1:
         raise ValueError(
-            f"{path} has patterns of {patterns.shape[1]} steps and returns after {horizon}; trading needs"
-            f" {length} (window_steps) and 1: mine with --window {length} --horizon 1, or set window_steps"
+            f"{path} has patterns of {patterns.shape[1]} steps with a return horizon of {horizon}; trading needs "
+            f"{length} steps (window_steps) and a horizon of 1: mine with --window {length} --horizon 1, or set "
+            "window_steps"
         )
     for array in arrays.values():
         array.setflags(write=False)

@@ -144,7 +144,7 @@ class Trader:
         from kernels.gpu import available, library_distances_gpu
 
         if not available():
-            self._event(Severity.WARNING, "gpu is set and there is no CUDA device: running on the processor")
+            self._event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
             return False
         library_distances_gpu(self._patterns[:1], self._patterns[:1], self._settings.band_steps)
         self._captions += (GPU_CAPTION,)
@@ -239,8 +239,8 @@ class Trader:
             if self._step.first_of_lap and step:
                 self._event(
                     Severity.INFO,
-                    f"lap {self._step.lap + 1} begins at step {step}; the recording restarts, and no price is"
-                    " carried across",
+                    f"lap {self._step.lap + 1} begins at step {step}: the recorded market data restarts from its "
+                    "beginning, and the jump in prices is not counted as a price move",
                 )
         return self._step
 

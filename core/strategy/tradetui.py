@@ -131,7 +131,7 @@ class Market:
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
         if self.closes.ndim != 2:
-            raise ValueError(f"closes {self.closes.shape}: must be [instruments, steps]")
+            raise ValueError(f"closes has shape {self.closes.shape}: must be [instruments, steps]")
         n = len(self.closes)
         self.symbols: tuple[str, ...] = tuple(symbols) or tuple(f"S{i}" for i in range(n))
         """Names of the instruments, in row order."""
@@ -203,7 +203,7 @@ class Market:
         Raises LookupError if `needs` does not contain `"book"`, or if there is no book for the instrument.
         """
         if self._make_book is None:
-            raise LookupError('order books are for strategies with needs = ("book",)')
+            raise LookupError('to read order books, the strategy class must set needs = ("book",)')
         return Book._make(map(_locked, self._make_book(instrument)))
 
     @property

@@ -102,7 +102,7 @@ def venue_credentials(settings: Settings, session: Session, environment: Mapping
     key, secret = environment.get(KEY_VARIABLE), environment.get(SECRET_VARIABLE)
     if not key or not secret:
         raise CredentialsError(
-            f"no keys: set {KEY_VARIABLE} and {SECRET_VARIABLE}, or venue_keys to a file of mode 600"
+            f"no API keys for the venue: set {KEY_VARIABLE} and {SECRET_VARIABLE}, or venue_keys to a file of mode 600"
         )
     return Credentials(key, secret, environment.get(PASSPHRASE_VARIABLE, ""))
 
@@ -121,8 +121,8 @@ def why_kept_here(settings: Settings) -> str:
     if settings.market:
         return _why_another_exchange(settings, address)
     return (
-        f"orders priced from recorded data do not leave this machine, except to an exchange's sandbox, which "
-        f"{mask_url(address.text)} is not"
+        "orders priced from recorded data do not leave this machine, except to an exchange's sandbox, and "
+        f"{mask_url(address.text)} is not a sandbox"
     )
 
 
@@ -167,7 +167,8 @@ def give_leave(session: Session, settings: Settings, live: bool) -> None:
         return
     if not live:
         raise SessionError(
-            f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started"
+            f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started without "
+            "--live and a typed confirmation"
         )
     session.live_file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     descriptor = os.open(session.live_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

@@ -163,7 +163,9 @@ def clock_trouble(view: ExchangeView) -> str:
     """Why orders would be refused for their time; empty where they would not."""
     if abs(view.clock_skew_ms) <= SKEW_MS_MAX:
         return ""
-    return f"its clock is {view.clock_skew_ms:.0f} ms from ours; synchronise this machine's clock"
+    return (
+        f"the venue's clock is {view.clock_skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
+    )
 
 
 def settings_from(view: ExchangeView, settings: Settings) -> Settings:
@@ -178,7 +180,10 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
             held.append(f"{rules.symbol}={amount.normalize():f}@{price.normalize():f}")
     cash = view.holding(quote)
     if not cash and not held:
-        raise ConfigError(f"the account holds no {quote}, and nothing else that is traded in this market data")
+        raise ConfigError(
+            f"the account holds no {quote} and none of the traded instruments, so it cannot trade; fund the account "
+            "first"
+        )
     worth = cash + sum(view.holding(rules.base) * price for rules, price in priced)
     steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)

@@ -62,7 +62,10 @@ async def away(swarm: RunningSwarm, node: int, lose_disk: bool) -> None:
     want(swarm.session, wanted)
 
     def is_back() -> bool:
-        restored = any(f"node {node}: restored from the snapshot at entry" in event for event in swarm.events())
+        restored = any(
+            f"node {node}: this node's state was restored from the snapshot at entry" in event
+            for event in swarm.events()
+        )
         return restored and is_up_to_date(swarm, node)
 
     await until(is_back, 60, f"node {node} goes on from a snapshot ({swarm.events()[-8:]})")
@@ -100,7 +103,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
                     await swarm.client.set_toggles(byzantine)
                     await until(lambda: swarm.client.cycles[-1].toggles == byzantine, 60, "a cycle in the other mode")
                 assert await add_node(swarm.session, console) == new
-                await swarm.told(f"node {new}: restored from the snapshot")
+                await swarm.told(f"node {new}: this node's state was restored from the snapshot")
                 await until(lambda node=new: votes(swarm, node), 60, "it votes")
                 await remove_node(swarm.session, old, console)
                 await swarm.cycles(10)

@@ -68,6 +68,6 @@ def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
                 trace = await client.trace()
             assert trace.cycles[-1].leader == swarm.snapshot().leader
             assert all(cycle.start_ns <= a <= b for cycle in trace.cycles for _, a, b in cycle.intervals if b)
-            await swarm.told("fault on purpose: is cut off")
+            await swarm.told("injected fault: is cut off")
 
     asyncio.run(sitting())

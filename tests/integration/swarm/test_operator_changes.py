@@ -48,12 +48,14 @@ async def runs_under(swarm: RunningSwarm, toggles: Toggles) -> None:
 
 async def narrowed(swarm: RunningSwarm, order_notional_max: float) -> None:
     """Set it, and wait until every node and the gateway obey."""
-    heard = sum("applied the limits" in text for text in swarm.events())
+    heard = sum("applied the trading limits" in text for text in swarm.events())
     said = Console(file=io.StringIO(), width=200)
     await set_limits(swarm.session, {"order_notional_max": order_notional_max}, said)
     assert f"order_notional_max {order_notional_max:,.10g}" in said.file.getvalue()  # type: ignore[attr-defined]
     await until(
-        lambda: sum("applied the limits" in text for text in swarm.events()) > heard, 30, "the gateway obeys new limits"
+        lambda: sum("applied the trading limits" in text for text in swarm.events()) > heard,
+        30,
+        "the gateway obeys new limits",
     )
     shown = swarm.snapshot
     await until(lambda: shown().limits["order_notional_max"] == order_notional_max, 60, "the monitor shows it")

@@ -207,7 +207,7 @@ def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
         monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
         code, out, err = said(capsys, monkeypatch, *words)
         assert (code, out) == (2, "")
-        assert f"{name} does not run" in err
+        assert f"{name} is not running" in err
     with pytest.raises(SessionError, match=f"there is no session 20261218-231801-12; did you mean {name}"):
         named_session(Path("20261218-231801-12"))
     assert newest_session(None, ResultsConsole()) == newer

@@ -73,7 +73,7 @@ def test_whoever_only_looks_on_does_not_start_a_stopped_swarm(
     served: list[Session] = []
     monkeypatch.setattr(tui.cli.serve, "serve", lambda session, *_, **__: served.append(session))
     for words in (("attach", "--read-only"), ("serve",)):
-        with pytest.raises(SessionError, match=r"^one does not run; `tradetui attach --session"):
+        with pytest.raises(SessionError, match=r"^the swarm of session one is not running; `tradetui attach --session"):
             shown.command(*words, "--session", session.directory)
     assert (shown.started, shown.monitor, served) == ([], {}, [])
     shown.command("attach", "--session", session.directory)

@@ -102,7 +102,7 @@ def test_a_wish_for_a_device_that_is_not_there_is_answered_and_the_processor_com
     settings = Settings(gpu=True, pattern_count=6)
     trader = Trader(settings, load_market("us-stocks"), None, tmp_path, lambda severity, text: said.append(text))  # type: ignore[arg-type]
     trader.close()
-    assert said == ["gpu is set and there is no CUDA device: running on the processor"]
+    assert said == ["the setting gpu is on, but there is no CUDA device: running on the CPU"]
     assert GPU_CAPTION not in trader.captions
     console = Console(file=io.StringIO(), width=120)
     show_risk("us-stocks", 0.99, 2, None, console, gpu=True)

@@ -205,7 +205,7 @@ class BinanceClient:
 
     def _signed(self, params: dict[str, Any], timestamp_ms: int) -> dict[str, Any]:
         if self._credentials is None:
-            raise ConnectorError("no credentials yet: the venue was never reached")
+            raise ConnectorError("cannot sign the request: no credentials yet, because the venue was never reached")
         params["apiKey"] = self._credentials.api_key
         params["timestamp"] = timestamp_ms
         params["recvWindow"] = self._settings.recv_window_ms

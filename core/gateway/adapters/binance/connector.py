@@ -126,7 +126,9 @@ class BinanceConnector:
         """See `ClientOwner.greet`: the venue's clock must be ours, and it must trade our instruments."""
         skew_ms = self.clock_skew_ms
         if abs(skew_ms) - self._client.clock_error_ms > SKEW_MS_MAX:
-            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; synchronise this machine's clock")
+            raise ConnectorError(
+                f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
+            )
         await self._check_market(wire)
         await self._client.ask("userDataStream.subscribe.signature", {}, wire)
 
@@ -179,7 +181,10 @@ class BinanceConnector:
         tick, lot, name = rules.price.step, rules.quantity.step, rules.symbol
         ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
         if self.replays and (DecimalScale(tick).step, DecimalScale(lot).step) != ours:
-            raise ConnectorError(f"venue's {name} has tick {tick} and lot {lot}; ours are {ours[0]} and {ours[1]}")
+            raise ConnectorError(
+                f"the venue's {name} has tick size {tick} and lot size {lot}, but this session uses {ours[0]} and "
+                f"{ours[1]}; start a new session for this venue"
+            )
         if trouble := rules.other_lots(ours[1]):
             raise ConnectorError(trouble)
 

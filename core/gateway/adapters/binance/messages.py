@@ -30,7 +30,7 @@ _STATES: Final = {
 }
 _REASONS: Final = {
     "EXPIRED": "not filled at once",
-    "EXPIRED_IN_MATCH": "would have traded with an own order",
+    "EXPIRED_IN_MATCH": "would have traded with another order of this account",
     "CANCELED": "cancelled",
 }
 _MS: Final = 1_000_000

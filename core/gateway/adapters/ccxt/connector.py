@@ -108,7 +108,9 @@ class CcxtConnector:
             self._stop_watching()
             await exchange.close()
             if isinstance(error, TimeoutError):
-                raise ConnectorError(f"{self._venue.exchange} does not answer") from None
+                raise ConnectorError(
+                    f"the exchange {self._venue.exchange} does not answer; check the network connection"
+                ) from None
             if isinstance(error, errors.BaseError):
                 raise ConnectorError(f"{self._venue.exchange}: {said(error)}") from None
             if isinstance(error, ConnectorError | OSError) or not isinstance(error, Exception):
@@ -128,7 +130,9 @@ class CcxtConnector:
         after = time.time_ns() / 1e6
         skew_ms = theirs - (before + after) / 2
         if abs(skew_ms) - (after - before) / 2 > SKEW_MS_MAX:
-            raise ConnectorError(f"venue's clock is {skew_ms:.0f} ms from ours; synchronise this machine's clock")
+            raise ConnectorError(
+                f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
+            )
 
     async def _set_markets(self, exchange: Any) -> None:
         """Give the exchange our markets alone. They are read again only once they are old."""
@@ -145,7 +149,7 @@ class CcxtConnector:
         for each, tick, lot, order_lots in zip(rules, scale.ticks, scale.lots, scale.order_lots, strict=True):
             theirs, ours = (each.price.step, each.quantity.step), (tick.step, lot.step * order_lots)
             if not all(theirs) or (self.replays and theirs != ours):
-                steps = "tick {} and lot {}; ours are {} and {}".format(*theirs, *ours)
+                steps = "tick size {} and lot size {}, but this session uses {} and {}".format(*theirs, *ours)
                 raise ConnectorError(f"venue's {each.symbol} has {steps}")
             if trouble := each.other_lots(ours[1]):
                 raise ConnectorError(trouble)

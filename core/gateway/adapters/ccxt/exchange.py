@@ -51,7 +51,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     library = ccxt_pro()
     kind = getattr(library, venue.exchange, None)
     if kind is None:
-        raise ConnectorError(f"ccxt has no exchange named {venue.exchange!r}")
+        raise ConnectorError(f"ccxt has no exchange named {venue.exchange!r}; check venue_address")
     try:
         ways = ways_of(venue.exchange, sandbox=venue.sandbox and venue.local is None)
         keys = credentials()
@@ -73,7 +73,10 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     exchange = bounded_exchange(kind, config)
     exchange.number = str
     if not exchange.has.get("watchOrders"):
-        raise ConnectorError(f"{venue.exchange} has no order stream in ccxt; the gateway needs one")
+        raise ConnectorError(
+            f"ccxt cannot stream order updates from {venue.exchange}, and the gateway needs an order stream; choose "
+            "another exchange"
+        )
     if local is not None:
         rest, stream = local
         for name in ("public", "private"):
@@ -167,7 +170,9 @@ class CcxtRequests:
     ) -> None:
         """Run `work`; `answered` gets what it returns. Only orders can be recalled. Raises ConnectorError."""
         if len(self._pending) >= PENDING_MAX:
-            raise ConnectorError(f"{PENDING_MAX} requests wait for the venue; it does not keep up")
+            raise ConnectorError(
+                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+            )
         request = _Request(answered, is_order)
         self._pending[asyncio.create_task(self._run(request, work))] = request
 

@@ -125,7 +125,7 @@ def ways_of(exchange: str, sandbox: bool = False) -> Ways:
     """Raises ValueError that says why an exchange, or its `sandbox`, is not supported, and which are."""
     if exchange not in WAYS:
         why = _REFUSED.get(exchange, "its handling of client order ids has not been verified")
-        raise ValueError(f"{exchange} is not supported by ccxt here: {why}; choose one of {', '.join(WAYS)}")
+        raise ValueError(f"tradetui cannot trade at {exchange} through ccxt: {why}; choose one of {', '.join(WAYS)}")
     if sandbox and not WAYS[exchange].sandbox:
         those = ", ".join(name for name, ways in WAYS.items() if ways.sandbox)
         raise ValueError(f"{exchange} has no sandbox in ccxt; these have one: {those}")

@@ -155,7 +155,10 @@ class FixConnector:
             ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
             tick, lot = steps.get(name, ours)
             if (tick, lot) != ours:
-                raise ConnectorError(f"venue's {name} has tick {tick} and lot {lot}; ours are {ours[0]} and {ours[1]}")
+                raise ConnectorError(
+                    f"the venue's {name} has tick size {tick} and lot size {lot}, but this session uses {ours[0]} "
+                    f"and {ours[1]}; start a new session for this venue"
+                )
 
     async def close(self) -> None:
         """See `Connector.close`."""
@@ -304,7 +307,9 @@ class FixConnector:
             answered(NoAnswer("no link to the venue", link_lost=True))
             return False
         if len(self._orders) + len(self._cancels) >= PENDING_MAX:
-            raise ConnectorError(f"{PENDING_MAX} requests wait for the venue; it does not keep up")
+            raise ConnectorError(
+                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+            )
         return True
 
     def _take_id(self) -> int:

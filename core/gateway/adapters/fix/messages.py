@@ -193,7 +193,7 @@ class FixMessages:
     def _instrument(self, message: FixMessage) -> int:
         instrument = self._scale.index.get(message.text(55))
         if instrument is None:
-            raise FixError(f"symbol {message.get(55)} is not traded here")
+            raise FixError(f"the venue sent a message about symbol {message.get(55)}, which is not traded here")
         return instrument
 
 

@@ -189,10 +189,12 @@ def test_watch_says_so_where_the_swarm_does_not_run_or_ends(tmp_path: Path, monk
     monkeypatch.setattr("core.client.client.SwarmClient", lambda *_, **__: swarm)
     session = session_that_runs(tmp_path / "session", monkeypatch, looks=3)
     console = Console(file=io.StringIO(), width=200)
-    with pytest.raises(SessionError, match=r"^session does not run; `tradetui attach --session .*` starts it$"):
+    with pytest.raises(
+        SessionError, match=r"^the swarm of session session is not running; `tradetui attach --session .*` starts it$"
+    ):
         asyncio.run(watch(session, WINDOW_CYCLES, 0, console))
     assert swarm.closed
     said = console.file = io.StringIO()
-    with pytest.raises(SessionError, match=r"^session does not run"):
+    with pytest.raises(SessionError, match=r"^the swarm of session session is not running"):
         asyncio.run(watch(session, WINDOW_CYCLES, 0, console))
     assert said.getvalue() == "", "it never began"

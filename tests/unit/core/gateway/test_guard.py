@@ -119,7 +119,7 @@ def test_a_large_order_in_auto_mode_needs_the_byzantine_witness() -> None:
 def test_what_is_no_order_is_refused_by_name() -> None:
     guard = make_guard()
     committed = byzantine(payload_of((0, Side.HOLD, 0, 5000)))
-    with pytest.raises(GuardError, match="no order at positions"):
+    with pytest.raises(GuardError, match="no order at the requested proposal indexes"):
         guard.requests_at(committed, [0])
     with pytest.raises(GuardError, match="holds no decisions"):
         guard.verify(byzantine(toggles_payload(OPTIMISED)))
@@ -215,7 +215,7 @@ def test_what_the_state_machine_denied_as_stale_is_refused_and_nothing_else() ->
 def test_an_order_that_its_own_proposer_says_is_beyond_the_limits_is_refused() -> None:
     vetoed = at_step(3, 5, vetoes=bytes([Veto.POSITION_LIMIT]))
     assert not make_state().apply(vetoed).accepted
-    with pytest.raises(GuardError, match="denied position 0: position limit"):
+    with pytest.raises(GuardError, match="denied the proposal at index 0: position limit"):
         bring(make_guard(), vetoed)
 
 

@@ -163,4 +163,4 @@ def test_a_venue_that_cannot_be_asked_is_an_error_with_a_reason(tmp_path: Path) 
 
     assert "rest.port" in asyncio.run(asked()), "not there yet"
     (tmp_path / "rest.port").write_text("1", encoding="utf-8")
-    assert "the venue's timings are unavailable" in asyncio.run(asked())
+    assert "the venue's timings for this order are unavailable" in asyncio.run(asked())

@@ -50,7 +50,7 @@ def test_settings_of_a_session_that_were_cut_short_are_refused(tmp_path: Path) -
     """1000000.0 would count as 100."""
     path = tmp_path / "session.toml"
     path.write_text("nodes = 4\nstarting_cash = 100", encoding="utf-8")
-    with pytest.raises(ConfigError, match=r"session\.toml was cut short; start a new session"):
+    with pytest.raises(ConfigError, match=r"session\.toml is truncated; start a new session"):
         read_settings(path)
 
 

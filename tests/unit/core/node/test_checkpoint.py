@@ -36,7 +36,7 @@ def test_a_snapshot_of_a_peer_lacks_proofs_until_a_peer_gives_them(tmp_path: Pat
     checkpoint = NodeCheckpoint(state, tmp_path / "proofs", durable=False)
     checkpoint.restore(ENTRIES, take_snapshot(peer))
     assert checkpoint.entries_unproven == len({d.committed.entry.index for d in peer.open_decisions.values()}) > 0
-    with pytest.raises(ValueError, match="invalid proofs"):
+    with pytest.raises(ValueError, match="cannot decode the proofs"):
         checkpoint.adopt(b"junk")
     assert checkpoint.entries_unproven > 0
     checkpoint.adopt(proofs_of(peer))

@@ -140,7 +140,7 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     ("change", "said"),
     [
         ({"format": "something else"}, FORMAT),
-        ({"own_ns": {}}, "its span names do not match"),
+        ({"own_ns": {}}, "the profile's span names do not match"),
         ({"own_ns": {row: [1] * 5 for row in ROWS}}, "at least 20 cycles"),
         ({"own_ns": {row: [-1] * 50 for row in ROWS}}, "non-negative numbers"),
         ({"toggles": {"turbo": True}}, "turbo"),

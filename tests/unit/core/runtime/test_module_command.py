@@ -25,7 +25,7 @@ def test_packages_of_the_current_folder_are_not_taken_for_ours(tmp_path: Path, m
     with session.supervised():
         command = module_command("core.launch.supervisor", str(session.directory))
         ended = subprocess.run(command, capture_output=True, text=True, encoding="utf-8")
-    assert ended.stderr.startswith(f"supervisor: {session.directory} has a supervisor already")
+    assert ended.stderr.startswith(f"supervisor: {session.directory} is already running under a supervisor process")
 
 
 def test_a_checkout_that_is_not_installed_is_still_found(monkeypatch: pytest.MonkeyPatch) -> None:

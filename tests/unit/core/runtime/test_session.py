@@ -132,7 +132,7 @@ def test_a_second_supervisor_of_a_session_ends_with_a_sentence_and_leaves_the_fi
     told = SupervisorStatus(1, 0, "running", True)
     session.write_swarm(told)
     with session.supervised():
-        with pytest.raises(SessionError, match="has a supervisor already"), session.supervised():
+        with pytest.raises(SessionError, match="is already running under a supervisor process"), session.supervised():
             pass
         ended = subprocess.run(
             [sys.executable, "-m", "core.launch.supervisor", str(session.directory)],
@@ -141,7 +141,9 @@ def test_a_second_supervisor_of_a_session_ends_with_a_sentence_and_leaves_the_fi
             encoding="utf-8",
         )
     assert ended.returncode == 1
-    assert ended.stderr.startswith(f"supervisor: {session.directory} has a supervisor already; `tradetui attach")
+    assert ended.stderr.startswith(
+        f"supervisor: {session.directory} is already running under a supervisor process; `tradetui attach"
+    )
     assert session.read_swarm() == told
     assert not (session.directory / "log").exists(), "no process was started"
     with session.supervised():

@@ -139,7 +139,7 @@ def test_other_bytes_are_no_change(data: bytes) -> None:
 def test_a_change_without_a_signature_of_an_older_build_changes_nothing_and_says_so() -> None:
     log = Log()
     old = bytes([PayloadKind.UNSIGNED_TOGGLES]) + b'{"batching": true}'
-    assert log.add(old).problem == "unsigned toggle change from an older build"
+    assert log.add(old).problem == "the log entry holds an unsigned toggle change from an older build"
     assert log.state.toggles == BASELINE
     assert judge_content(log.state, old, leads=False) is ContentVerdict.REFUSE
 
@@ -297,7 +297,7 @@ def test_a_leader_commits_switches_and_tells() -> None:
         assert await node.change(signed(RAFT)) == ToggleAnswer(f"now {in_words(RAFT)}"), "twice is once"
         assert node.log.state.applied_index == index
         late = await node.change(signed(BATCHING, 4, node.log.epoch))
-        assert late.text == "refused: superseded by a toggle change with a newer timestamp; press again"
+        assert late.text == "refused: superseded by a toggle change with a newer timestamp; request the switch again"
         assert not late.stale
         assert not await node.leader._apply_changes(), "nothing is left to do"
 
@@ -329,13 +329,13 @@ def test_an_epoch_that_overtakes_the_change_or_the_switch_is_told_as_stale() -> 
         answer = await node.change(signed(RAFT))
         assert answer.stale
         assert "consensus stays bft" in answer.text
-        assert "press again" in answer.text
+        assert "request the switch again" in answer.text
         node.before_commit = lambda: None
         node.switches = False
         asyncio.get_running_loop().call_later(0.02, node.log.add, members, EntryKind.MEMBERSHIP)
         answer = await node.change(signed(RAFT, 6, node.log.epoch))
         assert answer == ToggleAnswer(
-            "consensus stays bft: another epoch began before the switch; press again", stale=True
+            "consensus stays bft: another epoch began before the switch; request the switch again", stale=True
         )
         assert node.log.state.toggles == BASELINE
 

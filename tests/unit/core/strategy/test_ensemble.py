@@ -141,7 +141,7 @@ def test_two_of_one_name_and_more_switches_than_keys_are_refused(tmp_path: Path)
     with pytest.raises(ValueError, match="two strategies are called same: rename one"):
         Settings(strategy=f"{one},{other}")
     three = "; ".join(f"s{k} = switch('{k}')" for k in range(3))
-    with pytest.raises(ConfigError, match="6 switches in all; there are keys for 4"):
+    with pytest.raises(ConfigError, match="6 switches in all, but there are keys for 4"):
         check_strategies(written(tmp_path, a=three, b=three))
     with pytest.raises(ConfigError, match="needs tea; allowed values: patterns, news, book"):
         check_strategies(written(tmp_path, a="needs = ('tea',)"))
@@ -207,7 +207,7 @@ def test_one_that_reads_order_books_is_judged_by_limits_alone(tmp_path: Path) ->
     assert set(opinions["veto"]) == {Veto.NONE}
     assert any("order books" in caption for caption in trader.captions)
     trader, _, _ = traded(tmp_path / "shy", data, written(tmp_path, shy=body))
-    assert 'order books are for strategies with needs = ("book",)' in trader.strategies[0].fault
+    assert 'to read order books, the strategy class must set needs = ("book",)' in trader.strategies[0].fault
 
 
 @pytest.mark.slow

@@ -265,7 +265,7 @@ def test_switches_have_keys_and_more_than_there_are_keys_are_refused(tmp_path: P
     assert signals is not None
     assert signals.tolist() == [0.0, 1.0]
     five = strategy_file(tmp_path, body.format("; ".join(f"s{k} = switch('{k}')" for k in range(5))), head)
-    with pytest.raises(ConfigError, match="5 switches in all; there are keys for 4"):
+    with pytest.raises(ConfigError, match="5 switches in all, but there are keys for 4"):
         check_strategies(Settings(strategy=str(five)))
 
 
