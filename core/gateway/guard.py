@@ -217,7 +217,7 @@ class OrderGuard:
                 denials[request.client_order_id] = "trading is halted"
             elif self.trading is TradingState.REDUCING and not reducing[row]:
                 denials[request.client_order_id] = (
-                    "only orders that reduce positions are allowed now, and this order would add exposure"
+                    "trading is reducing (positions may only shrink): this order would add exposure"
                 )
             elif veto or limit:
                 source = "vetoed by the peers" if veto else "outside the gateway's limits"
