@@ -1,0 +1,38 @@
+"""Why the swarm proposed less than a strategy asked for. Refusals after a proposal are `Veto` codes instead."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import NamedTuple
+
+
+class Cut(IntEnum):
+    """A rule that reduced a target or an order. Targets stay 5 % inside each limit, which counts as that limit."""
+
+    POSITION_LIMIT = 1
+    """The target exceeds the limit `position_notional_max`."""
+    ORDER_LIMIT = 2
+    """The order exceeds the limit `order_notional_max`; the remainder is traded at later steps."""
+    EXPOSURE_LIMIT = 3
+    """All positions together would exceed the limit `gross_exposure_max`."""
+    SHORT_LIMIT = 4
+    """The short position exceeds the limit `short_max_bps`, which is 0 on a spot account."""
+    CASH = 5
+    """A spot account has too little cash for the purchase, or the account has no equity left."""
+    LEVERAGE = 6
+    """The sum of the absolute targets exceeds the setting `target_gross_fraction_max`."""
+    VALUE_AT_RISK = 7
+    """The targets' value at risk exceeds the setting `target_var_fraction_max`."""
+    BAND = 8
+    """The band around the target reduced or suppressed the order; `Targets(..., rebalance=False)` has no band."""
+    LOT_SIZE = 9
+    """Rounding to the setting `lot_sizes` removed more than 1 % of the target or the order."""
+    LIMIT_PRICE = 10
+    """The strategy's limit price lies outside the limit `price_band_bps`: it was moved, or no order was placed."""
+
+
+class TradeCut(NamedTuple):
+    """One rule that applied to one instrument at one step. Several rules can apply to the same decision."""
+
+    instrument: int
+    cut: Cut
