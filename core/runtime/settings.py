@@ -233,6 +233,36 @@ class Settings(BaseSettings):
     serve_proxies: Annotated[str, Field(exclude=True)] = ""
     """Public names under which `tradetui serve` may be opened, such as a reverse proxy's:
     `https://monitor.example.org,desk.lan:8443`; see docs/serve.md."""
+    venue_fee_bps: Annotated[float, Field(ge=-1, le=1_000)] = -1.0
+    """Fee of the embedded venue, in basis points of the traded value; -1: 10 on a recording, the exchange's own fee on
+    a live market."""
+    order_notional_max: Annotated[float, Field(ge=0)] = 0.0
+    """Initial limit on the value of one order, in the quote currency; 0: 15 % of the starting equity."""
+    position_notional_max: Annotated[float, Field(ge=0)] = 0.0
+    """Initial limit on the value of one position, in the quote currency; 0: 25 % of the starting equity."""
+    gross_exposure_max: Annotated[float, Field(ge=0)] = 0.0
+    """Initial limit on the value of all positions together, in the quote currency; 0: twice the starting equity."""
+    price_band_bps: Annotated[int, Field(ge=1, le=10_000)] = 100
+    """Initial limit on the distance between a limit price and the last price, in basis points."""
+    short_max_bps: Annotated[int, Field(ge=0, le=10_000)] = 10_000
+    """Initial limit on a short position, in basis points of `position_notional_max`; always 0 for a spot account."""
+    target_gross_fraction_max: Annotated[float, Field(gt=0, le=100)] = 1.5
+    """Target positions are scaled down if together they exceed this multiple of equity."""
+    target_var_fraction_max: Annotated[float, Field(gt=0, le=10)] = 0.03
+    """Target positions are scaled down if their value at risk (one step, 97.5 %) exceeds this fraction of equity."""
+
+    @field_validator("venue_fee_bps")
+    @classmethod
+    def _fee_is_no_rebate(cls, value: float) -> float:
+        if -1 < value < 0:
+            raise ValueError("expected 0 to 1,000 basis points, or -1 for the default fee")
+        return value
+
+    @model_validator(mode="after")
+    def _fee_has_a_venue(self) -> Settings:
+        if self.venue_fee_bps >= 0 and self.venue_address:
+            raise ValueError("venue_fee_bps cannot be used with venue_address: an outside venue charges its own fees")
+        return self
 
     @field_validator("serve_proxies")
     @classmethod

@@ -50,6 +50,8 @@ from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 
 FORMAT: Final = 5
+LIMIT_MAX: Final = (1 << 52) - 1
+"""The largest amount that `Limits` accepts, in quanta."""
 
 
 def take_snapshot(state: SwarmState) -> bytes:
@@ -285,11 +287,10 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
     gateway = roster.get(GATEWAY_ID)
     assert gateway is not None, "a session's roster must include a gateway"
     portfolio = starting_portfolio(settings, spec)
-    limits = limits_for_equity(portfolio.starting_cash)
     return SwarmState(
         spec=spec,
         membership=first_membership(settings, roster),
-        limits=replace(limits, short_max_bps=0) if settings.account == "spot" else limits,
+        limits=starting_limits(settings, spec, portfolio.starting_cash),
         portfolio=portfolio,
         toggles=parse_toggles(settings.toggles),
         parameters=parse_parameters(settings.strategy_parameters),
@@ -297,6 +298,20 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
         rules=settings.rules,
         trading_keys={entry.id: entry.public_key for entry in (gateway, *roster.of_role("operator"))},
     )
+
+
+def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:
+    """Return the limits that the settings name; the others are fractions of `equity`, in quanta."""
+    amounts = {
+        # No amount in the log can be larger, so a limit above it never binds either.
+        name: max(1, round(min(amount / spec.quantum, LIMIT_MAX)))
+        for name in ("order_notional_max", "position_notional_max", "gross_exposure_max")
+        if (amount := getattr(settings, name))
+    }
+    if "gross_exposure_max" in amounts:
+        amounts["gross_exposure_soft"] = max(1, amounts["gross_exposure_max"] * 3 // 4)  # the ratio of the defaults
+    limits = limits_for_equity(equity, price_band_bps=settings.price_band_bps)
+    return replace(limits, **amounts, short_max_bps=0 if settings.account == "spot" else settings.short_max_bps)
 
 
 def starting_portfolio(settings: Settings, spec: MarketSpec) -> Portfolio:

@@ -282,13 +282,31 @@ async def serve(venue: Venue, ready: Callable[[int], None]) -> None:
             loop.remove_signal_handler(number)
 
 
-def venue_settings(session: Session, settings: Settings, scale: MarketScale) -> VenueSettings:
-    """The session's settings as the venue takes them. Raises ConfigError for a halt of an instrument not traded."""
+def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
+    """Return the fees, liquidity and halts that the settings name. Raises ConfigError for a halt of an instrument that
+    is not traded.
+    """
     halts = []
     for symbol, first, last in parse_halts(settings.venue_halts):
         if symbol not in scale.index:
             raise ConfigError(f"venue_halts names {symbol}, which is not traded")
         halts.append(Halt(scale.index[symbol], first, last))
+    return ExchangeSettings(
+        fees=_fees(settings, FeeSchedule()),
+        liquidity=LiquiditySettings(
+            spread_bps=settings.venue_spread_bps, depth_per_level=settings.venue_depth_notional
+        ),
+        halts=tuple(halts),
+    )
+
+
+def _fees(settings: Settings, default: FeeSchedule) -> FeeSchedule:
+    ppm = round(settings.venue_fee_bps * 100)
+    return default if settings.venue_fee_bps < 0 else FeeSchedule(ppm, ppm)
+
+
+def venue_settings(session: Session, settings: Settings, scale: MarketScale) -> VenueSettings:
+    """Convert the session's settings to those of its venue. Raises ConfigError as `exchange_settings` does."""
     return VenueSettings(
         directory=session.folder("venue"),
         keys_file=session.venue_keys_file,
@@ -298,12 +316,7 @@ def venue_settings(session: Session, settings: Settings, scale: MarketScale) -> 
         rest_port=_last_port(session.venue_rest_port_file),
         fix_port=_last_port(session.venue_fix_port_file),
         fix_comp_id=settings.fix_target,
-        exchange=ExchangeSettings(
-            liquidity=LiquiditySettings(
-                spread_bps=settings.venue_spread_bps, depth_per_level=settings.venue_depth_notional
-            ),
-            halts=tuple(halts),
-        ),
+        exchange=exchange_settings(settings, scale),
         injection=Injection(
             latency_ms=settings.venue_latency_ms,
             jitter_ms=settings.venue_jitter_ms,
@@ -366,7 +379,7 @@ def _paper(chosen: VenueSettings, settings: Settings, market: LiveMarket, scale:
     rules = replace(
         chosen.exchange,
         account=AccountKind(settings.account),
-        fees=FeeSchedule(market.maker_ppm, market.taker_ppm),
+        fees=_fees(settings, FeeSchedule(market.maker_ppm, market.taker_ppm)),
         notional_min_quanta=max(1, round(market.notional_min / float(scale.quantum.step))),
     )
     return replace(chosen, exchange=rules)

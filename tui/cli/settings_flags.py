@@ -3,10 +3,29 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from core.runtime.settings import Settings, load_settings
+
+TRADING_FLAGS = (
+    "starting_cash",
+    "venue_fee_bps",
+    "venue_spread_bps",
+    "order_notional_max",
+    "position_notional_max",
+    "gross_exposure_max",
+    "price_band_bps",
+    "short_max_bps",
+    "target_gross_fraction_max",
+    "target_var_fraction_max",
+    "var_budget_fraction",
+    "daily_loss_fraction_max",
+)
+"""Cash, costs and limits: the settings that change the trades of a swarm and of a backtest alike."""
+
+_SHORT_FLAGS = {"venue_fee_bps": "--fee-bps", "venue_spread_bps": "--spread-bps"}
 
 SETTINGS_FLAGS = (
     "data",
@@ -29,6 +48,7 @@ SETTINGS_FLAGS = (
     "link",
     "venue_address",
     "venue_keys",
+    *TRADING_FLAGS,
 )
 
 
@@ -36,17 +56,22 @@ SETTINGS_GROUP = "settings"
 """Title of the settings flags in `--help`."""
 
 
-def add_settings_flags(parser: argparse.ArgumentParser) -> None:
-    """Add `--config` and a flag for each of `SETTINGS_FLAGS`."""
+def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = SETTINGS_FLAGS) -> None:
+    """Add `--config` and a flag for each of `names`, which are among `SETTINGS_FLAGS`."""
     group = parser.add_argument_group(SETTINGS_GROUP)
     group.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
-    for name in SETTINGS_FLAGS:
+    for name in names:
         field = Settings.model_fields[name]
         options: dict[str, Any] = {"action": "store_true"} if field.annotation is bool else {}
         if name == "strategy":
             options["action"] = "append"
         description = (field.description or "").replace("%", "%%")
-        group.add_argument(f"--{name.replace('_', '-')}", default=None, help=description, **options)
+        flags = [f"--{name.replace('_', '-')}"]
+        if name in _SHORT_FLAGS:
+            flags.insert(0, _SHORT_FLAGS[name])
+        if name in TRADING_FLAGS:
+            options["metavar"] = "NUMBER"
+        group.add_argument(*flags, dest=name, default=None, help=description, **options)
 
 
 def settings_of(arguments: argparse.Namespace) -> Settings:

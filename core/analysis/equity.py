@@ -1,0 +1,66 @@
+"""Drawdown and Sharpe ratio of an equity curve. The monitor, `run`, `pnl`, `report` and `backtest` all use these.
+
+An equity curve has one value per market step: cash plus positions at that step's close, before the orders that were
+decided on it. One more value ends the curve: the same at the last close, after the last orders.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+
+@dataclass(frozen=True, slots=True)
+class Drawdown:
+    """The largest relative fall of a curve so far. Money is in the unit of the curve."""
+
+    high: float = 0.0
+    """Highest equity so far."""
+    amount: float = 0.0
+    fraction: float = 0.0
+    """`amount` as a fraction of the high from which equity fell."""
+
+    def after(self, equity: ArrayLike) -> Drawdown:
+        """Return the drawdown of the curve extended by the values `equity` [k]."""
+        values = np.asarray(equity, np.float64)
+        if not values.size:
+            return self
+        highs = np.maximum(np.maximum.accumulate(values), self.high)
+        falls = _falls(values, highs)
+        worst = int(falls.argmax())
+        if falls[worst] <= self.fraction:
+            return Drawdown(float(highs[-1]), self.amount, self.fraction)
+        return Drawdown(float(highs[-1]), float(highs[worst] - values[worst]), float(falls[worst]))
+
+
+def largest_drawdown(equity: ArrayLike) -> Drawdown:
+    """Return the largest relative fall of `equity` [k] from an earlier high."""
+    return Drawdown().after(equity)
+
+
+def drawdowns(equity: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return how far each value of `equity` [k] is below the highest value so far, as a fraction of that high."""
+    return _falls(equity, np.maximum.accumulate(equity))
+
+
+def step_returns(equity: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the relative changes of `equity` [k], float64 [k - 1]. A step that begins without equity returns 0."""
+    return _fractions(np.diff(equity), equity[:-1])
+
+
+def sharpe_ratio(equity: NDArray[np.float64], steps_per_year: float) -> float:
+    """Return mean return over its standard deviation, annualised, with no risk-free rate; 0 if equity never moved."""
+    returns = step_returns(equity)
+    deviation = float(returns.std(ddof=1)) if len(returns) > 1 else 0.0
+    return float(returns.mean() / deviation * steps_per_year**0.5) if deviation > 0.0 else 0.0
+
+
+def _falls(equity: NDArray[np.float64], highs: NDArray[np.float64]) -> NDArray[np.float64]:
+    return _fractions(highs - equity, highs)
+
+
+def _fractions(parts: NDArray[np.float64], wholes: NDArray[np.float64]) -> NDArray[np.float64]:
+    fractions: NDArray[np.float64] = np.divide(parts, wholes, out=np.zeros(len(parts)), where=wholes > 0)
+    return fractions

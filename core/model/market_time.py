@@ -1,0 +1,25 @@
+"""Formats market time: the timestamp of a bar in the data, as opposed to the time at which the swarm traded it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+_SECOND_NS: Final = 1_000_000_000
+_DAY_NS: Final = 86_400 * _SECOND_NS
+
+
+def market_time(time_ns: int, *, daily: bool | None = None) -> str:
+    """Format Unix time in UTC: `2020-10-07` for `daily` bars, else `2020-10-07 14:30:00`.
+
+    By default a bar at midnight counts as daily. Pass `daily` to give all rows of a table the same format.
+    """
+    if daily is None:
+        daily = is_date(time_ns)
+    return str(np.datetime64(int(time_ns) // _SECOND_NS, "s").astype("M8[D]" if daily else "M8[s]")).replace("T", " ")
+
+
+def is_date(time_ns: int) -> bool:
+    """Return whether a timestamp is midnight UTC, as those of daily bars are."""
+    return time_ns % _DAY_NS == 0
