@@ -9,10 +9,12 @@ from collections.abc import Callable
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from core.model.spans import ROOT
 from core.report.layout import safe_text
 from core.report.profile import Verdict
+from core.report.profit import EquityCurve
 from core.report.report import Report
 from net.bounded import shorten
 from net.extras import install_command
@@ -29,6 +31,8 @@ COLOURS = {
     Verdict.NEGLIGIBLE: "#8a929b",
 }
 SPANS_SHOWN = 14
+SLICES_MAX = 2_000
+"""More points than pixels would only make the file larger."""
 LABEL_CHARACTERS_MAX = 60
 STYLE: dict[Any, Any] = {
     # Names are text, never formulas, whatever the user's matplotlibrc says.
@@ -54,34 +58,32 @@ class PlotLibraryError(RuntimeError):
 
 
 def draw(report: Report) -> dict[str, str]:
-    """Every plot that the report has data for, as an `<svg>` element by name. Raises PlotLibraryError."""
-    # Without a home that can be written it takes a temporary folder for its cache, and says so at length.
+    """Draw every plot that the report has data for, as an `<svg>` element by name. Raises PlotLibraryError."""
+    plots = {"cycles": (2.5, _cycles), "ranking": (4.0, _ranking), "trace": (2.6, _trace)}
+    if report.optimisations:
+        plots["projections"] = (1.0 + 0.42 * len(report.optimisations), _projections)
+    found = {name: _drawn(height, plot, report) for name, (height, plot) in plots.items()}
+    return found if report.earned is None else found | draw_equity(report.earned)
+
+
+def draw_equity(earned: EquityCurve, times_ns: NDArray[np.int64] | None = None) -> dict[str, str]:
+    """Draw the plot `earned`, over the Unix time of each value if given, else over steps. Raises PlotLibraryError."""
+    return {"earned": _drawn(4.6, _earned, earned, times_ns)}
+
+
+def _drawn(height_inches: float, plot: Callable[..., None], *arguments: object) -> str:
+    # Without a writable home, matplotlib puts its cache in a temporary folder and logs a long warning.
     logging.getLogger("matplotlib").setLevel(logging.ERROR)
     try:
         import matplotlib as mpl
         from matplotlib.figure import Figure
     except ImportError:
         raise PlotLibraryError(f"the plots of an HTML report need matplotlib: {install_command('report')}") from None
-    plots: dict[str, Callable[[Any, Report], None]] = {"cycles": _cycles, "ranking": _ranking, "trace": _trace}
-    if report.optimisations:
-        plots["projections"] = _projections
-    if report.earned is not None:
-        plots["earned"] = _earned
-    heights = {
-        "earned": 4.6,
-        "cycles": 2.5,
-        "ranking": 4.0,
-        "trace": 2.6,
-        "projections": 1.0 + 0.42 * len(report.optimisations),
-    }
-    found = {}
     with mpl.rc_context(STYLE), warnings.catch_warnings():
         warnings.filterwarnings("ignore", "Glyph .* missing")  # the browser draws the text, with its own fonts
-        for name, plot in plots.items():
-            figure = Figure(figsize=(8.6, heights[name]), layout="constrained")
-            plot(figure, report)
-            found[name] = _svg(figure)
-    return found
+        figure = Figure(figsize=(8.6, height_inches), layout="constrained")
+        plot(figure, *arguments)
+        return _svg(figure)
 
 
 def _svg(figure: Any) -> str:
@@ -115,20 +117,29 @@ def _cycles(figure: Any, report: Report) -> None:
     right.set_ylabel("of cycles")
 
 
-def _earned(figure: Any, report: Report) -> None:
-    assert report.earned is not None
-    earned = report.earned
+def _earned(figure: Any, earned: EquityCurve, times_ns: NDArray[np.int64] | None) -> None:
+    rows = _extremes(earned.equity)
+    x = earned.steps[rows] if times_ns is None else times_ns[rows].astype("datetime64[ns]")
+    values = earned.equity[rows]
     equity, drawdown, exposure = figure.subplots(3, 1, sharex=True, height_ratios=(3, 1, 1))
-    equity.plot(earned.steps, earned.equity, color=ACCENT)
-    equity.axhline(earned.equity[0], color=FAINT, linewidth=0.8)
+    equity.plot(x, values, color=ACCENT)
+    equity.axhline(values[0], color=FAINT, linewidth=0.8)
     equity.yaxis.set_major_formatter("{x:,.0f}")
     equity.set_ylabel("equity")
-    drawdown.fill_between(earned.steps, -100 * earned.drawdown, color=MEASURED)
+    drawdown.fill_between(x, -100 * earned.drawdown[rows], color=MEASURED)
     drawdown.set_ylabel("drawdown, %")
-    exposure.plot(earned.steps, 100 * earned.exposure / earned.equity, color=ACCENT, linewidth=0.8)
+    exposure.plot(x, 100 * earned.exposure[rows] / np.where(values > 0, values, np.nan), color=ACCENT, linewidth=0.8)
     exposure.set_ylim(bottom=0)
     exposure.set_ylabel("exposure, %")
-    exposure.set_xlabel("market step")
+    exposure.set_xlabel("market step" if times_ns is None else "market time, UTC")
+
+
+def _extremes(values: NDArray[np.float64]) -> NDArray[np.int64]:
+    """Return the indices to plot: both ends, and the lowest and highest value of each of `SLICES_MAX` slices."""
+    width = -(-len(values) // SLICES_MAX)
+    slices = [(first, values[first : first + width]) for first in range(0, len(values), width)]
+    found = [first + int(at) for first, part in slices for at in (part.argmin(), part.argmax())]
+    return np.unique([0, *found, len(values) - 1])
 
 
 def _ranking(figure: Any, report: Report) -> None:

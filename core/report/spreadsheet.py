@@ -22,10 +22,12 @@ def as_cell(value: Cell) -> str:
     return f"'{plain(value)}" if value.lstrip(" ")[:1] in tuple(FORMULA_MARKS) else plain(value)
 
 
-def write_table(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Cell]]) -> None:
-    """A new CSV file with a heading; its folder is made. Raises OSError, FileExistsError among them."""
+def write_table(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Cell]], *, overwrite: bool = False) -> None:
+    """Write a CSV file with a header row, and create its folder. Raises OSError, also if the file exists and
+    `overwrite` is not set.
+    """
     path.parent.mkdir(parents=True, exist_ok=True)
-    with path.open("x", encoding="utf-8", newline="") as file:
+    with path.open("w" if overwrite else "x", encoding="utf-8", newline="") as file:
         writer = csv.writer(file)
         writer.writerow(columns)
         writer.writerows([as_cell(cell) for cell in row] for row in rows)

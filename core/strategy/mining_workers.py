@@ -1,4 +1,4 @@
-"""Runs mining tasks in local processes or on a Dask cluster. Both survive the loss of workers."""
+"""Runs tasks of mining, sweeps and backtests in local processes or on a Dask cluster; lost tasks are run again."""
 
 from __future__ import annotations
 
@@ -133,9 +133,13 @@ class Workers(Protocol):
 
 
 class LocalProcesses:
-    """`count` processes of this machine, started afresh so that they share no locks; 1 works in this one."""
+    """`count` processes of this machine, spawned so that they share no locks; with 1, tasks run in this process.
 
-    def __init__(self, count: int) -> None:
+    `run` is what they do with a task.
+    """
+
+    def __init__(self, count: int, run: Callable[[Any], Any] = run_task) -> None:
+        self._run = run
         self._count = count
         self._losses = 0
         self._pool = self._start() if count > 1 else None
@@ -143,15 +147,15 @@ class LocalProcesses:
     def _start(self) -> ProcessPoolExecutor:
         return ProcessPoolExecutor(self._count, mp_context=multiprocessing.get_context("spawn"))
 
-    def results(self, tasks: Sequence[Task]) -> Iterator[tuple[int, Numbers]]:
+    def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
         if self._pool is None:
             for number, task in enumerate(tasks):
-                yield number, run_task(task)
+                yield number, self._run(task)
             return
         left = dict(enumerate(tasks))
         while left:
             try:
-                futures = {self._pool.submit(run_task, task): number for number, task in left.items()}
+                futures = {self._pool.submit(self._run, task): number for number, task in left.items()}
                 for future in as_completed(futures):
                     result = future.result()
                     del left[futures[future]]

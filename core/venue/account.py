@@ -96,6 +96,12 @@ class Account:
         elif before is not None:
             del self.open_orders[order.order_id]
 
+    def book_trade(self, instrument: int, lots: int, price_ticks: int, fee_quanta: int) -> None:
+        """Apply a trade to the balances; negative `lots` were sold."""
+        self.base[instrument] += lots
+        self.cash -= lots * price_ticks + fee_quanta
+        self._changed.add(instrument)
+
     def locked_base(self, instrument: int) -> int:
         """Lots that open sells could still deliver."""
         return self._open_lots[SELL][instrument]
