@@ -215,7 +215,7 @@ class Roster:
             if entry.public_key in owner:
                 other = owner[entry.public_key]
                 raise IdentityError(
-                    f"roster: {entry.name!r} and {other.name!r} share one public key; give each its own key"
+                    f"roster: {entry.name!r} and {other.name!r} share one public key; give each member its own key"
                 )
             self._by_id[entry.id] = entry
             owner[entry.public_key] = entry
@@ -300,7 +300,9 @@ def _read_key_file(path: Path) -> SigningKey:
     try:
         mode = stat.S_IMODE(path.stat().st_mode)
         if mode & 0o077:
-            raise IdentityError(f"{path}: the key is open to others (mode {mode:04o}); run: chmod 600 {path}")
+            raise IdentityError(
+                f"{path}: the private key is accessible to other users (mode {mode:04o}); run: chmod 600 {path}"
+            )
         key = serialization.load_pem_private_key(read_bytes(path, KEY_FILE_BYTES_MAX, "a key file"), password=None)
     except LimitError as error:
         raise IdentityError(str(error)) from error

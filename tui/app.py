@@ -316,7 +316,7 @@ class MonitorApp(
     def action_report(self) -> None:
         session = self._live.snapshot.session
         self.notify(
-            f"tradetui report {session}\nadd --html FILE for a web page",
+            f"To write a report, run:\ntradetui report {session}\nadd --html FILE for a web page",
             title="run in a shell",
             timeout=15,
             markup=False,

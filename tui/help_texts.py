@@ -120,74 +120,81 @@ Rows = tuple[tuple[str, str], ...]
 
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
-        ("Time per cycle", "Each row is a span of the trading cycle, indented below its parent. The solid bar is the "
-         "span's own time; the thin line extends it to the p50 including nested spans; the vertical tick is the p99. "
-         "The column “own” is the span's share of the cycle: all rows add up to 100 %, with “untimed” for time that "
-         "no span covers. The largest share is highlighted. “+3” means that three nested spans are folded into the "
-         "row. “Async” marks work that continued after the cycle ended. The figures cover the last 200 cycles under "
-         "the current toggles and never mix two settings."),
-        ("Throughput", "Cycles per second and the median cycle time, now and for each past second."),
-        ("Consensus", "The active protocol, its epoch and term (view, in Byzantine mode), and the duration of a "
-         "voting round; concurrent rounds count as one. Each node has its role, commit index, lag (entries behind "
-         "the leader at its last report) and round-trip time from the leader. ● leader, ○ follower, ! no link, × "
-         "unreachable."),
-        ("Toggles", "Each key with its current value and, after the arrow, the value that pressing it selects. A "
-         "change takes effect on every node at the next cycle. The cycles after the change are compared with those "
-         "just before it; “3 → 12 cycles” gives the two sample sizes. The ratio is the time before divided by the "
-         "time after, so above 1 means faster now. With 30 cycles on each side it becomes a ratio of medians with a "
-         "confidence interval (block bootstrap). The interval is recomputed after 60, 120 and 240 cycles, with 95 % "
-         "coverage across all four. A ratio stays grey while a change in the machine's own speed could explain it; "
-         "run an experiment (a) to find out. Another toggle change, a new leader, a fault or a profile ends the "
-         "comparison."),
+        ("Time per cycle", "In this panel, each row is a span (a timed stage) of the trading cycle, indented below "
+         "its parent. The solid bar is the span's own time; the thin line extends it to the p50 including nested "
+         "spans; the vertical tick is the p99. The column “own” is the span's share of the cycle: all rows add up to "
+         "100 %, with “untimed” for time that no span covers. The largest share is highlighted. “+3” means that three "
+         "nested spans are folded into the row. “Async” marks work that continued after the cycle ended. The figures "
+         "cover the last 200 cycles under the current toggles and never mix two settings."),
+        ("Throughput", "This panel shows cycles per second and the median cycle time, now and for each past second."),
+        ("Consensus", "This panel shows the active consensus protocol, its epoch and term (view, in Byzantine mode), "
+         "and the duration of a voting round; concurrent rounds count as one. Each node has its role, commit index, "
+         "lag (entries behind the leader at its last report) and round-trip time from the leader. ● leader, ○ "
+         "follower, ! no link, × unreachable."),
+        ("Toggles", "This panel lists each optimisation's key with its current value and, after the arrow, the value "
+         "that pressing the key selects. A change takes effect on every node at the next cycle. The cycles after the "
+         "change are compared with those just before it; “3 → 12 cycles” gives the two sample sizes. The ratio is the "
+         "time before divided by the time after, so above 1 means faster now. With 30 cycles on each side it becomes "
+         "a ratio of medians with a confidence interval (block bootstrap). The interval is recomputed after 60, 120 "
+         "and 240 cycles, with 95 % coverage across all four. A ratio stays grey while a change in the machine's own "
+         "speed could explain it; run an experiment (a) to find out. Another toggle change, a new leader, a fault or "
+         "a profile ends the comparison."),
     ),
     "compare": (
-        ("Experiment", "Alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or B A A B, and "
-         "discards the first 2 cycles of each block. Each replicate gives one ratio, first / second, in which steady "
-         "drift of the machine cancels out; above 1 the second value is faster. The effect is always reported from "
-         "off to on, even if the toggle was on at the start. The experiment stops when the 95 % interval is within "
-         "±2.5 %, or within 15 % of a larger effect. If the interval is still wider after 300 replicates, the result "
-         "is “cannot tell”. “What-if” is the upper bound that Amdahl's law gives before the run."),
-        ("While it runs", "The interval narrows with each replicate. It is wider than the final interval so that it "
-         "stays valid however often you look. Once it excludes 1, one setting is significantly faster: press enter "
-         "to end the experiment and keep that setting. If there is no real difference, this happens in at most 5 of "
-         "100 experiments. The p99 is compared from the twelfth replicate on."),
-        ("Several toggles", "Selecting several toggles runs a factorial design with main effects and interactions. "
-         "With four or more toggles only a fraction of the combinations runs, and interactions joined by “=” share "
-         "one estimate."),
-        ("Spans", "“Alone” is the speed-up of the whole cycle if only that span's own time had changed (Amdahl's "
-         "law). Of 30 intervals, expect one or two to miss the true value by chance."),
+        ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
+         "B A A B, and discards the first 2 cycles of each block. Each replicate gives one ratio, first / second, in "
+         "which steady drift of the machine cancels out; above 1 the second value is faster. The effect is always "
+         "reported from off to on, even if the toggle was on at the start. The experiment stops when the 95 % "
+         "interval is within ±2.5 %, or within 15 % of a larger effect. If the interval is still wider after 300 "
+         "replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's law gives before the "
+         "run."),
+        ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
+         "replicate (four blocks of cycles). It is wider than the final interval so that it stays valid however often "
+         "you look. Once it excludes 1, one setting is significantly faster: press enter to end the experiment and "
+         "keep that setting. If there is no real difference, this happens in at most 5 of 100 experiments. The p99 is "
+         "compared from the twelfth replicate on."),
+        ("Several toggles", "Selecting several toggles for an experiment runs a factorial design with main effects "
+         "and interactions. With four or more toggles only a fraction of the combinations runs, and interactions "
+         "joined by “=” share one estimate."),
+        ("Spans", ("This table shows an experiment's effect on each span of the cycle. “Alone” is the speed-up of the "
+        "whole cycle if only that span's own time had changed (Amdahl's law). Of 30 confidence intervals, "
+        "expect one or two to miss the true value by chance.")),
     ),
     "swarm": (
-        ("Nodes", "The bar shows where each node's log ends. ● leader, ○ follower, × unreachable, ! caught lying."),
-        ("Recent history", "Shown if there is room: each node's messages per second and its lag behind the leader, "
-         "one column per second. A gap means that the node was unreachable."),
-        ("Links", "Round-trip times in ms, measured by the node in that row; z marks a connection resumed with "
-         "0-RTT. The times come from the connection itself, so they exclude delays from injected faults. Below are "
-         "the messages dropped under load and the refused connections, with the reason."),
-        ("Faults", "Misbehaviour that nodes report about each other, either proven or suspected."),
+        ("Nodes", "Each node has a bar that shows where its log ends, and a symbol: ● leader, ○ follower, × "
+         "unreachable, ! caught lying."),
+        ("Recent history", "If the window has room, this panel shows each node's messages per second and its lag "
+         "behind the leader, one column per second. A gap means that the node was unreachable."),
+        ("Links", ("This table shows the round-trip times between nodes in ms, as measured by the node in each row; z "
+        "marks a connection resumed with 0-RTT. The times come from the connection itself, so they exclude "
+        "delays from injected faults. Below are the messages dropped under load and the refused connections, "
+        "with the reason.")),
+        ("Faults", "This panel lists misbehaviour that nodes report about each other, either proven or suspected."),
     ),
     "orders": (
-        ("Price", "The closing prices of one instrument, one column per market step, updated every second. ▲ bought "
-         "and ▼ sold mark our fills; ┄ is the average price of the position. Below is the equity of the whole "
-         "account, scaled from the lowest to the highest value shown. Prices start again with each lap of a "
-         "recording."),
-        ("Life cycle", "The latest orders by state, with reasons. Orders denied by the gateway were never sent. "
-         "Below are the decisions that the nodes denied, which never became orders. Press D on any screen to list "
-         "the latest, with each node's opinion."),
-        ("Orders", "The latest 200 orders, plus the selected one; the chart and the book follow the selection. "
-         "Totals cover the whole session. “Unfilled” counts orders that the venue rejected or that ended before they "
-         "were filled."),
-        ("Profit", "Measured from the start of the session. Drawdown is the largest fall from an earlier high."),
-        ("Book", "The venue's order book, read once per second; ● marks our own quantity at a level."),
+        ("Price", ("The chart shows the closing prices of one instrument, one column per market step, updated every "
+        "second. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Below is the "
+        "equity of the whole account, scaled from the lowest to the highest value shown. Prices start again "
+        "with each lap of a recording.")),
+        ("Life cycle", "This panel counts the latest orders by state, with reasons. Orders denied by the gateway were "
+         "never sent. Below are the decisions that the nodes denied, which never became orders. Press D on any screen "
+         "to list the latest, with each node's opinion."),
+        ("Orders", ("This table lists the latest 200 orders, plus the selected one; the price chart and the order book "
+        "follow the selection. Totals cover the whole session. “Unfilled” counts orders that the venue rejected "
+        "or that ended before they were filled.")),
+        ("Profit", "Profit is measured from the start of the session. Drawdown is the largest fall from an earlier "
+         "high."),
+        ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
-        ("Ranking", "Spans ranked by own time. Percentiles come from HDR histograms of all cycles under the current "
-         "toggles since this monitor opened, whichever node was leader. “÷2” and “gone” give the speed-up of the "
-         "whole cycle if the span took half its time, or no time (Amdahl's law). A span is marked “stalls” if its "
-         "p99.9 is more than five times its p50."),
-        ("Over time", "One span's latency, one column per second; darker cells contain more cycles."),
-        ("Flame view", "The last profile snapshot (e): one row per call depth, each function as wide as its share of "
-         "the samples. The leader's idle time is excluded."),
+        ("Ranking", "This table ranks the cycle's spans by own time, which excludes nested spans. Percentiles come "
+         "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
+         "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
+         "(Amdahl's law). A span is marked “stalls” if its p99.9 is more than five times its p50."),
+        ("Over time", "This heat map shows one span's latency, one column per second; darker cells contain more "
+         "cycles."),
+        ("Flame view", "The flame graph shows the last profile of the leader (press e to take one): one row per call "
+         "depth, each function as wide as its share of the samples. The leader's idle time is excluded."),
     ),
     "cycle": (
         ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work on its proposals and "
@@ -197,24 +204,27 @@ SCREENS: Final[dict[str, Rows]] = {
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
-    ("first line", "Left: the market, step and lap. Right: who is in control and whether the swarm is trading. A "
-     "live market also shows the age of the last price and “budget”, the share of a step's duration that the last "
-     "cycle took. An order is denied as too old once its prices are a whole step old. Time spent waiting for prices "
-     "and for the gateway counts too, so this can happen with a budget far below 100 %."),
-    ("red and yellow lines", "Alerts that need your attention, most severe first, shown above dialogs too. An alert "
-     "disappears when its cause ends, except for misbehaviour proven by a node's signatures, which stays. The "
-     "setting on_alert (S) sends alerts to a command or a URL."),
-    ("with", "Settings that affect every figure on the screen, and any injected faults."),
+    ("first line", "The screen's first line shows the market, the step and the lap (pass through the recorded prices) "
+     "on the left. On the right it shows who is in control and whether the swarm is trading. A live market also shows "
+     "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
+     "denied as too old once its prices are a whole step old. Time spent waiting for prices and for the gateway "
+     "counts too, so this can happen with a budget far below 100 %."),
+    ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
+     "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
+     "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
+    ("with", ("The line that begins with “with” lists the settings that affect every figure on the screen, and any "
+    "injected faults.")),
 )  # fmt: skip
 
 DETAILS: Final[Rows] = (
-    ("a span", "What the span measures and its time in recent cycles, with p50, p99 and share of the cycle for each "
-     "recent toggle setting. Below are the toggles that speed it up, each with its measured effect. Their keys work "
-     "on this page."),
-    ("an order", "Its history, with the time of each step: which node proposed it and why, the opinions of the first "
-     "nodes to respond, its log entry, the gateway, the venue and its fills. If it ended early, where and why."),
-    ("a node", "Its activity, memory and CPU use, log position, links and latest events."),
-    ("an instrument", "Its price chart and order book."),
+    ("a span", "A span's page shows what the span measures and its time in recent cycles, with p50, p99 and share of "
+     "the cycle for each recent toggle setting. Below are the toggles that speed it up, each with its measured "
+     "effect. Their keys work on this page."),
+    ("an order", ("An order's page shows its history, with the time of each step: which node proposed it and why, the "
+    "opinions of the first nodes to respond, its log entry, the gateway, the venue and its fills. If it ended "
+    "early, where and why.")),
+    ("a node", "A node's page shows its activity, memory and CPU use, log position, links and latest events."),
+    ("an instrument", "An instrument's page shows its price chart and order book."),
     ("an event", "The full text."),
 )  # fmt: skip
 """What Enter opens on a row."""

@@ -127,7 +127,7 @@ def paired_ratios(
             f"paired_ratios: expected shape (at least {REPLICATES_MIN} replicates, columns), got {log_ratios.shape}"
         )
     if not np.isfinite(log_ratios).all():
-        raise ValueError("paired_ratios: there are values that are not finite")
+        raise ValueError("paired_ratios: the logarithms of the ratios must all be finite")
     mean = log_ratios.mean(axis=0)
     drawn = np.random.default_rng(seed).integers(2, size=(resamples, log_ratios.shape[0])).astype(np.float64)
     drawn = drawn[drawn.any(axis=1)]

@@ -176,7 +176,7 @@ def effects(
     0; factors: name and words of its levels. Raises ValueError where the runs do not determine the model.
     """
     if not (np.isfinite(times).all() and (times > 0).all()):
-        raise ValueError("effects: all times must be finite and above 0")
+        raise ValueError("effects: all measured cycle times must be finite and above 0")
     names: list[str] = []
     columns: list[NDArray[np.float64]] = []
     of_factor: list[list[tuple[str, NDArray[np.float64]]]] = []
@@ -198,7 +198,7 @@ def effects(
     log_ms = np.log(times)
     if np.linalg.matrix_rank(table) < table.shape[1]:
         raise ValueError(
-            f"effects: {len(times)} runs do not determine {table.shape[1]} coefficients; let the sweep finish"
+            f"effects: {len(times)} runs are too few to estimate {table.shape[1]} coefficients; let the sweep finish"
         )
     found, *_ = np.linalg.lstsq(table, log_ms, rcond=None)
     freedom = len(times) - table.shape[1]

@@ -253,13 +253,16 @@ def read_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
     try:
         lines = io.BytesIO(read_bytes(file, FILE_BYTES_MAX, "a log of experiments"))
     except LimitError as error:
-        raise OSError(f"{error}; move it away or remove its oldest lines") from None
+        raise OSError(f"{error}; move the experiment log away or remove its oldest lines") from None
     except FileNotFoundError:
         return [], 0
     found, damaged = [], 0
     for number, line in enumerate(filter(bytes.strip, lines)):
         if number == LINES_MAX:
-            raise OSError(f"{file} has more than {LINES_MAX:,} experiments; move it away or remove its oldest lines")
+            raise OSError(
+                f"{file} has more than {LINES_MAX:,} experiments; move the experiment log away or remove its oldest "
+                "lines"
+            )
         try:
             found.append(dict(parse_json(line)))
         except (ValueError, TypeError):

@@ -85,7 +85,8 @@ class Plan:
             or not ANALYSED_MIN <= self.replicates_min <= self.replicates_max
         ):
             raise ValueError(
-                f"plan: {self} measures nothing; it needs blocks of 1 cycle or more, and 6 replicates or more"
+                f"the experiment plan {self} measures nothing; it needs blocks of 1 cycle or more, and 6 replicates "
+                "or more"
             )
 
 
@@ -289,7 +290,9 @@ class InterleavedExperiment:
             if self._block.records or self._done:
                 self._start_replicate_again()
             if self._uncompiled > UNCOMPILED_CYCLES_MAX:
-                self.give_up(f"{self._uncompiled:,} cycles ran on numpy: the kernels are not compiled, see the events")
+                self.give_up(
+                    f"{self._uncompiled:,} cycles ran on numpy: the kernels are not compiled; see the event log"
+                )
             return
         self._uncompiled = 0
         if record.toggles != self.wanted:

@@ -52,10 +52,11 @@ class BenchStore:
             whole = []
         except (ValueError, KeyError, TypeError) as error:
             cause = error if isinstance(error, LimitError) else f"{path} was not written by `tradetui bench all`"
-            raise SessionError(f"{cause}: delete it, or name another --json") from None
+            raise SessionError(f"{cause}: delete the file, or give another file to --json") from None
         if whole and {**whole[0], "began": ""} != {**self.head, "began": ""}:
             raise SessionError(
-                f"{path} was written with different options, packages or hardware: delete it, or name another --json"
+                f"{path} was written with different options, packages or hardware: delete the file, or give another "
+                "file to --json"
             )
         if whole:
             self.head = whole[0]
@@ -123,7 +124,7 @@ async def bench_all(
     works = works_of(short, json_file, console) if works is None else works
     chosen = {name: work for name, work in works.items() if only in name}
     if not chosen:
-        raise SessionError(f"no task has {only!r} in its name; there are {', '.join(works)}")
+        raise SessionError(f"no benchmark task has {only!r} in its name; the tasks are {', '.join(works)}")
     head = {"form": "short" if short else "full", "machine": machine(), "began": time.strftime("%Y-%m-%dT%H:%M:%S%z")}
     store = BenchStore(json_file.with_name(json_file.name + ".partial"), head)
     failed = []

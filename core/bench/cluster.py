@@ -67,7 +67,7 @@ class Cluster:
                 process.stdin.write(json.dumps(command).encode() + b"\n")
                 await process.stdin.drain()
             except (BrokenPipeError, ConnectionResetError) as error:
-                raise ClusterError(f"the process of node {node} is gone{self._last_words(node)}") from error
+                raise ClusterError(f"the process of node {node} has exited{self._last_words(node)}") from error
             reply = await self._read(node, timeout_s)
         if "error" in reply:
             raise ClusterError(f"node {node}: {reply['error']}")
@@ -82,7 +82,7 @@ class Cluster:
         except TimeoutError as error:
             raise ClusterError(f"node {node}: no response within {timeout_s:g} s{self._last_words(node)}") from error
         if not line:
-            raise ClusterError(f"the process of node {node} is gone{self._last_words(node)}")
+            raise ClusterError(f"the process of node {node} has exited{self._last_words(node)}")
         reply: dict[str, Any] = json.loads(line)
         return reply
 

@@ -298,7 +298,8 @@ async def measure_failovers(mode: str, count: int, console: Console) -> list[flo
             for number in range(count):
                 times.append(await _fail_over(cluster, (number + 1) * 1_000_000))
                 remarks(console).print(
-                    f"{mode.lower()}: leader killed, next decision after {times[-1]:.3f} s", style="dim"
+                    f"{mode.lower()}: after the leader was killed, the next decision took {times[-1]:.3f} s",
+                    style="dim",
                 )
     return times
 

@@ -182,9 +182,11 @@ async def _line(process: asyncio.subprocess.Process, timeout_s: float) -> bytes:
         async with asyncio.timeout(timeout_s):
             line = await process.stdout.readline()
     except TimeoutError as error:
-        raise PeerError(f"the other library's process did not respond within {timeout_s:g} s") from error
+        raise PeerError(
+            f"the process of the consensus library being compared did not respond within {timeout_s:g} s"
+        ) from error
     if not line:
-        raise PeerError("the other library's process exited before it responded")
+        raise PeerError("the process of the consensus library being compared exited before it responded")
     return line
 
 

@@ -118,7 +118,7 @@ class Side:
         told_by_s = time.monotonic() + SILENCE_MAX_S
         while not (records := [record for record in self.client.cycles if record.cycle > before]):
             if time.monotonic() > told_by_s:
-                raise SessionError("the swarm reported no cycle during a block")
+                raise SessionError("the swarm reported no cycle during a measurement interval of the benchmark")
             await asyncio.sleep(POLL_S)
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
         # Times compare only where both sides did the same work.

@@ -119,7 +119,7 @@ async def export_rows(
     try:
         trace_request(session.directory.name, [])
     except OtlpError as error:
-        remarks(console).print(f"the cost of exporting was not measured: {error}", style="dim")
+        remarks(console).print(f"the cost of exporting traces was not measured: {error}", style="dim")
         return []
     switch, pairs = ExportSwitch(session), []
     with Progress(console=remarks(console), transient=True) as progress:

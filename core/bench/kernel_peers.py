@@ -187,5 +187,8 @@ class AeonProcess:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:
-            raise OSError(f"aeon's process ended with code {self._process.wait()}; is aeon installed there?")
+            raise OSError(
+                f"aeon's process ended with code {self._process.wait()}; is aeon installed for the interpreter that "
+                "you named?"
+            )
         return json.loads(line)

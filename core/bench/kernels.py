@@ -47,7 +47,7 @@ def bench_kernels(
     finally:
         if aeon:
             aeon.close()
-    console.print(table_of(f"kernels, one core, vectors: {INSTRUCTIONS.name}", rows))
+    console.print(table_of(f"numerical kernels on one core, with {INSTRUCTIONS.name} vector instructions", rows))
     if json_file is not None:
         settings: dict[str, Any] = {
             "rounds": rounds,

@@ -150,7 +150,7 @@ async def bench_monitor(
             await asyncio.sleep(1.0)
             await _segment(throughput, seconds, cost, None)
     rows = throughput.rows("monitor", "headless") + _rows(cost)
-    console.print(table_of(f"the monitor at pace {settings.pace}", rows))
+    console.print(table_of(f"overhead of the monitor while the swarm trades at pace {settings.pace}", rows))
     if json_file is not None:
         write_rows(json_file, {**settings.model_dump(), "columns": COLUMNS, "rows": ROWS}, rows)
 
@@ -163,7 +163,8 @@ async def soak_monitor(settings: Settings, seconds: float, json_file: Path | Non
     """
     if seconds < SOAK_S_MIN:
         raise SessionError(
-            f"a soak test of {seconds:g} s is too short to compare its quarters; it must be {SOAK_S_MIN:g} s or more"
+            f"a soak test of {seconds:g} s is too short to show memory growth; it must be {SOAK_S_MIN:g} "
+            "s or more"
         )
     samples: dict[str, list[float]] = {}
     async with trading_swarm(settings, push_interval_s=COUNTING_PUSH_S) as (session, client):

@@ -61,7 +61,7 @@ class ScheduledTime:
 async def sample_native(pid: int, seconds: float) -> NativeSamples:
     """Sample all threads of `pid` for `seconds`. Raises PerfError."""
     if shutil.which("perf") is None:
-        raise PerfError("perf is not on PATH")
+        raise PerfError("the profiler perf is not on PATH; install it to sample native code")
     with tempfile.TemporaryDirectory(prefix="tradetui-perf-") as folder:
         data = str(Path(folder) / "perf.data")
         chosen = ("-e", "cpu-clock", "-F", str(HZ), "-p", str(pid), "-o", data)

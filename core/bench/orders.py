@@ -210,7 +210,9 @@ def bench_orders(latencies_ms: Sequence[float], rounds: int, json_file: Path | N
     rounds than an interval needs."""
     rows: list[Row] = []
     for latency_ms in latencies_ms:
-        console.print(f"venue latency {latency_ms:g} ms (injected): {rounds} rounds", style="dim")
+        console.print(
+            f"measuring orders with an injected venue latency of {latency_ms:g} ms, in {rounds} rounds", style="dim"
+        )
         rows += rows_of(latency_ms, uvloop.run(_measure_latency(latency_ms, rounds)))
     rows.append(book_row(rounds))
     console.print(table_of("order path", rows))

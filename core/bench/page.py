@@ -62,8 +62,9 @@ _BASELINES = {
 SECTIONS = (
     Section(
         "All optimisations together",
-        "All on against all off, for the whole cycle and for four of its stages. Cycles per second are computed from"
-        " the median cycle time. Both sides use the same kernel for pattern matching.",
+        "This table compares all optimisations on with all off, for the whole cycle and for four of its stages. "
+        "Cycles per second are computed from the median cycle time. Both sides use the same kernel for pattern "
+        "matching.",
         {
             rf"all\.{stage}\.{delay}": f"{title}, {condition}"
             for stage, title in _STAGES.items()
@@ -72,17 +73,19 @@ SECTIONS = (
     ),
     Section(
         "Each optimisation alone",
-        f"All other optimisations are off. Venue latency is {VENUE_LATENCY_MS:g} ms.",
+        "Each row switches on one optimisation, with all others off. The injected venue latency is "
+        f"{VENUE_LATENCY_MS:g} ms.",
         _toggle_titles(r"toggle\.\w"),
     ),
     Section(
         "Each optimisation with all others on",
-        f"Venue latency is {VENUE_LATENCY_MS:g} ms.",
+        "Each row compares one optimisation on and off, with all others on. The injected venue latency is "
+        f"{VENUE_LATENCY_MS:g} ms.",
         _toggle_titles(r"toggle\.\w\.others_on"),
     ),
     Section(
         "Larger swarms, larger markets and slower links",
-        "All on against all off. The larger markets are resampled from the shipped data.",
+        "Each row compares all optimisations on with all off. The larger markets are resampled from the shipped data.",
         {
             r"scale\.nodes\.(\d+)": "{} nodes",
             r"scale\.proposals\.(\d+)\.resampled": "{} instruments",
@@ -91,8 +94,8 @@ SECTIONS = (
     ),
     Section(
         "Larger pattern libraries",
-        "The pruned top-k DTW kernel against the SIMD batch kernel, which computes every distance. The libraries are"
-        " resampled from the shipped data.",
+        "Each row compares two kernels for dynamic time warping (DTW): the pruned top-k kernel, and the SIMD batch "
+        "kernel, which computes every distance. The pattern libraries are resampled from the shipped data.",
         {
             r"scale\.patterns\.(\d+)\.resampled": "whole cycle, {} patterns",
             r"scale\.library\.(\d+)\.resampled": "kernel alone, {} patterns",
@@ -100,10 +103,10 @@ SECTIONS = (
     ),
     Section(
         "Consensus",
-        "Four nodes sync every vote to disk and decide one proposal at a time, without trading. The baseline is etcd or"
-        " PySyncObj, where installed, with as many writes in flight as a proposal has decisions; etcd is called"
-        " through its JSON gateway. A Byzantine decision takes two rounds of signed votes, each with a sync to disk;"
-        " Raft and etcd take one round.",
+        "In the consensus benchmark, four nodes sync every vote to disk and decide one proposal at a time, without "
+        "trading. The baseline is etcd or PySyncObj, where installed, with as many writes in flight as a proposal "
+        "has decisions; etcd is called through its JSON gateway. A Byzantine decision takes two rounds of signed "
+        "votes, each with a sync to disk; Raft and etcd take one round.",
         {
             **{rf"{mode}\.durable\.1": f"{title}, 1 decision per proposal" for mode, title in _MODES.items()},
             **{rf"{mode}\.durable\.(\d+)": f"{title}, {{}} decisions per proposal" for mode, title in _MODES.items()},

@@ -71,7 +71,7 @@ async def rounds_and_round_trips(folder: Path, rounds: int, console: Console) ->
     if importlib.util.find_spec("qh3") is not None:
         carriers["qh3"] = "qh3"
     else:
-        remarks(console).print("qh3 is not installed: its rows are left out", style="dim")
+        remarks(console).print("qh3 is not installed: the measurements with qh3 are left out", style="dim")
     async with AsyncExitStack() as stack:
         clusters: dict[str, QuicCluster] = {}
         for number, (name, carrier) in enumerate(carriers.items()):
@@ -107,7 +107,7 @@ async def links_over_qh3(folder: Path, rounds: int, console: Console) -> list[Ro
     two, with the processor time of both sides.
     """
     if trouble := qh3_trouble():
-        remarks(console).print(f"{trouble}: its rows are left out", style="dim")
+        remarks(console).print(f"{trouble}: the measurements with qh3 are left out", style="dim")
         return []
     async with running(folder / "qh3", 4, quic="qh3") as qh3, running(folder / "aioquic", 4) as aioquic:
         clusters = {"qh3": qh3, "aioquic": aioquic}
@@ -135,7 +135,9 @@ async def _rounds(cluster: QuicCluster, **command: Any) -> dict[str, Any]:
 
 async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]:
     """A stream per round against one ordered stream, rounds at an even rate over links that lose and delay."""
-    console.print(f"multiplexing: links {BAD_LINK} (injected), {PACED_PER_S:g} rounds/s", style="dim")
+    console.print(
+        f"measuring stream multiplexing at {PACED_PER_S:g} rounds/s, with injected link faults: {BAD_LINK}", style="dim"
+    )
     async with (
         running(folder / "many", 4, links=BAD_LINK, multiplexing=True) as many,
         running(folder / "one", 4, links=BAD_LINK) as one,
@@ -150,7 +152,10 @@ async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]
             rounds,
         )
         lost = [(await cluster.ask(0, do="status"))["datagrams_lost"] for cluster in (many, one)]
-    console.print(f"multiplexing: node 0 lost {lost[0]} and {lost[1]} datagrams to injected packet loss", style="dim")
+    console.print(
+        f"in the two multiplexing runs, node 0 lost {lost[0]} and {lost[1]} datagrams to injected packet loss",
+        style="dim",
+    )
     return [
         row_of_pairs(
             f"quic.multiplexing.loss1.round_{figure}",
@@ -206,9 +211,9 @@ async def strangers(folder: Path, rounds: int, console: Console) -> list[Row]:
             rows.append(row_of_pairs(name, "rounds/s", ours, "in peace", theirs, higher_is_better=True))
             status = await cluster.ask(0, do="status")
             remarks(console).print(
-                f"unknown client ({'answers' if answers else 'ignores'} the Retry): {flood.opened}"
-                f" connections; node 0 sent {status['retries_sent']} Retries, shed {status['strangers_shed']},"
-                f" refused {status['refusals']}",
+                f"load from unknown clients (each {('answers' if answers else 'ignores')} the QUIC Retry): "
+                f"{flood.opened} connections; node 0 sent {status['retries_sent']} Retries, shed "
+                f"{status['strangers_shed']} clients and refused {status['refusals']}",
                 style="dim",
             )
     return rows
@@ -288,7 +293,7 @@ async def soak(folder: Path, seconds: float, console: Console) -> list[Row]:
         rounds = await load(seconds)
         await asyncio.sleep(0.5)  # the last acknowledgements
         after = [await cluster.ask(node, do="status") for node in range(4)]
-    remarks(console).print(f"soak: {rounds:,} rounds in {seconds:g} s", style="dim")
+    remarks(console).print(f"the soak test completed {rounds:,} message rounds in {seconds:g} s", style="dim")
     for node, (start, end) in enumerate(zip(before, after, strict=True)):
         for figure, unit in (("resident_bytes", "bytes"), ("open_streams", "streams")):
             rows += [Row(f"quic.soak.{figure}.node{node}.start", unit, start[figure])]
@@ -317,7 +322,7 @@ async def bench_quic(
             rows += await CASES[name](Path(folder) / name, rounds, console)
         if soak_s:
             rows += await soak(Path(folder) / "soak", soak_s, console)
-    console.print(table_of("quic: separate processes on loopback", rows))
+    console.print(table_of("QUIC benchmark, with separate processes on loopback", rows))
     if json_file is not None:
         settings = {
             "rounds": rounds,

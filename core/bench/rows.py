@@ -59,8 +59,8 @@ def row_of_pairs(
     """
     if len(ours) != len(theirs) or len(ours) < ROUNDS_MIN:
         raise ValueError(
-            f"{name}: the two sides have {len(ours)} and {len(theirs)} rounds; both sides need the same"
-            f" number, at least {ROUNDS_MIN}"
+            f"benchmark {name}: the two compared sides have {len(ours)} and {len(theirs)} rounds; both sides need the "
+            f"same number, at least {ROUNDS_MIN}"
         )
     if min(*ours, *theirs) <= 0.0:
         raise ValueError(f"{name}: cannot compute a ratio from a value of 0 or less")

@@ -95,7 +95,7 @@ def throughput_of(session: Session, client: SwarmClient) -> Throughput:
     state = session.running()
     pids = tuple(each.pid for each in state.processes if each.pid) if state is not None else ()
     if not pids:
-        raise SessionError(f"{session.directory} does not run")
+        raise SessionError(f"the swarm of session {session.directory} is not running")
     return Throughput(client, pids)
 
 
@@ -106,7 +106,8 @@ def rate_between(cycles: Iterable[CycleRecord], began_ns: int, ended_ns: int) ->
     starts = [record.started_ns for record in cycles if began_ns <= record.started_ns < ended_ns]
     if len(starts) < 2:
         raise SessionError(
-            f"{len(starts)} cycles in {(ended_ns - began_ns) / 1e9:.1f} s: too few for a rate to be computed"
+            f"only {len(starts)} cycles ran in {(ended_ns - began_ns) / 1e9:.1f} s: too few for a rate to be "
+            "computed; measure for longer"
         )
     return (len(starts) - 1) * 1e9 / (max(starts) - min(starts))
 

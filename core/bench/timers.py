@@ -169,7 +169,10 @@ def compared(cycles: Sequence[CycleRecord], folded: bytes) -> list[Shares]:
                 sampled[span] += us
                 break
     if not sum(sampled.values()):
-        raise ValueError("the sampled stacks contain no step of a cycle; this node may not have been the leader")
+        raise ValueError(
+            "the profiler's samples contain no stage of the trading cycle; the sampled node may not have been the "
+            "leader"
+        )
     whole = sum(own.values())
     total_us = sum(sampled.values())
     return [Shares(span, own[span] / whole, sampled[span] / total_us, sampled[span]) for span in FUNCTIONS]

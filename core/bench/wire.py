@@ -90,7 +90,7 @@ def bench_wire(rounds: int, json_file: Path | None, console: Console) -> list[Ro
         for name, message in named.items():
             rows += _message_rows(name, message, rounds)
             progress.advance(task)
-    console.print(table_of("wire: codecs, µs a call", rows))
+    console.print(table_of("encoding and decoding time of each codec, in µs per call", rows))
     if json_file is not None:
         settings = {"rounds": rounds, "record_bytes": PROPOSAL_DTYPE.itemsize, "read_columns": READ_COLUMNS}
         write_rows(json_file, settings, rows)

@@ -69,7 +69,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         text = f"HALTED, {snapshot.trading_reason}: no orders are sent; `tradetui resume` ends it"
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
-        text = f"reducing, {snapshot.trading_reason}: only orders that reduce a position; `tradetui resume` ends it"
+        text = (
+            f"reducing, {snapshot.trading_reason}: only orders that reduce a position are sent; `tradetui resume` "
+            "ends it"
+        )
         found.append(Alert(Severity.WARNING, text, "reducing"))
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"
@@ -203,6 +206,6 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
             found.append(Alert(Severity.ERROR, text, f"away: {away}"))
         else:
-            text = f"{subject} unreachable: {left} of {total} go on ({needed} needed to agree)"
+            text = f"{subject} unreachable: {left} of {total} keep trading ({needed} needed to agree)"
             found.append(Alert(Severity.WARNING, text, f"away: {away}"))
     return found

@@ -286,7 +286,7 @@ class SwarmClient(SwarmLink):
         Raises SessionError when no such process runs on this machine.
         """
         self._signal(node, signal.SIGKILL)
-        self._place.add_event(Severity.WARNING, f"fault on purpose: node {node} was killed")
+        self._place.add_event(Severity.WARNING, f"injected fault: node {node} was killed")
         if self._news.faults.get(node) is Fault.PAUSED:
             self._note_fault(node, Fault.NONE)
         return f"node {node} was killed; the supervisor will restart it"
@@ -300,7 +300,7 @@ class SwarmClient(SwarmLink):
             raise SessionError(READ_ONLY)
         if fault is Fault.PAUSED:
             self._signal(node, signal.SIGSTOP)
-            self._place.add_event(Severity.WARNING, f"fault on purpose: node {node} was paused")
+            self._place.add_event(Severity.WARNING, f"injected fault: node {node} was paused")
             self._note_fault(node, fault)
             return f"node {node} is paused"
         if self._news.faults.get(node) is Fault.PAUSED:
@@ -346,7 +346,7 @@ async def attached(session: Session, timeout_s: float) -> AsyncIterator[SwarmCli
         deadline = time.monotonic() + timeout_s
         while client.snapshot().leader is None:
             if time.monotonic() > deadline:
-                raise SessionError(f"no leader of {session.directory.name} answered within {timeout_s:g} s")
+                raise SessionError(f"no leader of session {session.directory.name} answered within {timeout_s:g} s")
             await asyncio.sleep(0.02)
         yield client
     finally:
@@ -441,4 +441,6 @@ async def change_members(
         deadline = time.monotonic() + REPLY_TIMEOUT_S
         while time.monotonic() < deadline and max(client.epochs(), default=0) <= epoch.number:
             await asyncio.sleep(0.05)
-    raise SessionError(f"the membership change failed: no new epoch began in {CHANGE_ATTEMPTS} attempts: {reason}")
+    raise SessionError(
+        f"the membership change failed: the swarm did not adopt the new members in {CHANGE_ATTEMPTS} attempts: {reason}"
+    )

@@ -163,7 +163,9 @@ def retry_after_s(value: str | None) -> float | None:
 
 
 def _tell(sent: int, failed: str, console: Console) -> None:
-    remarks(console).print(f"{sent:,} cycles sent{f'; last failure: {failed}' if failed else ''}", highlight=False)
+    remarks(console).print(
+        f"traces of {sent:,} cycles sent{(f'; last failure: {failed}' if failed else '')}", highlight=False
+    )
 
 
 def post(url: str, body: bytes) -> bytes:

@@ -232,8 +232,8 @@ class RemotePlace:
         if found is None:
             listed = ", ".join(f"node {e.id} {_text(e)}" for e in nodes if e.address is not None)
             raise SessionError(
-                f"{roster_file}: no node is listed at {host_port(host, port)} ({shorten(listed, 400)}); "
-                "name the node at that address with --node N"
+                f"{roster_file}: no node is listed at {host_port(host, port)} ({shorten(listed, 400)}); give the "
+                "number of the node at that address with --node N"
             )
         return found
 
@@ -257,7 +257,7 @@ class RemotePlace:
         return {}
 
     def signal(self, node: int, number: int) -> None:
-        raise SessionError("a process can only be killed or paused on its own machine")
+        raise SessionError("a node's process can only be killed or paused from a monitor on its own machine")
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
         file = _attached_experiments()

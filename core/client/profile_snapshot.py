@@ -83,7 +83,10 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
     costs = []
     for letter, side in (("A", first), ("B", second)):
         if side.decisions < 1:
-            raise ValueError(f"no decision was committed while side {letter} was profiled")
+            raise ValueError(
+                f"no decision was committed while setting {letter} of the A/B comparison was profiled; try again "
+                "while the swarm trades"
+            )
         if "profile.folded" not in side.files:
             raise ValueError("the leader sent no stacks for the profile")
         costs.append({name: us / side.decisions for name, us in self_times_us(side.files["profile.folded"]).items()})

@@ -279,7 +279,7 @@ class SessionRecording:
             f"SELECT min(taken_ns), max(taken_ns), (SELECT min({_ENDED_NS}) FROM cycles) FROM states"
         ).fetchall()[0]
         if first is None or cycle is None:
-            raise RecordingError(f"{self.path} holds no cycle")
+            raise RecordingError(f"the recording {self.path} holds no cycle")
         return min(int(first), int(cycle)), int(last)
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:
@@ -303,7 +303,7 @@ class SessionRecording:
         """When the cycle ended. Raises RecordingError where it was not recorded."""
         found = self._one(f"SELECT max({_ENDED_NS}) FROM cycles WHERE cycle = ?", cycle)
         if found is None:
-            raise RecordingError(f"{self.path} does not hold cycle {cycle}")
+            raise RecordingError(f"the recording {self.path} does not hold cycle {cycle}")
         return int(found)
 
     def snapshot(self, at_ns: int, keep_cycles: int, keep_events: int, keep_orders: int) -> SwarmSnapshot:
@@ -360,7 +360,7 @@ class SessionRecording:
             marks = [row["mark_price"] for row in state["positions"] if row["instrument"] == instrument]
             points += [(step, state["taken_ns"], mark, state["equity"]) for mark in marks if mark]
         if not points:
-            raise RecordingError(f"no price of {instrument} was recorded before that time")
+            raise RecordingError(f"no price of {instrument} was recorded before the time being replayed")
         steps, times_ns, closes, equity = (np.array(column) for column in zip(*points, strict=True))
         fills = self._db.execute(
             "SELECT any_value(step), any_value(side) = 'buy', arg_max(filled_quantity, (seen_ns, rowid)),"
@@ -479,7 +479,7 @@ def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
     try:
         return msgspec.convert({**values, "cycles": ()}, SwarmSnapshot)
     except msgspec.ValidationError as error:
-        raise ValueError(f"invalid swarm state: {error}") from None
+        raise ValueError(f"the recording holds an invalid swarm state: {error}") from None
 
 
 def order_from_dict(row: dict[str, Any]) -> OrderRow:

@@ -85,23 +85,29 @@ class Replay:
     take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = _refuse
 
     async def trace(self) -> SwarmTrace:
-        raise ValueError("a recording keeps each span's duration, but not its start time")
+        raise ValueError(
+            "cannot show a cycle's timeline in a replay: a recording keeps each span's duration, but not its start time"
+        )
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
-        raise ValueError("a recording does not keep order books")
+        raise ValueError("cannot show the book in a replay: a recording does not keep order books")
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
         """A point a second, and `steps` of them at most."""
         return self._recording.chart(instrument, self.now_ns, min(steps, CHART_POINTS_MAX))
 
     async def order_history(self, order: str) -> OrderHistory:
-        raise ValueError("a recording keeps an order's state, but not its history")
+        raise ValueError(
+            "cannot show an order's steps in a replay: a recording keeps an order's state, but not its history"
+        )
 
     async def denied_decisions(self) -> list[DeniedDecision]:
-        raise ValueError("a recording keeps how many decisions were denied, not which")
+        raise ValueError(
+            "cannot list denied decisions in a replay: a recording keeps how many decisions were denied, not which"
+        )
 
     async def process_use(self, node: int) -> ProcessUse:
-        raise ValueError("a recording has no processes")
+        raise ValueError("cannot show process details in a replay: a recording has no processes")
 
     def keep_experiment(self, values: dict[str, object]) -> None:
         """A recording keeps nothing new."""
@@ -120,7 +126,7 @@ class Replay:
         second: Toggles,
         tell: Callable[[str], None],
     ) -> tuple[Path, PairDiff]:
-        raise ValueError("a recording has no process to profile")
+        raise ValueError("cannot profile in a replay: a recording has no process to profile")
 
     async def stop_swarm(self) -> None:
         return

@@ -30,7 +30,9 @@ def add_attach_command(
 
     attach = commands.add_parser("attach", help="open the monitor on a running swarm, or restart a stopped one")
     add_place_arguments(attach)
-    attach.add_argument("--read-only", action="store_true", help="only watch: change nothing")
+    attach.add_argument(
+        "--read-only", action="store_true", help="open the monitor read-only, so that it cannot change the swarm"
+    )
     add_live_flag(attach)
     add_trust_flag(attach)
     attach.set_defaults(run=run)
@@ -61,15 +63,23 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
         metavar="SESSION|HOST:PORT",
         help="a session on this machine, or the address of a node on another machine",
     )
-    attach.add_argument("--roster", type=Path, metavar="FILE", help="with HOST:PORT: the swarm's roster.toml")
     attach.add_argument(
-        "--key", type=Path, metavar="FILE", help="with HOST:PORT: this monitor's private key; the roster gives its role"
+        "--roster",
+        type=Path,
+        metavar="FILE",
+        help="when attaching to HOST:PORT: the swarm's roster.toml, which lists its members",
+    )
+    attach.add_argument(
+        "--key",
+        type=Path,
+        metavar="FILE",
+        help="when attaching to HOST:PORT: this monitor's private key file; the roster assigns the key its role",
     )
     attach.add_argument(
         "--node",
         type=int,
         metavar="N",
-        help="with HOST:PORT: the node's number, if the roster lists it at another address",
+        help="when attaching to HOST:PORT: the number of that node, if the roster lists the node at another address",
     )
 
 
@@ -84,12 +94,14 @@ def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
     if arguments.address is None:
         for name in ("roster", "key", "node"):
             if getattr(arguments, name) is not None:
-                raise ConfigError(f"--{name} can only be used with HOST:PORT")
+                raise ConfigError(f"--{name} can only be used with HOST:PORT, the address of a node to attach to")
         return None
     if arguments.session is not None:
         raise ConfigError("--session names a local session; give either --session or HOST:PORT")
     if arguments.roster is None or arguments.key is None:
-        raise ConfigError("HOST:PORT needs --roster FILE and --key FILE to authenticate the nodes and this monitor")
+        raise ConfigError(
+            "attaching to HOST:PORT needs --roster FILE and --key FILE to authenticate the nodes and this monitor"
+        )
     from core.client.place import RemotePlace
 
     return RemotePlace(arguments.address, arguments.roster, arguments.key, arguments.node)

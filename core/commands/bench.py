@@ -19,7 +19,9 @@ from core.runtime.settings import ConfigError, load_settings
 
 def add_consensus_benches(subjects: Any) -> None:
     """Add both to the subjects of `tradetui bench`; each sets `run`."""
-    consensus = subjects.add_parser("consensus", help="decisions per second and latency, on real processes over QUIC")
+    consensus = subjects.add_parser(
+        "consensus", help="measure consensus decisions per second and latency, on real processes over QUIC"
+    )
     consensus.add_argument(
         "--modes",
         nargs="+",
@@ -31,33 +33,62 @@ def add_consensus_benches(subjects: Any) -> None:
         "--nodes", nargs="+", type=int, default=[4, 7], metavar="N", help="cluster sizes to measure, in nodes"
     )
     consensus.add_argument(
-        "--in-flight", nargs="+", type=int, default=[1, 16, 64], metavar="N", help="proposals in flight at once"
+        "--in-flight",
+        nargs="+",
+        type=int,
+        default=[1, 16, 64],
+        metavar="N",
+        help="numbers of proposals to keep in flight at once",
     )
     consensus.add_argument(
-        "--batch", nargs="+", type=int, default=[1, 16], metavar="N", help="payloads in each proposal"
+        "--batch",
+        nargs="+",
+        type=int,
+        default=[1, 16],
+        metavar="N",
+        help="numbers of payloads to batch into each proposal",
     )
     consensus.add_argument(
         "--durability",
         nargs="+",
         choices=("strict", "none"),
         default=["strict", "none"],
-        help="strict syncs the log to disk; none does not",
+        help="durability to measure: strict syncs the log to disk; none does not",
     )
-    consensus.add_argument("--seconds", type=float, default=2.0, help="length of each case in each repetition")
     consensus.add_argument(
-        "--repetitions", type=int, default=6, help="interleaved repetitions; 6 or more give confidence intervals"
+        "--seconds", type=float, default=2.0, help="seconds for which each benchmark case runs in each repetition"
     )
-    consensus.add_argument("--fast-path", action="store_true", help="also measure the fast path, with 4 or 5 nodes")
-    consensus.add_argument("--qh3", action="store_true", help="also measure links over qh3 (extra `fast`)")
-    consensus.add_argument("--failovers", type=int, default=0, metavar="N", help="also kill N leaders in each mode")
+    consensus.add_argument(
+        "--repetitions",
+        type=int,
+        default=6,
+        help="number of interleaved repetitions of the benchmark; 6 or more give confidence intervals",
+    )
+    consensus.add_argument(
+        "--fast-path",
+        action="store_true",
+        help="also measure the one-round fast path of Byzantine consensus, with 4 or 5 nodes",
+    )
+    consensus.add_argument(
+        "--qh3", action="store_true", help="also measure node links that use the QUIC library qh3 (extra `fast`)"
+    )
+    consensus.add_argument(
+        "--failovers",
+        type=int,
+        default=0,
+        metavar="N",
+        help="also kill the leader N times in each consensus mode, and measure the time until the next decision",
+    )
     add_json_flag(consensus)
     consensus.set_defaults(run=_consensus)
     log = subjects.add_parser(
         "log",
-        help="latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and four"
-        " processes",
+        help="measure the latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and "
+        "four processes",
     )
-    log.add_argument("--rounds", type=int, default=15, help="interleaved rounds; medians are shown")
+    log.add_argument(
+        "--rounds", type=int, default=15, help="number of interleaved measurement rounds; their medians are shown"
+    )
     add_json_flag(log)
     log.set_defaults(run=_log)
 
@@ -105,19 +136,34 @@ ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS
 
 def add_kernel_bench(subjects: Any) -> None:
     """Add it to the subjects of `tradetui bench`; it sets `run`."""
-    kernels = subjects.add_parser("kernels", help="DTW and risk kernels against other libraries, on one core")
+    kernels = subjects.add_parser(
+        "kernels",
+        help="compare tradetui's dynamic time warping (DTW) and risk kernels with other libraries, on one core",
+    )
     kernels.add_argument(
         "--groups",
         nargs="+",
         choices=(*GROUPS, "start"),
         default=list(GROUPS),
         metavar="GROUP",
-        help=f"what to measure: {', '.join(GROUPS)}; or start, which starts whole swarms and takes minutes",
+        help=f"which kernels to measure: {', '.join(GROUPS)}; or `start`, which measures the start-up of whole swarms "
+        "and takes minutes",
     )
-    kernels.add_argument("--rounds", type=int, default=15, help="interleaved rounds, at least 6; medians are shown")
-    kernels.add_argument("--no-python", action="store_true", help="skip plain Python, which takes minutes")
     kernels.add_argument(
-        "--aeon-python", type=Path, metavar="PYTHON", help="interpreter of an environment with aeon, which pins numba"
+        "--rounds",
+        type=int,
+        default=15,
+        help="number of interleaved measurement rounds, at least 6; their medians are shown",
+    )
+    kernels.add_argument(
+        "--no-python", action="store_true", help="skip the plain Python version of the kernels, which takes minutes"
+    )
+    kernels.add_argument(
+        "--aeon-python",
+        type=Path,
+        metavar="PYTHON",
+        help="Python interpreter of a separate environment with the library aeon to compare with (aeon pins its "
+        "own numba version)",
     )
     add_json_flag(kernels)
     kernels.set_defaults(run=run_kernel_bench)
@@ -152,7 +198,9 @@ def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_order_benchmark(subjects: Any) -> None:
     """Add `bench orders` to the benchmarks' sub-parser collection."""
-    orders = subjects.add_parser("orders", help="parallel orders and async confirmation at several venue latencies")
+    orders = subjects.add_parser(
+        "orders", help="measure the gain from parallel orders and asynchronous confirmation at several venue latencies"
+    )
     orders.add_argument(
         "--latency-ms",
         nargs="+",
@@ -160,7 +208,9 @@ def add_order_benchmark(subjects: Any) -> None:
         default=[0.0, 1.0, 3.0, 10.0],
         help="venue latencies to measure, in milliseconds",
     )
-    orders.add_argument("--rounds", type=int, default=12, help="interleaved rounds; medians are shown")
+    orders.add_argument(
+        "--rounds", type=int, default=12, help="number of interleaved measurement rounds; their medians are shown"
+    )
     add_json_flag(orders)
     orders.set_defaults(run=_bench_orders)
 
@@ -170,7 +220,7 @@ def _bench_orders(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.rows import ROUNDS_MIN
 
     if arguments.rounds < ROUNDS_MIN or not all(0 <= latency <= 10_000 for latency in arguments.latency_ms):
-        raise ConfigError(f"bench orders needs --rounds of {ROUNDS_MIN} or more, --latency-ms of 0 to 10,000")
+        raise ConfigError(f"bench orders needs --rounds of {ROUNDS_MIN} or more, and --latency-ms of 0 to 10,000")
     bench_orders(arguments.latency_ms, arguments.rounds, arguments.json, console)
     return 0
 
@@ -178,30 +228,37 @@ def _bench_orders(arguments: argparse.Namespace, console: Console) -> int:
 def add_bench_all(subjects: Any) -> None:
     """Add both to the subjects of `tradetui bench`; each sets `run`."""
     every = subjects.add_parser(
-        "all", help="everything that docs/bench.md shows, in one interleaved run that can be resumed"
+        "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
     )
     every.add_argument(
         "--json",
         type=output_file,
         metavar="FILE",
         required=True,
-        help="result file; name the same file again to resume",
+        help="JSON file for the results; give the same file again to resume an interrupted run",
     )
-    every.add_argument("--md", type=Path, metavar="FILE", help="also write the rows to this file as Markdown")
+    every.add_argument(
+        "--md", type=Path, metavar="FILE", help="also write the benchmark results to this file as Markdown"
+    )
     every.add_argument(
         "--short",
         action="store_true",
-        help="shorter run: about 18 minutes on two idle cores, with wider confidence intervals",
+        help="run a shorter benchmark: about 18 minutes on two idle cores, with wider confidence intervals",
     )
-    every.add_argument("--only", metavar="TEXT", default="", help="run only tasks with this text in their name")
+    every.add_argument(
+        "--only", metavar="TEXT", default="", help="run only the benchmark tasks with this text in their name"
+    )
     every.set_defaults(run=_all)
-    table = subjects.add_parser("table", help="print the result of bench all as Markdown")
-    table.add_argument("json", type=Path, metavar="FILE", help="the JSON that bench all wrote")
+    table = subjects.add_parser("table", help="print the results of `tradetui bench all` as Markdown")
+    table.add_argument("json", type=Path, metavar="FILE", help="the JSON file that `tradetui bench all` wrote")
     table.add_argument(
         "--md", type=Path, metavar="FILE", help="write the table to this file instead of standard output"
     )
     table.add_argument(
-        "--readme", type=Path, metavar="FILE", help="also write the headline figures between the markers in this file"
+        "--readme",
+        type=Path,
+        metavar="FILE",
+        help="also write the headline benchmark figures into this README file, between its `bench` comment markers",
     )
     table.set_defaults(run=_table)
 
@@ -216,7 +273,7 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
     for each in failed:
         print_error(each, console)
     if failed:
-        remarks(console).print("run the same command again to retry the failed tasks", style="dim")
+        remarks(console).print("run the same command again to retry the failed benchmark tasks", style="dim")
     return 1 if failed else 0
 
 
@@ -243,13 +300,17 @@ QUIC_CASES = ("rounds", "qh3", "multiplexing", "batching", "strangers", "reconne
 def add_transport_benches(subjects: Any) -> None:
     """Add both to the subjects of `tradetui bench`; each sets `run`."""
     wire = subjects.add_parser(
-        "wire", help="encoding and decoding time by message kind and batch size, compared with MessagePack maps"
+        "wire", help="measure encoding and decoding time by message kind and batch size, compared with MessagePack maps"
     )
-    wire.add_argument("--rounds", type=int, default=15, help="interleaved rounds; medians are shown")
+    wire.add_argument(
+        "--rounds", type=int, default=15, help="number of interleaved measurement rounds; their medians are shown"
+    )
     add_json_flag(wire)
     wire.set_defaults(run=_wire)
     quic = subjects.add_parser(
-        "quic", help="QUIC transport: rounds, round trips, batching, bad links, unknown clients, reconnects"
+        "quic",
+        help="measure the QUIC transport: message rounds, round trips, batching, lossy links, unknown clients "
+        "and reconnects",
     )
     quic.add_argument(
         "--cases", nargs="+", choices=(*QUIC_CASES, "none"), default=list(QUIC_CASES), help="what to measure"
@@ -261,7 +322,9 @@ def add_transport_benches(subjects: Any) -> None:
         metavar="S",
         help="after the selected cases, run a soak test at full message rate for this many seconds",
     )
-    quic.add_argument("--rounds", type=int, default=11, help="interleaved rounds; medians are shown")
+    quic.add_argument(
+        "--rounds", type=int, default=11, help="number of interleaved measurement rounds; their medians are shown"
+    )
     add_json_flag(quic)
     quic.set_defaults(run=_quic)
 
@@ -297,22 +360,30 @@ def _check_rounds(rounds: int) -> None:
 
 def add_bench_timers(subjects: Any) -> None:
     """Add it to the subjects of `tradetui bench`."""
-    said = "overhead of timing and exporting spans, and span shares compared with sampling profilers"
+    said = (
+        "measure the overhead of timing and exporting spans, and compare the spans' shares of time with sampling "
+        "profilers"
+    )
     timers = subjects.add_parser("timers", help=said)
     timers.add_argument(
         "--replicates",
         type=int,
         default=12,
-        help="number of replicates, each four blocks with timers on, off, off, on; 6 or more give confidence intervals",
+        help="number of repetitions, each of four blocks of cycles with the span timers on, off, off, on; 6 or more "
+        "give confidence intervals",
     )
-    timers.add_argument("--block", type=int, default=20, metavar="N", help="cycles in each block")
+    timers.add_argument(
+        "--block", type=int, default=20, metavar="N", help="number of trading cycles in each measured block"
+    )
     timers.add_argument(
         "--seconds",
         type=float,
         default=10.0,
-        help="how long to sample with perf (where permitted) and with pyinstrument",
+        help="how many seconds to profile the leader with perf (where permitted) and with pyinstrument",
     )
-    timers.add_argument("--toggles", default="optimised", help="toggles of the swarm")
+    timers.add_argument(
+        "--toggles", default="optimised", help="optimisation toggles with which the measured swarm runs"
+    )
     add_json_flag(timers)
     timers.set_defaults(run=_timers)
 
@@ -332,7 +403,7 @@ def _timers(arguments: argparse.Namespace, console: Console) -> int:
 def add_bench_cycles(subjects: Any) -> None:
     """Add it to the subjects of `tradetui bench`."""
     cycles = subjects.add_parser(
-        "cycles", help="wall time and CPU time per cycle, by size of market, swarm and pattern library"
+        "cycles", help="measure wall time and CPU time per cycle, by size of market, swarm and pattern library"
     )
     cycles.add_argument(
         "--instruments", nargs="+", type=int, default=[20, 100], metavar="N", help="numbers of instruments to measure"
@@ -345,24 +416,28 @@ def add_bench_cycles(subjects: Any) -> None:
     others.add_argument(
         "--against",
         metavar="PYTHON",
-        help="interpreter of another installation, to be measured alternately with this one",
+        help="Python interpreter of another tradetui installation, to be measured alternately with this installation",
     )
     others.add_argument(
-        "--qh3", action="store_true", help="measure links over qh3 (extra `fast`) alternately with links over aioquic"
+        "--qh3",
+        action="store_true",
+        help="compare the QUIC libraries qh3 (extra `fast`) and aioquic by measuring them alternately",
     )
     cycles.add_argument(
         "--rounds",
         type=int,
         default=6,
-        help="number of rounds; medians are shown, and 6 or more give confidence intervals",
+        help="number of measurement rounds; medians are shown, and 6 or more give confidence intervals",
     )
     cycles.add_argument(
         "--seconds", type=float, default=3.0, help="seconds for which each configuration is measured in each round"
     )
     cycles.add_argument(
-        "--load", type=int, default=0, metavar="N", help="CPU-bound processes to run as background load"
+        "--load", type=int, default=0, metavar="N", help="number of CPU-bound processes to run as background load"
     )
-    cycles.add_argument("--toggles", default="optimised", help="toggles of the swarm")
+    cycles.add_argument(
+        "--toggles", default="optimised", help="optimisation toggles with which the measured swarm runs"
+    )
     add_json_flag(cycles)
     cycles.set_defaults(run=_cycles)
 
@@ -380,7 +455,9 @@ def _cycles(arguments: argparse.Namespace, console: Console) -> int:
         _check_rounds(arguments.rounds)
     sizes = arguments.instruments + arguments.patterns + [arguments.rounds]
     if min(sizes) < 1 or arguments.seconds <= 0 or not 0 <= arguments.load <= 64:
-        raise ConfigError("bench cycles needs sizes and --rounds of 1 or more, --seconds above 0, --load of 0 to 64")
+        raise ConfigError(
+            "bench cycles needs sizes and --rounds of 1 or more, --seconds above 0, and --load of 0 to 64"
+        )
     transport_settings(load_settings(**settings))  # refuses what is none, and qh3 where it is not installed
     cases = [Case(*size) for size in itertools.product(arguments.instruments, arguments.nodes, arguments.patterns)]
     work = bench_cycles(

@@ -33,14 +33,18 @@ def add_compare_command(commands: Any) -> None:
         help="compare two sessions span by span, or by profit; exit code 1 if the second is significantly worse",
     )
     compare.add_argument(
-        "before", type=session_directory, metavar="A", help="a session, or a profile saved with --keep"
+        "before",
+        type=session_directory,
+        metavar="A",
+        help="a session, or a timing profile that `tradetui compare --keep` saved",
     )
     compare.add_argument(
         "after",
         type=session_directory,
         metavar="B",
         nargs="?",
-        help="the later session or profile; omit it to only save the profile of A",
+        help="the second session or saved profile to compare; omit it to only save the timing profile of the first "
+        "with --keep",
     )
     compare.add_argument(
         "--by",
@@ -49,20 +53,23 @@ def add_compare_command(commands: Any) -> None:
         help="compare the time of each span, or the profit over the same market steps",
     )
     compare.add_argument(
-        "--threshold", type=float, default=5.0, metavar="%", help="ignore slowdowns below this, in per cent"
+        "--threshold", type=float, default=5.0, metavar="%", help="ignore slowdowns smaller than this percentage"
     )
     compare.add_argument(
         "--toggles",
         metavar="TOGGLES",
-        help="compare the cycles that ran with these toggles; default: the most common in both",
+        help="compare the cycles that ran with these toggles; default: the toggles most common in both sessions",
     )
     compare.add_argument(
         "--keep",
         type=Path,
         metavar="FILE",
-        help="save the profile of B (or of A, without B) to this file for later comparison",
+        help="save the timing profile of the second session (or of the only one given) to this file for later "
+        "comparison",
     )
-    compare.add_argument("--print-only", action="store_true", help="exit with code 0 even if B is worse")
+    compare.add_argument(
+        "--print-only", action="store_true", help="exit with code 0 even if the second session is worse than the first"
+    )
     add_json_flag(compare)
     compare.set_defaults(run=_compare)
 
@@ -134,9 +141,12 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     table.add_row("Sharpe ratio", first.sharpe_ratio_told, second.sharpe_ratio_told)
     console.print(table)
     interval = f"{found.difference:+,.2f} ({found.low:+,.2f} to {found.high:+,.2f})"
-    console.print(f"second − first: {interval}: {found.verdict}", style="bold", highlight=False)
+    console.print(
+        f"profit of the second session minus the first: {interval}: {found.verdict}", style="bold", highlight=False
+    )
     remarks(console).print(
-        f"paired comparison over the {found.steps:,} market steps that both traded; 95 % interval from blocks of steps",
+        f"paired comparison over the {found.steps:,} market steps that both sessions traded; the 95 % interval comes "
+        "from resampling blocks of steps",
         style="dim",
     )
     if arguments.json is not None:
@@ -165,7 +175,7 @@ def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) ->
         from core.runtime.session import SessionError
 
         ran = "; ".join(", ".join(toggles.label() for toggles in side) or "too few cycles" for side in sides)
-        raise SessionError(f"no toggle setting has enough cycles on both sides to compare; found: {ran}")
+        raise SessionError(f"no toggle setting has enough cycles in both sessions to compare; found: {ran}")
     best = max(common, key=lambda toggles: min(len(side[toggles].own_ms) for side in sides))
     return [side[best] for side in sides]
 

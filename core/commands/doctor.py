@@ -46,7 +46,9 @@ def _python(_: Settings) -> str:
 def _packages(_: Settings) -> str:
     missing = [name for name in PACKAGES if not _installed(name)]
     if missing:
-        raise DoctorError(f"missing: {', '.join(missing)}; run `make` in the checkout to install the locked versions")
+        raise DoctorError(
+            f"missing packages: {', '.join(missing)}; run `make` in the checkout to install the locked versions"
+        )
     return ", ".join(f"{name} {metadata.version(name)}" for name in PACKAGES)
 
 
@@ -75,7 +77,9 @@ def _links(settings: Settings) -> str:
 def _cores(_: Settings) -> str:
     cores = os.cpu_count() or 1
     if cores < 2:
-        raise DoctorError("one core: node processes will compete for it, so timings will be unreliable")
+        raise DoctorError(
+            "this machine has only one core: node processes will compete for it, so timings will be unreliable"
+        )
     return f"{cores}"
 
 
@@ -90,7 +94,7 @@ def _ports(settings: Settings) -> str:
         sockets[0].settimeout(1)
         sockets[1].sendto(b"tradetui", sockets[0].getsockname())
         if sockets[0].recv(64) != b"tradetui":
-            raise DoctorError("UDP on loopback corrupts datagrams")
+            raise DoctorError("UDP on loopback corrupts datagrams; check this machine's network configuration")
     except OSError as error:
         raise DoctorError(
             f"UDP on {host} fails ({error}); check that loopback is up and that no firewall blocks it"
@@ -127,7 +131,9 @@ def _clock(_: Settings) -> str:
         raise DoctorError("the performance counter ticks too coarsely to time a span")
     drift_ms = abs((time.time() - wall) - (time.monotonic() - monotonic)) * 1e3
     if drift_ms > 50:
-        raise DoctorError(f"the wall clock jumped by {drift_ms:.0f} ms; wait until it is synchronised")
+        raise DoctorError(
+            f"the wall clock jumped by {drift_ms:.0f} ms; wait until this machine's clock is synchronised"
+        )
     ordered = sorted(ticks)
     step = min(b - a for a, b in itertools.pairwise(ordered))
     return f"performance counter resolution {step} ns"
@@ -160,7 +166,10 @@ def _vectors(_: Settings) -> str:
         for each in available()
         if each is not INSTRUCTIONS
     )
-    return f"{INSTRUCTIONS.name}, {INSTRUCTIONS.lanes} patterns at once; to force another: {', '.join(forced)}"
+    return (
+        f"{INSTRUCTIONS.name}, {INSTRUCTIONS.lanes} patterns at once; to force another instruction set: "
+        f"{', '.join(forced)}"
+    )
 
 
 def _kernels(_: Settings) -> str:
@@ -231,6 +240,6 @@ def warm(console: Console) -> None:
         )
     slowest = max(seconds, key=lambda name: seconds[name])
     console.print(
-        f"{len(seconds)} kernels in {sum(seconds.values()):.1f} s (slowest: {slowest},"
-        f" {seconds[slowest]:.1f} s); cached in {cache.use()}"
+        f"compiled {len(seconds)} kernels in {sum(seconds.values()):.1f} s (slowest: {slowest}, "
+        f"{seconds[slowest]:.1f} s); cached in {cache.use()}"
     )

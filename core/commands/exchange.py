@@ -38,7 +38,12 @@ def add_exchange_command(commands: Any) -> None:
         "exchange", help="serve recorded market data as a local exchange with the Binance Spot API"
     )
     exchange.set_defaults(run=_exchange)
-    exchange.add_argument("--data", default="us-stocks", metavar="DATA", help="a shipped market, or your own recording")
+    exchange.add_argument(
+        "--data",
+        default="us-stocks",
+        metavar="DATA",
+        help="market data to serve: the name of a bundled data set, or the path of your own recording",
+    )
     exchange.add_argument("--port", type=int, default=0, help="TCP port on loopback; 0 picks a free port")
     exchange.add_argument(
         "--speed", type=float, default=1.0, metavar="X", help="playback speed, as a multiple of real time"
@@ -48,10 +53,20 @@ def add_exchange_command(commands: Any) -> None:
         dest="row",
         type=int,
         metavar="ROW",
-        help="row to start at; default: the first row that a swarm trades",
+        help="row of the market data at which playback starts; default: the first row that a swarm trades",
     )
-    exchange.add_argument("--bar", metavar="TIME", help="duration of a row, such as 1s; default: as recorded")
-    exchange.add_argument("--copies", type=int, default=1, metavar="N", help="list N copies of every instrument")
+    exchange.add_argument(
+        "--bar",
+        metavar="TIME",
+        help="duration of the bar that each row of market data becomes, such as 1s; default: as recorded",
+    )
+    exchange.add_argument(
+        "--copies",
+        type=int,
+        default=1,
+        metavar="N",
+        help="list N copies of every instrument, to simulate a larger market",
+    )
     exchange.add_argument(
         "--balance",
         action="append",
@@ -82,7 +97,10 @@ def add_exchange_command(commands: Any) -> None:
 
 def _add_limits(exchange: argparse.ArgumentParser) -> None:
     exchange.add_argument(
-        "--weights", default="6000/1m", metavar="N/TIME", help="request weight allowed in each interval"
+        "--weights",
+        default="6000/1m",
+        metavar="N/TIME",
+        help="rate limit: the total request weight (as Binance counts it) allowed in each interval",
     )
     exchange.add_argument(
         "--orders",
@@ -105,30 +123,51 @@ def _add_limits(exchange: argparse.ArgumentParser) -> None:
 
 
 def _add_faults(exchange: argparse.ArgumentParser) -> None:
-    exchange.add_argument("--latency", default="0ms", metavar="TIME", help="fault: delay added to every response")
-    exchange.add_argument("--late", default="9s", metavar="TIME", help="delay of the orders selected by --late-rate")
     exchange.add_argument(
-        "--late-rate", type=float, default=0.0, metavar="P", help="fault: share of WebSocket orders matched late"
+        "--latency", default="0ms", metavar="TIME", help="injected fault: delay added to every response"
     )
     exchange.add_argument(
-        "--lag", default="0ms", metavar="TIME", help="fault: delay of the trade, order and kline histories"
+        "--late", default="9s", metavar="TIME", help="injected fault: delay of the orders selected by --late-rate"
     )
-    exchange.add_argument("--reject-rate", type=float, default=0.0, metavar="P", help="fault: share of orders refused")
     exchange.add_argument(
-        "--drop-rate", type=float, default=0.0, metavar="P", help="fault: share of requests that get no response"
+        "--late-rate",
+        type=float,
+        default=0.0,
+        metavar="P",
+        help="injected fault: share of WebSocket orders that are matched late",
+    )
+    exchange.add_argument(
+        "--lag",
+        default="0ms",
+        metavar="TIME",
+        help="injected fault: delay before trades, orders and klines appear in history queries",
+    )
+    exchange.add_argument(
+        "--reject-rate",
+        type=float,
+        default=0.0,
+        metavar="P",
+        help="injected fault: share of orders that the exchange refuses",
+    )
+    exchange.add_argument(
+        "--drop-rate",
+        type=float,
+        default=0.0,
+        metavar="P",
+        help="injected fault: share of requests that get no response",
     )
     exchange.add_argument(
         "--disconnect-rate",
         type=float,
         default=0.0,
         metavar="P",
-        help="fault: share of requests that cut the connection",
+        help="injected fault: share of requests on which the exchange drops the connection",
     )
     exchange.add_argument(
         "--shutdown-every",
         default="0s",
         metavar="TIME",
-        help="fault: announce a shutdown and close every connection at this interval",
+        help="injected fault: announce a shutdown and close every connection at this interval",
     )
 
 
@@ -200,7 +239,7 @@ def _tape(data: MarketData, arguments: argparse.Namespace) -> Tape:
         raise ValueError(f"--speed {arguments.speed:g}: must be 0.001 to 1,000,000")
     bar_ms = 0 if arguments.bar is None else length_ms(arguments.bar)
     if arguments.bar is not None and not bar_ms:
-        raise ValueError(f"--bar {arguments.bar}: must be longer")
+        raise ValueError(f"--bar {arguments.bar}: must be longer, such as 1s")
     # A row begins as a bar does, so that each is one kline.
     whole_ms = max(1_000, bar_ms) if arguments.speed == 1 else 1_000
     return Tape(data, Pace(row, unix_ms() // whole_ms * whole_ms, bar_ms, arguments.speed), arguments.copies)

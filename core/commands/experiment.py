@@ -128,7 +128,8 @@ def design_of(client: SwarmClient, keys: str) -> Design:
     base, own = snapshot.toggles, [switch.key for switch in own_switches(snapshot.nodes)]
     if keys != "aa" and (missing := [key for key in keys if key in SWITCH_OF_KEY and key not in own]):
         raise ValueError(
-            f"{missing[0]} is for a switch of your own strategy, but no switch uses that key: see docs/strategy.md"
+            f"the key {missing[0]} is for a switch of your own strategy, but no switch uses that key: see "
+            "docs/strategy.md"
         )
     return pair_design(base, base) if keys == "aa" else toggle_design(base, tuple(keys))
 
@@ -172,7 +173,9 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
         for sentence in not_back:
             remarks(console).print(f"{keys}: {sentence}", style="yellow", highlight=False)
     if not_back:
-        raise SessionError(f"{keys}: the toggles could not be restored, so no further experiment was started")
+        raise SessionError(
+            f"after the experiment on {keys}, the toggles could not be restored, so no further experiment was started"
+        )
     state = state_of(experiment, projection, captions, started_ns, time.time_ns(), switches)
     client.keep_experiment(to_dict(state))
     for line in lines_of(from_off_to_on(state, switches)):

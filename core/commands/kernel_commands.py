@@ -25,18 +25,25 @@ def add_kernel_commands(commands: Any) -> None:
 
 
 def _risk_flags(commands: Any) -> None:
-    risk = commands.add_parser("risk", help="value at risk of a market by several methods, each with a backtest")
+    risk = commands.add_parser(
+        "risk", help="estimate the value at risk of a market by several methods, and backtest each method"
+    )
     add_session_argument(risk, "none; --data selects the market")
     _data_flags(risk)
-    risk.add_argument("--level", type=float, default=0.99, help="confidence level, above 0.5")
-    risk.add_argument("--steps", type=int, default=250, help="market steps in the backtest")
+    risk.add_argument("--level", type=float, default=0.99, help="confidence level of the value at risk, above 0.5")
+    risk.add_argument("--steps", type=int, default=250, help="number of market steps in the backtest")
     risk.add_argument("--gpu", action="store_true", help="run the Monte Carlo draws on a CUDA device, if there is one")
     add_json_flag(risk)
     risk.set_defaults(run=run_risk)
 
 
 def _data_flags(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--data", default="us-stocks", metavar="SOURCE", help="a shipped market or a path")
+    parser.add_argument(
+        "--data",
+        default="us-stocks",
+        metavar="SOURCE",
+        help="market data: the name of a bundled data set, or the path of a file or folder",
+    )
     parser.add_argument(
         "--data-reading",
         default="",
@@ -75,19 +82,23 @@ def _mine_flags(commands: Any) -> None:
     mine = commands.add_parser("mine", help="build a pattern library from history and test it out of sample")
     _data_flags(mine)
     mine.add_argument(
-        "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="where to write the library"
+        "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="file to write the pattern library to"
     )
-    mine.add_argument("--window", type=int, default=64, help="market steps in a pattern")
-    mine.add_argument("--k", type=int, default=1_000, help="patterns in the library")
+    mine.add_argument("--window", type=int, default=64, help="length of each pattern, in market steps")
+    mine.add_argument("--k", type=int, default=1_000, help="number of patterns in the library")
     mine.add_argument(
         "--horizon", type=int, default=1, help="market steps over which the return after a pattern is measured"
     )
     mine.add_argument("--stride", type=int, default=1, help="market steps between the starts of candidate patterns")
     mine.add_argument("--iterations", type=int, default=5, help="maximum number of clustering iterations")
-    mine.add_argument("--seed", type=int, default=1, help="seed for shuffling returns")
-    mine.add_argument("--processes", type=int, default=os.cpu_count() or 1, help="processes that mine in parallel")
+    mine.add_argument("--seed", type=int, default=1, help="random seed for shuffling returns in the significance test")
     mine.add_argument(
-        "--scheduler", metavar="ADDRESS", help="mine on this Dask cluster (tcp://host:port), not in local processes"
+        "--processes", type=int, default=os.cpu_count() or 1, help="number of processes that mine patterns in parallel"
+    )
+    mine.add_argument(
+        "--scheduler",
+        metavar="ADDRESS",
+        help="mine patterns on this Dask cluster (tcp://host:port), not in local processes",
     )
     mine.set_defaults(run=run_mine)
 

@@ -33,22 +33,31 @@ def add_keys_command(commands: Any) -> None:
         action.add_argument("file", type=Path, metavar="FILE", help="the private key")
         action.set_defaults(run=_new if name == "new" else _show)
     roster = actions.add_parser("roster", help="list the members in a roster file, or edit it with --add and --remove")
-    roster.add_argument("file", type=Path, metavar="FILE", help="the roster, such as a session's roster.toml")
     roster.add_argument(
-        "--add", metavar="NAME", help="add a member, with --id, --role and --public-key; replaces one with the same id"
+        "file",
+        type=Path,
+        metavar="FILE",
+        help="the roster file that lists the swarm's members, such as a session's roster.toml",
     )
-    roster.add_argument("--id", type=int, metavar="N", help="for --add: number of the member")
-    roster.add_argument("--role", choices=ROLES, default="node", help="for --add: role of the member")
     roster.add_argument(
-        "--public-key", metavar="HEX", help="for --add: 64 hexadecimal digits, as `tradetui keys show` prints them"
+        "--add",
+        metavar="NAME",
+        help="add a member to the roster, with --id, --role and --public-key; replaces any member with the same id",
+    )
+    roster.add_argument("--id", type=int, metavar="N", help="with --add: id number of the new member")
+    roster.add_argument("--role", choices=ROLES, default="node", help="with --add: role of the new member")
+    roster.add_argument(
+        "--public-key",
+        metavar="HEX",
+        help="with --add: the member's public key, 64 hexadecimal digits as `tradetui keys show` prints them",
     )
     roster.add_argument(
         "--address",
         metavar="HOST:PORT",
-        help="for --add: address that the member listens on; omit it for a member that only connects",
+        help="with --add: address that the member listens on; omit it for a member that only connects",
     )
     roster.add_argument(
-        "--expires", metavar="TIME", help="for --add: when the key expires, such as 2030-01-01T00:00:00Z"
+        "--expires", metavar="TIME", help="with --add: when the member's key expires, such as 2030-01-01T00:00:00Z"
     )
     roster.add_argument("--remove", type=int, metavar="N", help="remove the member with this id")
     roster.set_defaults(run=_roster)
@@ -93,7 +102,10 @@ def _roster(arguments: argparse.Namespace, console: Console) -> int:
                 raise ConfigError(f"{path}: there is no member {arguments.remove}")
             entries = [entry for entry in entries if entry.id != arguments.remove]
             if not entries:
-                raise ConfigError(f"{path}: member {arguments.remove} is the last one; remove the file instead")
+                raise ConfigError(
+                    f"{path}: member {arguments.remove} is the last one in the roster and cannot be removed; remove "
+                    "the file instead"
+                )
         if arguments.add is not None:
             fresh = _entry(arguments)
             entries = sorted([entry for entry in entries if entry.id != fresh.id] + [fresh], key=lambda entry: entry.id)

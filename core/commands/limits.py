@@ -29,9 +29,9 @@ def parse_changes(words: list[str]) -> dict[str, float]:
         except ValueError:
             raise SessionError(f"{word!r}: {value!r} is not a number") from None
         if not isfinite(number):
-            raise SessionError(f"{word!r}: must be a finite number")
+            raise SessionError(f"invalid limit {word!r}: must be a finite number")
         if number < 0:
-            raise SessionError(f"{word!r}: must not be below 0")
+            raise SessionError(f"invalid limit {word!r}: must not be below 0")
         changes[name] = number
     return changes
 

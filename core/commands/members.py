@@ -42,7 +42,10 @@ async def show_members(session: Session, console: Console) -> None:
                 f"up to {status.rules_known}" if status is not None else "-",
             )
         console.print(table)
-        console.print(f"this session uses rules version {epoch.rules}", highlight=False)
+        console.print(
+            f"this session uses rules version {epoch.rules}, which fixes how the nodes apply log entries",
+            highlight=False,
+        )
 
 
 async def add_node(session: Session, console: Console) -> int:
@@ -72,7 +75,7 @@ async def add_node(session: Session, console: Console) -> int:
         console.print(f"node {node}: caught up to log entry {index:,} after {time.monotonic() - began:.1f} s")
         await change_members(client, lambda before: _with(before, replace(learner, voter=True)))
         await _until(lambda: node in _newest(client).voters, f"waiting for node {node} to become a voter")
-        console.print(f"node {node} votes; voters are {', '.join(map(str, _newest(client).voters))}")
+        console.print(f"node {node} votes now; voters are {', '.join(map(str, _newest(client).voters))}")
         return node
 
 
@@ -86,12 +89,15 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
         if before.member(node) is None and node in session.wanted_nodes():
             # An earlier `add` or `remove` was left half-way.
             _dismiss(session, node)
-            console.print(f"node {node} is not a member; its process ends")
+            console.print(f"node {node} is not a member; its process is being stopped")
             return
         if before.member(node) is None:
             raise SessionError(f"node {node} is not a member; members are {', '.join(map(str, before.nodes))}")
         if len(before.voters) <= 4 and node in before.voters:
-            raise SessionError(f"only {len(before.voters)} nodes vote; Byzantine agreement needs 4: add one first")
+            raise SessionError(
+                f"cannot remove a node: only {len(before.voters)} nodes vote; Byzantine agreement needs 4: add one "
+                "first"
+            )
         await change_members(client, lambda members: _without(members, node))
         _dismiss(session, node)
         console.print(f"node {node} was removed; voters are {', '.join(map(str, _newest(client).voters))}")

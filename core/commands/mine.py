@@ -44,7 +44,9 @@ def mine_library(
         try:
             library = mine(settings, workers, work, report)
         except KeyboardInterrupt:
-            remarks(console).print(f"stopped; finished work is in {work}, run the same command again to continue")
+            remarks(console).print(
+                f"mining stopped; finished work is in {work}, run the same command again to continue"
+            )
             raise
         finally:
             workers.close()
@@ -58,11 +60,12 @@ def mine_library(
     remove_work(settings, work)
     console.print(_table(settings, library))
     console.print(
-        f"returns after a pattern, in and out of sample: rank correlation {library.rank_correlation:+.3f}, "
-        f"p = {library.p_value:.3f} against {library.shifts} shifts of the returns in time: {_verdict(library)}"
+        "the returns that follow each pattern, in sample and out of sample, have rank correlation "
+        f"{library.rank_correlation:+.3f}, p = {library.p_value:.3f} against {library.shifts} shifts of the returns "
+        f"in time: {_verdict(library)}"
     )
-    console.print(f"{len(library.patterns)} patterns in {out}, {time.perf_counter() - began:.1f} s")
-    remarks(console).print(f"to trade with them: tradetui --patterns {out}", style="dim")
+    console.print(f"wrote {len(library.patterns)} patterns in {out}, {time.perf_counter() - began:.1f} s")
+    remarks(console).print(f"to trade with these patterns: tradetui --patterns {out}", style="dim")
     return library
 
 

@@ -57,8 +57,12 @@ def add_new_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
     new = commands.add_parser("new", help="create files from a template")
     kinds = new.add_subparsers(dest="kind", metavar="KIND", required=True)
-    strategy = kinds.add_parser("strategy", help="a strategy of your own, with a test")
-    strategy.add_argument("name", metavar="NAME", help="such as my_idea: writes my_idea.py and test_my_idea.py here")
+    strategy = kinds.add_parser("strategy", help="create a template for a strategy of your own, with a test")
+    strategy.add_argument(
+        "name",
+        metavar="NAME",
+        help="name of the strategy; my_idea writes my_idea.py and test_my_idea.py in the current folder",
+    )
     strategy.set_defaults(run=_new)
 
 

@@ -17,7 +17,7 @@ from net.former_names import forward
 _TRADING: Final = {
     "kill": "kill switch: send no further order and cancel the open ones",
     "reduce": "only allow orders that bring a position closer to zero",
-    "resume": "trade again after kill or reduce",
+    "resume": "resume trading after `tradetui kill` or `tradetui reduce`",
 }
 
 
@@ -25,14 +25,20 @@ def add_order_commands(commands: Any) -> None:
     """Add the sub-commands to an argparse sub-parser collection."""
     for name, text in _TRADING.items():
         command = commands.add_parser(name, help=text)
-        command.add_argument("--reason", default="", help="reason, shown in every monitor and kept in the log")
+        command.add_argument(
+            "--reason",
+            default="",
+            help="reason for the change of trading state; shown in every monitor and kept in the log",
+        )
         add_session_argument(command)
         command.set_defaults(run=_change_trading)
-    proof = commands.add_parser("verify", help="check a session's files: no decision lost, no order doubled")
+    proof = commands.add_parser(
+        "verify", help="check in a session's logs and journals that no decision was lost and no order was sent twice"
+    )
     add_session_argument(proof, NEWEST)
     add_json_flag(proof)
     proof.set_defaults(run=_verify)
-    pnl = commands.add_parser("pnl", help="profit, drawdown, turnover, hit rate and slippage of a session")
+    pnl = commands.add_parser("pnl", help="show the profit, drawdown, turnover, hit rate and slippage of a session")
     add_session_argument(pnl, NEWEST)
     pnl.set_defaults(run=_show_performance)
 

@@ -24,7 +24,9 @@ def add_otlp_command(commands: Any) -> None:
         metavar="URL",
         help="OpenTelemetry collector that accepts OTLP over HTTP",
     )
-    otlp.add_argument("--seconds", type=float, default=0.0, metavar="S", help="stop after this many seconds; 0: never")
+    otlp.add_argument(
+        "--seconds", type=float, default=0.0, metavar="S", help="stop exporting after this many seconds; 0: never"
+    )
     otlp.set_defaults(run=_otlp)
 
 

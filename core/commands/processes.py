@@ -12,15 +12,15 @@ from core.commands.session_argument import add_session_argument, running_session
 
 def add_process_commands(commands: Any) -> None:
     """Add the sub-commands to an argparse sub-parser collection."""
-    node = commands.add_parser("node", help="run one node of a session")
+    node = commands.add_parser("node", help="run one node of a session as its own process")
     node.add_argument("--id", type=int, required=True, metavar="N", help="number of the node, from 0")
     add_session_argument(node)
     _add_listen_flag(node)
-    gateway = commands.add_parser("gateway", help="run the gateway of a session")
+    gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
     add_session_argument(gateway)
     add_live_flag(gateway)
     _add_listen_flag(gateway)
-    venue = commands.add_parser("venue", help="run the venue of a session")
+    venue = commands.add_parser("venue", help="run a session's embedded venue, the process that matches orders")
     add_session_argument(venue)
     for process in (node, gateway, venue):
         process.set_defaults(run=_run_process)

@@ -32,7 +32,11 @@ def add_report_command(commands: Any) -> None:
         " experiment",
     )
     report.add_argument(
-        "--days", metavar="KEY=N,...", default="", help="days of work that each toggle would take, for the ranking"
+        "--days",
+        metavar="KEY=N,...",
+        default="",
+        help="your estimate of the days of work that each optimisation would take, such as x=2; the report "
+        "ranks them by time saved per day",
     )
     report.set_defaults(run=_report)
 

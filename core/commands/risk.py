@@ -135,8 +135,8 @@ def show_risk(
     skewness, kurtosis = moments(last @ weights)[2:]
     if not cornish_fisher_rises(skewness, kurtosis, level):
         console.print(
-            f"Cornish-Fisher: skewness {skewness:.2f} and kurtosis {kurtosis:.2f} are outside the range in which"
-            " it is valid"
+            f"Cornish-Fisher: skewness {skewness:.2f} and kurtosis {kurtosis:.2f} are outside the range in which this "
+            "VaR method is valid"
         )
     most = sorted(zip(parts, names, strict=True), reverse=True)[:3]
     console.print(

@@ -30,7 +30,12 @@ def add_session_argument(parser: argparse.ArgumentParser, default: str = RUNNING
         return
     either = parser.add_mutually_exclusive_group()
     either.add_argument("session", type=session_directory, nargs="?", action=_Word, metavar="SESSION", help=said)
-    either.add_argument("--session", type=session_directory, metavar="SESSION", help="same as the SESSION argument")
+    either.add_argument(
+        "--session",
+        type=session_directory,
+        metavar="SESSION",
+        help="the session to use; the same as the SESSION argument",
+    )
 
 
 class _Word(argparse.Action):
@@ -72,7 +77,7 @@ def running_session(directory: Path | None) -> Session:
     session = find_session(None)
     if (count := len(running_sessions())) > 1:
         PlainConsole(stderr=True).print(
-            f"session {session.directory.name}, the newest of {count} that are running", highlight=False
+            f"using session {session.directory.name}, the newest of {count} that are running", highlight=False
         )
     return session
 
@@ -101,9 +106,10 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
     if not found and running:
         name = running[0].directory.name
         raise SessionError(
-            f"{name} still runs, and there is no finished session; add {name} to the command to read it as it is now"
+            f"{name} is still running, and there is no finished session; add {name} to the command to read it as it "
+            "is now"
         )
     if not found:
-        raise SessionError(f"there is no session in {sessions_root()}; name the directory of one")
+        raise SessionError(f"there is no session in {sessions_root()}; give the path of a session directory")
     remarks(console).print(f"session {found[0].directory.name}", style="dim", highlight=False)
     return found[0]

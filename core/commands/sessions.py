@@ -28,7 +28,9 @@ def add_sessions_command(commands: Any) -> None:
     remove = sessions.add_subparsers(dest="action", metavar="ACTION").add_parser(
         "remove", help="delete stopped sessions with their logs, journals and recordings"
     )
-    remove.add_argument("names", nargs="*", metavar="SESSION", help="names of the sessions, as listed")
+    remove.add_argument(
+        "names", nargs="*", metavar="SESSION", help="names of the sessions to delete, as `tradetui sessions` lists them"
+    )
     remove.add_argument(
         "--older-than-days",
         type=float,

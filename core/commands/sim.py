@@ -90,7 +90,7 @@ def _show(violation: Violation, events: int, console: Console) -> None:
     console.print(f"{violation.kind}, seed {violation.seed}: {violation.error}", style="bold red")
     for line in violation.trace:
         console.print(f"  {line}", highlight=False)
-    console.print(f"  {len(violation.steps)} steps that still fail:")
+    console.print(f"  shortened to {len(violation.steps)} simulation steps that still cause the violation:")
     for step in violation.steps:
         console.print(f"  {step}", highlight=False)
     console.print(f'  replay: tradetui sim --replay {violation.seed} --kind "{violation.kind}" --events {events}')

@@ -23,18 +23,24 @@ if TYPE_CHECKING:
 def add_sweep_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
     sweep = commands.add_parser(
-        "sweep", help="run every combination of toggles and settings, each as a swarm of its own"
+        "sweep", help="measure every combination of toggles and settings, each as a swarm of its own"
     )
     sweep.add_argument(
         "spec",
         type=Path,
         metavar="SPEC.toml",
-        help="sweep specification in TOML: cycles, replicates, [settings], [factors]",
+        help="TOML file that specifies the sweep, with the keys cycles and replicates and the tables [settings] and "
+        "[factors]",
     )
     sweep.add_argument(
-        "--db", type=Path, metavar="FILE", help="result file; default: the specification's name with .duckdb"
+        "--db",
+        type=Path,
+        metavar="FILE",
+        help="database file for the sweep's results; default: the specification file's name with .duckdb",
     )
-    sweep.add_argument("--scheduler", metavar="tcp://HOST:PORT", help="run on the workers of this Dask scheduler")
+    sweep.add_argument(
+        "--scheduler", metavar="tcp://HOST:PORT", help="run the sweep on the workers of this Dask scheduler"
+    )
     add_json_flag(sweep)
     sweep.set_defaults(run=_sweep)
 
@@ -54,7 +60,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
         for each in failed:
             print_error(each, console)
         if failed:
-            remarks(console).print("run the same command again to retry the failed runs", style="dim")
+            remarks(console).print("run the same command again to retry the sweep's failed runs", style="dim")
             return 1
         _show(spec, file, arguments, console)
     finally:

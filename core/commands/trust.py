@@ -37,7 +37,9 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
     try:
         remember_consent(session, actions)
     except OSError as error:
-        console.print(f"the answer could not be saved, so you will be asked again: {error}", style="yellow")
+        console.print(
+            f"your confirmation of the session could not be saved, so you will be asked again: {error}", style="yellow"
+        )
 
 
 def _says_yes(ask: Callable[[str], str]) -> bool:

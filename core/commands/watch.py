@@ -24,7 +24,11 @@ def add_watch_command(commands: Any) -> None:
     watch = commands.add_parser("watch", help="report whether a running swarm becomes slower than in its first cycles")
     add_session_argument(watch)
     watch.add_argument(
-        "--window", type=int, default=150, metavar="N", help="cycles in the reference and in each comparison"
+        "--window",
+        type=int,
+        default=150,
+        metavar="N",
+        help="number of cycles in the initial reference window and in each later window that is compared with it",
     )
     watch.add_argument(
         "--looks",
@@ -38,7 +42,7 @@ def add_watch_command(commands: Any) -> None:
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.window < 30 or arguments.looks < 0:
-        raise ConfigError("watch needs --window of 30 cycles or more, --looks of 0 (no limit) or more")
+        raise ConfigError("watch needs --window of 30 cycles or more, and --looks of 0 (no limit) or more")
     session = running_session(arguments.session)
     return asyncio.run(watch(session, arguments.window, arguments.looks, console))
 
@@ -58,7 +62,9 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
     tracker = DriftTracker(window_cycles, since_ns=time.time_ns())
     await client.connect()
     remarks(console).print(
-        f"watching {session.directory.name}: the next {window_cycles} cycles are the reference", style="dim"
+        f"watching {session.directory.name}: the next {window_cycles} cycles are the reference against which later "
+        "cycle times are compared",
+        style="dim",
     )
     place, said, last_cycle = None, 0, 0
     seen = None
@@ -74,7 +80,9 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                 if (look.toggles, look.leader) != place:
                     place = (look.toggles, look.leader)
                     console.print(
-                        f"toggles {look.toggles.label()}, led by node {look.leader}", style="dim", highlight=False
+                        f"the swarm now runs with toggles {look.toggles.label()}, led by node {look.leader}",
+                        style="dim",
+                        highlight=False,
                     )
                 word = "DRIFT" if look.slower else "faster" if look.drifting else "moved" if look.moved else "steady"
                 line = f"{time.strftime('%H:%M:%S')}  cycle {look.cycle:,}  {word}: {look.text}"

@@ -95,7 +95,7 @@ class Forking:
                 os.close(stdout)
             pid = await said.readline()
             if not pid:
-                raise ConnectionResetError("the fork helper process has exited")
+                raise ConnectionResetError("cannot start a process quickly: the fork helper process has exited")
             return ForkedProcess(int(pid), our_stdin, said)
         except BaseException:
             transport.close()

@@ -90,8 +90,8 @@ async def run_cycles(
     console.print(summary_line(result))
     if result["numpy_kernel_cycles"]:
         console.print(
-            f"{result['numpy_kernel_cycles']} of them ran on numpy while kernels were compiled, so the"
-            " timings are not comparable; run again, or run tradetui doctor --warm first",
+            f"{result['numpy_kernel_cycles']} cycles ran on numpy while the kernels were being compiled, so the "
+            "timings are not comparable; run again, or run tradetui doctor --warm first",
             style="yellow",
         )
     if json_file is not None:

@@ -141,7 +141,7 @@ class Supervisor:
             self._children.remove(child)
             end = asyncio.create_task(self._end(child, self._watchers.pop(child.name, None), STOP_GRACE_S))
             self._leaving = [(name, task) for name, task in self._leaving if not task.done()] + [(child.name, end)]
-            self._session.add_event(Severity.INFO, "supervisor", f"{child.name} is no longer needed: stopped")
+            self._session.add_event(Severity.INFO, "supervisor", f"{child.name} is no longer needed and was stopped")
         for name in sorted(wanted - {child.name for child in self._children}):
             self._children.append(Child(name))
             self._watch(self._children[-1:])
@@ -373,7 +373,9 @@ class Supervisor:
             while not ended.done() and time.monotonic() < deadline and child.idle_s(0) < PROGRESS_INTERVAL_S:
                 await asyncio.wait({ended}, timeout=PROGRESS_INTERVAL_S / 2)
             if not ended.done():
-                self._session.add_event(Severity.WARNING, "supervisor", f"{child.name} did not stop in time: killed")
+                self._session.add_event(
+                    Severity.WARNING, "supervisor", f"{child.name} did not stop in time and was killed"
+                )
                 process.kill()
             await ended
             await child.last_word()

@@ -79,7 +79,7 @@ class SweepFile:
             unmasked = json.dumps(spec.as_dict(masked=False), sort_keys=True)  # as earlier releases stored it
             if kept is not None and kept[0] not in (wanted, unmasked):
                 raise SessionError(
-                    f"{path} was written for another specification: choose another --db, or delete the file"
+                    f"{path} was written for another sweep specification: choose another --db, or delete the file"
                 )
             if kept is None:
                 self._make(wanted)

@@ -189,8 +189,8 @@ def read_spec(path: Path) -> SweepSpec:
     for name, value in numbers.items():
         if type(value) is not int or value < (CYCLES_MIN if name == "cycles" else 1 if name == "replicates" else 0):
             raise ConfigError(
-                f"{path}: {name} = {shorten(repr(value))}: must be a whole number "
-                f"({CYCLES_MIN} cycles, 1 replicate or more)"
+                f"{path}: {name} = {shorten(repr(value))}: must be a whole number (at least {CYCLES_MIN} for cycles, "
+                "at least 1 for replicates)"
             )
     spec = SweepSpec(_factors(path, values.get("factors", {})), _settings(path, values.get("settings", {})), **numbers)
     runs = math.prod(len(factor.levels) for factor in spec.factors) * spec.replicates

@@ -98,7 +98,7 @@ class Feed:
         Raises ValueError for a length outside 1..history_rows.
         """
         if not 1 <= length <= self._columns:
-            raise ValueError(f"a window of {length} steps does not fit the history of {self._columns}")
+            raise ValueError(f"a window of {length} steps does not fit the price history of {self._columns} steps")
         return self._latest(length).copy()
 
     def book(self, instrument: int, levels: int = BOOK_LEVELS) -> DepthBook:
@@ -107,7 +107,7 @@ class Feed:
         Raises LookupError where the recording has no depth (its liquidity is modelled) or no such instrument.
         """
         if not self._books:
-            raise LookupError(f"{self._data.spec.name} has no recorded depth")
+            raise LookupError(f"{self._data.spec.name} has no recorded order book depth")
         if not 0 <= instrument < len(self._books):
             raise LookupError(f"{self._data.spec.name} has no instrument {instrument}")
         return self._books[instrument].book(levels)

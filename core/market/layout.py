@@ -44,7 +44,7 @@ def layout_of(steps_total: int) -> Layout:
     Raises ValueError below STEPS_LEAST rows.
     """
     if steps_total < STEPS_LEAST:
-        raise ValueError(f"{steps_total} steps are too few: at least {STEPS_LEAST} are needed")
+        raise ValueError(f"the market data's {steps_total} steps are too few: at least {STEPS_LEAST} are needed")
     library_rows = -(-steps_total * 2 // 5)  # ceil(0.4 * steps_total) in integers
     live_rows = steps_total - library_rows
     history_rows = min(HISTORY, max(SHORTEST_HISTORY, live_rows // 2))

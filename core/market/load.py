@@ -65,9 +65,9 @@ def load_market(
     try:
         data = _load(source, wanted, choices)
     except (MemoryError, duckdb.OutOfMemoryException) as error:
-        raise MarketDataError(source, "there is not enough memory for its rows", SPAN_REMEDY) from error
+        raise MarketDataError(source, "there is not enough memory for the market data's rows", SPAN_REMEDY) from error
     if traded is not None and data.spec.symbols != traded.symbols:
-        problem = f"it holds {_named(data.spec.symbols)}, the session trades {_named(traded.symbols)}"
+        problem = f"the market data holds {_named(data.spec.symbols)}, the session trades {_named(traded.symbols)}"
         raise MarketDataError(source, problem, "Restore the data that the session was created with")
     return data
 
@@ -118,8 +118,8 @@ def _load_recognised(
         rows_most -= len(read[-1].table)
     for file, prices in zip(files, read, strict=True):
         if (prices.quantity is None) != (read[0].quantity is None):
-            problem = f"it holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
-            raise MarketDataError(file, problem, "Give the path of one of them")
+            problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
+            raise MarketDataError(file, problem, "Give the path of a single file")
     said: tuple[str, ...] = ()
     if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
@@ -135,7 +135,9 @@ def _refuse_mixed_downloads(files: list[Path]) -> None:
         found = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-[a-z_]+)?", stem(file))
         if found and (other := seen.setdefault(found[1], file)) != file:
             problem = f"{other.name} and {file.name} are different series of one pair"
-            raise MarketDataError(file.parent, problem, "Give one of them, or a folder with one file for each pair")
+            raise MarketDataError(
+                file.parent, problem, "Give only one of these files, or a folder with one file for each pair"
+            )
 
 
 def _named_by(file: Path, prices: Prices) -> Prices:
@@ -188,7 +190,7 @@ def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tup
 def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
     path = Path(source).expanduser()
     if not path.exists():
-        problem = "there is neither a file or directory of this name nor a shipped market"
+        problem = "no file, directory or bundled data set has this name"
         raise MarketDataError(path, problem, f"Give a path, or one of {', '.join(SHIPPED_MARKETS)}")
     return path, [path] if path.is_file() else _files_in(path, choices)
 
@@ -205,7 +207,7 @@ def _only(path: Path, files: list[Path]) -> Path:
     if len(files) > 1:
         named = ", ".join(file.name for file in files[:5])
         problem = f"the directory has {len(files)} files and none is part of a capture: {named}"
-        raise MarketDataError(path, problem, "Give the path of one of them")
+        raise MarketDataError(path, problem, "Give the path of a single file")
     return files[0]
 
 
@@ -221,10 +223,10 @@ def verify_checksum(path: Path) -> None:
         raise MarketDataError(path, "the file or its SHA256SUMS is missing", remedy)
     expected = {name: digest for digest, name in (line.split() for line in sums.read_text("utf-8").splitlines())}
     if path.name not in expected:
-        raise MarketDataError(path, f"{sums.name} has no line for it", remedy)
+        raise MarketDataError(path, f"{sums.name} has no checksum for this file", remedy)
     found = hashlib.sha256(path.read_bytes()).hexdigest()
     if found != expected[path.name]:
-        raise MarketDataError(path, f"its SHA-256 is {found}, not {expected[path.name]}", remedy)
+        raise MarketDataError(path, f"the file's SHA-256 is {found}, not {expected[path.name]}", remedy)
 
 
 def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
@@ -234,8 +236,8 @@ def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
         return load_ticks(connection, path, recording)
     if columns & {"instrument", "close"}:
         return load_panel(connection, path, recording, _time_column(columns))
-    problem = f"the columns {', '.join(sorted(columns))} match neither a panel nor ticks"
-    remedy = "A panel has date (or ts_ns), instrument, close; ticks have ts_ns, price, quantity"
+    problem = f"the columns {', '.join(sorted(columns))} match neither a table of prices nor a list of trades"
+    remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
     raise MarketDataError(path, problem, remedy)
 
 
@@ -243,5 +245,7 @@ def _files_in(directory: Path, choices: Choices) -> list[Path]:
     found = sorted(file for file in directory.iterdir() if is_recording(file))
     files = [file for file in found if file.suffix.lower() in FORMATS] if choices.exact else without_notes(found)
     if not files:
-        raise MarketDataError(directory, "the directory has no .parquet or .csv file", "Put the recording there")
+        raise MarketDataError(
+            directory, "the directory has no .parquet or .csv file", "Put the market data files into the directory"
+        )
     return files

@@ -45,7 +45,7 @@ class MarketSpec:
 
     name: str
     title: str
-    """For example `us-stocks: 20 instruments, 1 day a step`."""
+    """For example `us-stocks: 20 instruments, 1 day per step`."""
     instruments: tuple[Instrument, ...]
     tick_size: float
     """Quote currency per tick where all instruments share one, else NaN: see `tick_sizes`."""

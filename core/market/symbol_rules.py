@@ -109,8 +109,8 @@ class SymbolRules:
             return ""
         theirs = f"{step.normalize():f}"
         return (
-            f"venue's {self.symbol} is ordered in steps of {theirs}, this session's in {order_step:f}; start one with "
-            f"lot_sizes = {self.symbol}={theirs}"
+            f"the venue trades {self.symbol} in quantity steps of {theirs}, this session in steps of {order_step:f}; "
+            f"start a new session with lot_sizes = {self.symbol}={theirs}"
         )
 
     def fitted(self, side: int, quantity: Decimal, price: Decimal | None) -> tuple[Decimal, Decimal | None]:

@@ -42,7 +42,7 @@ class PriceChart:
         """The part up to a step of the same lap. Raises ValueError where it is too long ago."""
         count = int(np.searchsorted(self.steps, step, side="right"))
         if not count or self.steps[count - 1] < min(step, 0):
-            raise ValueError("prices that old are no longer available")
+            raise ValueError("cannot draw the chart: prices that old are no longer available")
         arrays = {name: getattr(self, name)[:count] for name in _ARRAYS}
         return replace(self, **arrays, fills=tuple(fill for fill in self.fills if fill.step <= step))
 

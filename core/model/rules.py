@@ -25,4 +25,7 @@ class UnknownRulesError(ValueError):
 def check_known(rules: int) -> None:
     """Raises UnknownRulesError for rules that this release does not know."""
     if rules > NEWEST_RULES:
-        raise UnknownRulesError(f"rules {rules} need a newer release; this one supports rules up to {NEWEST_RULES}")
+        raise UnknownRulesError(
+            f"the session's rules {rules} need a newer release of tradetui; this release supports rules up to "
+            f"{NEWEST_RULES}"
+        )

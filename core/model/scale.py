@@ -20,9 +20,9 @@ class DecimalScale:
         try:
             self.step = Decimal(str(step)).normalize()
         except InvalidOperation:
-            raise ValueError(f"step {step!r} is not a decimal number") from None
+            raise ValueError(f"the tick or lot step {step!r} is not a decimal number") from None
         if not (self.step.is_finite() and self.step > 0):
-            raise ValueError(f"step {step!r} must be positive")
+            raise ValueError(f"the tick or lot step {step!r} must be positive")
         exponent = self.step.as_tuple().exponent
         assert isinstance(exponent, int)
         self._places = max(0, -exponent)
@@ -48,7 +48,7 @@ class DecimalScale:
         value = int(digits) * self._unit + int((decimals or "0").ljust(self._places, "0") if self._places else 0)
         count, rest = divmod(value, self._multiple)
         if rest:
-            raise ValueError(f"{text!r} is not a multiple of {self.step}")
+            raise ValueError(f"{text!r} is not a multiple of the step size {self.step}")
         return -count if text.startswith("-") else count
 
     def count_decimal(self, value: Decimal) -> int:
@@ -121,7 +121,7 @@ class MarketScale:
         """
         names = tuple(instruments)
         if len(set(names)) != len(names) or not names:
-            raise ValueError(f"instruments {names} must be unique and not empty")
+            raise ValueError(f"the instrument names {names} must be unique and not empty")
         ticks, lots = _scales(tick_size, len(names)), _scales(lot_size, len(names))
         worth = {tick.step * lot.step for tick, lot in zip(ticks, lots, strict=True)}
         if len(worth) > 1:

@@ -64,7 +64,7 @@ MEANING: Final[dict[str, str]] = {
     "news_aggregation": "decay and combine the scores per instrument",
     "reasoningbank_query": "look up the outcomes of similar past situations",
     "reasoningbank_vector_search": "find the nearest stored situations by cosine similarity",
-    "reasoningbank_trajectory_lookup": "read the trades made in those situations",
+    "reasoningbank_trajectory_lookup": "read the trades made in the most similar past situations",
     "reasoningbank_learning": "score closed trades by profit after fees and store the results",
     "risk_calculations": "estimate possible losses and size the positions",
     "risk_var_calculation": "value at risk and expected shortfall of the portfolio",

@@ -59,7 +59,7 @@ class FixMessage:
         """Raises TagError for a tag that is missing or empty."""
         value = self.get(tag)
         if value is None:
-            raise TagError(tag, MISSING, f"required tag {tag} is missing")
+            raise TagError(tag, MISSING, f"required FIX tag {tag} is missing")
         if not value:
             raise TagError(tag, NO_VALUE, f"tag {tag} has no value")
         return value
@@ -112,7 +112,7 @@ class FixParser:
             if pairs is not None:
                 yield FixMessage(pairs)
         if len(self._waiting) > MESSAGE_BYTES_MAX:
-            raise FixError(f"{len(self._waiting)} bytes received without a complete message")
+            raise FixError(f"{len(self._waiting)} bytes received without a complete FIX message")
 
     def _next(self) -> bytes | None:
         """The bytes from a BeginString to the end of the next CheckSum that its BodyLength does not cover."""

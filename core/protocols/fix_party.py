@@ -68,6 +68,6 @@ def parse_fields(text: str) -> tuple[tuple[int, str], ...]:
     for part in filter(None, text.split(",")):
         tag, _, value = part.strip().partition("=")
         if not tag.isdecimal() or not value or not value.isprintable():
-            raise ValueError(f"{part!r} is not a field; must be TAG=VALUE, as 1=ACCOUNT")
+            raise ValueError(f"{part!r} is not a FIX field; must be TAG=VALUE, such as 1=ACCOUNT")
         found.append((int(tag), value))
     return tuple(found)

@@ -96,7 +96,9 @@ def _protobufs() -> tuple[Any, Any, Any, Any, Any]:
     try:
         found = [importlib.import_module(f"opentelemetry.proto.{name}_pb2") for name in names]
     except ImportError:
-        raise OtlpError(f"OTLP needs its protobufs: {install_command('otel')}") from None
+        raise OtlpError(
+            f"exporting over OTLP needs the OpenTelemetry protobuf package: {install_command('otel')}"
+        ) from None
     return found[0], found[1], found[2], found[3], found[4]
 
 

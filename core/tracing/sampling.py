@@ -26,7 +26,9 @@ async def profile_loop(seconds: float, description: str) -> ProfileSession:
     Starts and stops on that very thread, as pyinstrument asks. Raises ValueError for a duration out of bounds.
     """
     if not 0 < seconds <= SECONDS_MAX:
-        raise ValueError(f"profile for {seconds} s: must be more than 0 and at most {SECONDS_MAX:g}")
+        raise ValueError(
+            f"cannot profile for {seconds} s: the duration must be more than 0 and at most {SECONDS_MAX:g} s"
+        )
     profiler = Profiler(interval=INTERVAL_S, async_mode="disabled")
     profiler.start(target_description=description)
     try:

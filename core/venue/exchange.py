@@ -198,7 +198,7 @@ class Exchange(ExchangeState):
             raise rejects.duplicate_order()
         self._refuse_executed(order, quantity_lots)
         if (price_ticks, quantity_lots) == (order.price_ticks, order.quantity_lots):
-            raise rejects.amend_rejected("the amendment changes nothing: price and quantity are the same")
+            raise rejects.amend_rejected("the order amendment changes nothing: price and quantity are the same")
         keeps_place = price_ticks == order.price_ticks and quantity_lots < order.quantity_lots
         if not keeps_place:
             self._refuse_bad_terms(order.instrument, price_ticks or -1, quantity_lots)
@@ -242,7 +242,9 @@ class Exchange(ExchangeState):
     def open_account(self, owner: int, cash_quanta: int, now_ms: int) -> None:
         """Raises ValueError for the house's id or an account that is open already."""
         if owner == HOUSE or owner in self.accounts:
-            raise ValueError(f"account {owner} cannot be opened: it is the house account or already open")
+            raise ValueError(
+                f"account {owner} cannot be opened: it is reserved for the venue's own liquidity or already open"
+            )
         self._emit(AccountOpened(self.events_total + 1, now_ms, owner, cash_quanta))
 
     def advance(self, step: int, closes: Sequence[int], now_ms: int) -> bool:

@@ -41,7 +41,7 @@ LOOPBACK = "127.0.0.1"
 
 class AccountKind(StrEnum):
     SPOT = "spot"
-    """Nothing is sold or spent that is not there (Binance Spot)."""
+    """Only assets that the account holds can be sold or spent (Binance Spot)."""
     MARGIN = "margin"
     """Balances may go negative while gross exposure stays within `leverage_max` times equity."""
 
@@ -52,47 +52,47 @@ class Commission(StrEnum):
     QUOTE = "quote"
     """Always the quote currency."""
     RECEIVED = "received"
-    """What the trade brought: the bought asset, or the quote currency (Binance Spot)."""
+    """The asset that the trade received: the bought asset, or the quote currency (Binance Spot)."""
     BNB = "bnb"
-    """BNB, a quarter less, as long as there is enough of it; then as `RECEIVED`."""
+    """BNB with a 25 % discount while the account holds enough BNB; after that as `RECEIVED`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Halt:
-    """Trading of one instrument rests from market step `first` to `last`, both included; cancels are still taken."""
+    """An instrument is halted from market step `first` to `last` inclusive; cancels are still accepted."""
 
     instrument: int
     first: int
     last: int
 
     def __post_init__(self) -> None:
-        """Raises ValueError for steps that are no range."""
+        """Raises ValueError unless 0 <= first <= last."""
         if not 0 <= self.first <= self.last:
             raise ValueError(f"venue: halt from step {self.first} to {self.last}; must be 0 <= first <= last")
 
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """Faults and delays put in on purpose."""
+    """Injected faults and delays."""
 
     latency_ms: float = 0.0
-    """Every answer and event leaves this much later; the order itself is matched at once."""
+    """Delay of every response and event; the order itself is matched at once."""
     jitter_ms: float = 0.0
-    """Up to this much more, evenly spread; answers keep their order."""
+    """Maximum random extra delay, uniformly distributed; responses keep their order."""
     reject_rate: float = 0.0
     """Share of new orders refused with -2010."""
     drop_rate: float = 0.0
-    """Share of requests that are lost: every other one before the venue acts, the others' answers after it did."""
+    """Share of requests that are lost, alternately before the venue acts and after it (losing the response)."""
     disconnect_rate: float = 0.0
-    """Share of requests upon which the venue cuts the connection: every other one before it acts, or after."""
+    """Share of requests on which the venue drops the connection, alternately before and after it acts."""
     seed: int = 0
     """Random seed for jitter, rejects, dropped responses and disconnects."""
     late_rate: float = 0.0
-    """Share of orders over WebSocket that the matching engine takes only after `late_ms`, long after their receive
-    window. A client that waits for 10 s is told that nobody knows (-1007)."""
+    """Share of WebSocket orders that are matched only after `late_ms`, long after their receive window. A client that
+    waits for 10 s gets the error -1007 (status unknown)."""
     late_ms: int = 0
     history_lag_ms: int = 0
-    """Trades, ended orders and klines are told so much later where they are asked for; streams have them at once."""
+    """Delay before trades, finished orders and klines appear in queries; streams send them at once."""
 
     def __post_init__(self) -> None:
         """Raises ValueError that names the bad setting."""
@@ -136,7 +136,7 @@ class ExchangeSettings:
     open_orders_max: int = 10_000
     """Resting orders of one account."""
     halts: tuple[Halt, ...] = ()
-    """When trading of an instrument rests."""
+    """The periods during which an instrument is halted."""
     as_documented: bool = False
     """Client order ids, defaults and histories are those of Binance Spot's documentation: an id is free again once its
     order has ended, and a cancelled order has the id of its cancel. False: an id names one order for ever, which the
@@ -145,25 +145,25 @@ class ExchangeSettings:
     bnb_price: float = 600.0
     """In the quote currency, for commissions where the market has no BNB."""
     price_band: float = 0.0
-    """An order's price may be so many times the last price, or its reciprocal (PERCENT_PRICE_BY_SIDE); 0: any."""
+    """Largest factor between an order's price and the last price, either way (PERCENT_PRICE_BY_SIDE); 0: no limit."""
     market_lots_max: int = 0
     """Largest market order in lots (MARKET_LOT_SIZE); 0 uses the limit for other orders."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionRules:
-    """What the exchange does with WebSocket connections, whatever they ask. 0: never, or any number."""
+    """Limits on WebSocket connections, regardless of their requests. 0 turns a limit off."""
 
     connections_max: int = 32
     """At once."""
     life_s: float = 0.0
-    """A connection is cut when it is so old."""
+    """A connection is closed at this age."""
     ping_s: float = 0.0
-    """It is pinged so often, and cut where it has sent nothing for three times as long."""
+    """Ping interval; a connection that sends nothing for three times as long is closed."""
     stream_messages_max: int = 0
-    """A connection for streams that sends more in one second is cut."""
+    """A stream connection that sends more messages than this per second is closed."""
     shutdown_every_s: float = 0.0
-    """So often every connection is told `serverShutdown`, and cut when `shutdown_notice_s` have passed."""
+    """Interval at which every connection is sent `serverShutdown`; it is closed `shutdown_notice_s` later."""
     shutdown_notice_s: float = 10.0
 
 
@@ -177,16 +177,16 @@ class VenueSettings:
     """The venue process."""
 
     directory: Path
-    """Holds the venue's journal; made when missing."""
+    """Directory of the venue's journal; created if it is missing."""
     keys_file: Path
     """Written (0600) at the first start, read by the gateway."""
     cancel_on_disconnect: bool = False
-    """Cancel an account's open orders when its last link is gone."""
+    """Cancel an account's open orders when its last connection closes."""
     starting_cash: float = 1_000_000.0
     """Quote currency of the account at its first start; later starts take the journal's balances."""
     host: str = field(default_factory=loopback)
     port: int = 0
-    """0 takes a free one; `ready` is told which."""
+    """0 picks a free port, which is passed to `ready`."""
     rest_port: int = 0
     """Port of the REST interface; 0 picks a free port."""
     fix_port: int = 0
@@ -199,11 +199,11 @@ class VenueSettings:
     """True: fdatasync before each answer, to survive a power cut. False survives SIGKILL of the process."""
     connections: ConnectionRules = field(default_factory=ConnectionRules)
     limits: LimitSettings | None = None
-    """None: no request is one too many."""
+    """None: requests are not rate-limited."""
     credits: tuple[tuple[str, int], ...] = ()
     """Further assets of the account at its first start, each with an amount in units of 1e-8."""
     older_trades: int = 0
-    """The account of a public exchange has made so many before the start, bought and sold in turn."""
+    """Number of alternating buys and sells in the account's history before a public exchange starts."""
     ed25519: bool = False
     """The key written at the first start is an Ed25519 key, not a shared secret."""
 

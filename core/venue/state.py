@@ -140,7 +140,7 @@ class ExchangeState:
     def _known(self, order_id: int) -> VenueOrder:
         order = self._find(order_id)
         if order is None:
-            raise KeyError(f"order {order_id} was never accepted")
+            raise KeyError(f"the venue's order {order_id} was never accepted")
         return order
 
     def _trade(self, instrument: int, place: int) -> Traded:

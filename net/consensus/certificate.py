@@ -132,7 +132,7 @@ class Verifier:
         signers = certificate.signers
         if len(signers) < self.quorum:
             raise TooFewSigners(
-                f"entry {certificate.index}: the certificate has {len(signers)} signers, a Byzantine quorum of "
+                f"entry {certificate.index}: the certificate has {len(signers)} signers, but a Byzantine quorum of "
                 f"{len(self._keys)} nodes is {self.quorum}"
             )
         self._check_signers(certificate)
@@ -162,12 +162,18 @@ class Verifier:
 
     def _check_signers(self, certificate: Certificate) -> None:
         if len(certificate.signers) != len(certificate.signatures):
-            raise WrongSignature(f"entry {certificate.index}: signers and signatures differ in number")
+            raise WrongSignature(
+                f"entry {certificate.index}: the certificate's signers and signatures differ in number"
+            )
         if len(set(certificate.signers)) != len(certificate.signers):
-            raise DuplicateSigner(f"entry {certificate.index}: a node signed twice: {certificate.signers}")
+            raise DuplicateSigner(
+                f"entry {certificate.index}: a node signed twice in the certificate: {certificate.signers}"
+            )
         for node in certificate.signers:
             if node not in self._keys:
-                raise UnknownSigner(f"entry {certificate.index}: node {node} is not in the roster")
+                raise UnknownSigner(
+                    f"entry {certificate.index}: the certificate's signer node {node} is not in the roster"
+                )
 
 
 def first_quorum(certificate: Certificate, quorum: int) -> Certificate:
@@ -216,8 +222,8 @@ def verify_committed(committed: Committed, verifier: Verifier) -> None:
     if committed.witness is not None:
         if committed.witness.epoch != committed.epoch:
             raise WrongMode(
-                f"entry {committed.entry.index}: the entry is from epoch {committed.epoch}, but carries a "
-                f"witness of epoch {committed.witness.epoch}"
+                f"entry {committed.entry.index}: the entry is from epoch {committed.epoch}, but carries a witness "
+                f"certificate of epoch {committed.witness.epoch}"
             )
         verify_witness(committed.witness, committed.entry, verifier)
 
@@ -226,12 +232,15 @@ def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> No
     """Check that a Byzantine quorum finalized the payload of a critical `entry`, in the same epoch's witness log."""
     if witness.mode is not Mode.BFT or witness.phase not in DECIDING:
         raise WrongMode(
-            f"entry {entry.index}: the witness is a {witness.mode.name} {witness.phase.name} certificate; "
-            "expected a BFT certificate that proves a commit"
+            f"entry {entry.index}: the witness of a critical entry is a {witness.mode.name} {witness.phase.name} "
+            "certificate; expected a BFT certificate that proves a commit"
         )
     block = Entry(witness.index, witness.term, entry.kind, entry.payload)
     if entry_digest(witness.parent, block) != witness.digest:
-        raise WrongDigest(f"entry {entry.index}: the witness is for a different payload")
+        raise WrongDigest(
+            f"entry {entry.index}: the witness (the Byzantine certificate of a critical entry) is for a different "
+            "payload"
+        )
     verifier.check_quorum(witness)
 
 

@@ -134,8 +134,8 @@ def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
     """The payload of a SWITCH entry. Raises `SwitchError` for an order that has no form there."""
     if not 0 <= order.author < 1 << 16 or len(order.signature) != _SIGNATURE_BYTES:
         raise SwitchError(
-            f"invalid switch order: author id {order.author} is out of range, or the signature length "
-            f"({len(order.signature)} bytes) is wrong"
+            f"invalid switch order (a signed request to change the consensus mode): author id {order.author} is out "
+            f"of range, or the signature length ({len(order.signature)} bytes) is wrong"
         )
     hint = _NO_HINT if leader_hint is None else leader_hint
     return _PAYLOAD.pack(VERSION, hint, order.mode, order.author, order.signature)
@@ -167,7 +167,7 @@ def _check_mode(before: Mode, after: Mode, voters: int) -> None:
     if after is before:
         raise SwitchError(f"cannot switch consensus mode: the mode is {before.name} already")
     if after is not Mode.RAFT and byzantine_faults(voters) < 1:
-        raise SwitchError(f"mode {after.name} needs at least 4 nodes, there are {voters}")
+        raise SwitchError(f"consensus mode {after.name} needs at least 4 nodes, there are {voters}")
 
 
 def switched_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorities: Mapping[int, bytes]) -> Epoch:
@@ -256,7 +256,7 @@ def decode_change(payload: bytes) -> MembershipChange:
         raise MembershipError(f"invalid version of the rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
     membership = decode_membership(members)
     if hint is not None and hint not in membership.voters:
-        raise MembershipError(f"node {hint!r:.20} is named as leader but is not a voter")
+        raise MembershipError(f"invalid membership change: node {hint!r:.20} is named as leader but is not a voter")
     return MembershipChange(membership, hint, author, signature, rules)
 
 
@@ -280,14 +280,15 @@ def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, i
     ]
     if behind:
         raise MembershipError(
-            f"{' and '.join(behind)} did not report knowing rules {rules}: run a newer release there, then try again"
+            f"{' and '.join(behind)} did not report support for rules {rules}: run a newer release on those nodes, "
+            "then try again"
         )
 
 
 def check_size(mode: Mode, membership: Membership) -> None:
     """Raises `MembershipError` where `mode` needs more voters than these."""
     if mode is not Mode.RAFT and byzantine_faults(len(membership.voters)) < 1:
-        raise MembershipError(f"mode {mode.name} needs at least 4 voters, not {len(membership.voters)}")
+        raise MembershipError(f"consensus mode {mode.name} needs at least 4 voters, not {len(membership.voters)}")
 
 
 def check_log_stays(running: Epoch, following: Membership) -> None:
@@ -318,10 +319,10 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
     keys = {**epoch.membership.keys, **authorities}
     said = _said_of_members(epoch.context, change.membership, change.leader_hint, change.rules)
     if change.author not in keys or not Verifier(keys).verifies(change.author, said, change.signature):
-        raise MembershipError(f"the change is not signed by {change.author} for epoch {epoch.number}")
+        raise MembershipError(f"the membership change is not signed by {change.author} for epoch {epoch.number}")
     readmits = change.rules is None and _readmits_only(change.author, epoch.membership, change.membership)
     if change.author not in authorities and not readmits:
-        raise MembershipError(f"node {change.author} may only change its own disk identity")
+        raise MembershipError(f"membership change refused: node {change.author} may only change its own disk identity")
     rules = epoch.rules if change.rules is None else change.rules
     return make_epoch(epoch.number + 1, epoch.mode, index, digest, change.leader_hint, change.membership, rules)
 

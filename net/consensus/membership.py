@@ -99,7 +99,7 @@ def decode_membership(payload: bytes) -> Membership:
         if type(member.public_key) is not bytes or len(member.public_key) != 32:
             raise MembershipError(f"member {member.node}: invalid key, expected a 32-byte public key")
         if type(member.incarnation) is not bytes or len(member.incarnation) not in (0, INCARNATION_BYTES):
-            raise MembershipError(f"member {member.node}: invalid incarnation")
+            raise MembershipError(f"member {member.node}: invalid incarnation (the identity of its disk)")
     nodes = [member.node for member in members]
     if type(version) is not int or version != 1 or not 0 < len(members) <= MEMBERS_MAX or nodes != sorted(set(nodes)):
         raise MembershipError(

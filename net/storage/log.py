@@ -72,7 +72,7 @@ def encode(record: bytes, batch: int) -> bytes:
     """Header and body. Raises ValueError above 64 MiB."""
     length = len(record)
     if length > MAX_RECORD_BYTES:
-        raise ValueError(f"a record of {length} bytes is above the limit of {MAX_RECORD_BYTES}")
+        raise ValueError(f"a log record of {length} bytes is above the limit of {MAX_RECORD_BYTES}")
     checked = _CHECKED.pack(length, zlib.crc32(record), batch)
     return checked + _CRC.pack(zlib.crc32(checked)) + record
 
@@ -134,7 +134,9 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
         raise LogDamaged(path, offset, f"the {part} of a record fails its checksum")
     batches.update(record.batch for record in _found_in(written))
     if len(batches) > 1:
-        raise LogDamaged(path, offset, "a gap of zeros is followed by records that were written after a sync")
+        raise LogDamaged(
+            path, offset, "the log is damaged: a gap of zeros is followed by records that were written after a sync"
+        )
 
 
 def _has_hole(record: bytes, offset: int) -> bool:
@@ -361,7 +363,7 @@ class DurableLog:
             if zeros_ahead and self._end >= self._zeroed:
                 self._write_zeros()
         except OSError as error:
-            raise self._failed(f"cannot write: {error.strerror}; free space or check the disk") from error
+            raise self._failed(f"cannot write the log: {error.strerror}; free space or check the disk") from error
 
     def _make_room(self, size: int) -> None:
         self._room = self._end + max(size, ROOM_BYTES)
@@ -382,14 +384,14 @@ class DurableLog:
         try:
             sync_file(self._fd, data_only=True)
         except OSError as error:
-            raise self._failed(f"cannot sync: {error.strerror}; the node must stop") from error
+            raise self._failed(f"cannot sync the log to disk: {error.strerror}; the node must stop") from error
 
     def _sync_name(self) -> None:
         """Which file the log's name stands for is on disk."""
         try:
             sync_folder(self.path.parent)
         except OSError as error:
-            raise self._failed(f"cannot sync its folder: {error.strerror}; the node must stop") from error
+            raise self._failed(f"cannot sync the log's folder to disk: {error.strerror}; the node must stop") from error
 
     def _failed(self, why: str) -> LogError:
         self._failure = LogError(f"{self.path}: {why}")

@@ -131,7 +131,9 @@ class PeerLinks:
         if not self._dials(peer.entry):
             return
         if peer.address is None:
-            raise ValueError(f"peer {peer_id} has no address in the roster; give one")
+            raise ValueError(
+                f"peer {peer_id} has no address in the roster; add its address with `tradetui keys roster`"
+            )
         peer.dials = True
         peer.backoff_s = 0.0
         if self._loop is not None and peer.link is None and peer.attempt is None:

@@ -17,10 +17,10 @@ QuicLibrary = Literal["aioquic", "qh3"]
 @former_arguments("quic", "links", when=first_is_not(str))
 @dataclass(frozen=True, slots=True)
 class TransportSettings:
-    """Every knob of an endpoint; the defaults are for nodes on one machine or in one data centre."""
+    """All settings of an endpoint; the defaults suit nodes on one machine or in one data centre."""
 
     codec: CodecKind = CodecKind.MSGPACK
-    """What this side writes; it reads all."""
+    """The codec that this side sends with; it can read every codec."""
     multiplexing: bool = False
     """Off: one ordered stream a peer. On: one stream per message kind and one per in-flight round."""
     zero_rtt: bool = False
@@ -28,31 +28,31 @@ class TransportSettings:
     heartbeat_s: float = 0.1
     """A link that sent nothing for this long sends a ping."""
     dead_after_s: float = 0.5
-    """A peer that was not heard for this long is disconnected. Above the longest stall of a busy peer."""
+    """A peer that is silent for this long is disconnected. Keep it above the longest stall of a busy peer."""
     monitor_heartbeat_s: float = 1.0
     """Heartbeat interval for monitors. It is longer because no order waits for them and each ping costs both sides."""
     monitor_dead_after_s: float = 3.0
     """Time without a heartbeat after which a monitor's link counts as dead."""
     redial_min_s: float = 0.05
     redial_max_s: float = 0.5
-    """Back-off between dials, doubled from the one to the other. The first redial is immediate."""
+    """The delay between dials doubles from the minimum to the maximum. The first redial is immediate."""
     unanswered_dial_s: float = 1.0
     """A dial that got no answer at all is given up after this long."""
     handshake_s: float = 5.0
-    """A dial that got an answer must be through with handshake and proof in this time."""
+    """A dial that got a response must complete the handshake and the proof of identity within this time."""
     proof_s: float = 5.0
     """An accepted connection must prove its identity in this time."""
     unproven_max: int = 64
-    """Accepted connections that have not proven who they are; more are not answered."""
+    """Maximum number of accepted connections that have not proven their identity; further ones are ignored."""
     queue_messages_max: int = 4_096
-    """Messages that wait for a slow peer; what comes on top is shed."""
+    """Maximum number of messages queued for a slow peer; further ones are dropped."""
     queue_bytes_max: int = 32 << 20
     """Bytes of messages that wait for a slow peer."""
     window_bytes: int = 4 << 20
     """Bytes handed to QUIC and not acknowledged, before messages wait in the queue."""
     frame_bytes_max: int = 16 << 20
     ack_delay_s: float = 0.02
-    """How long an acknowledgement waits for a reply to ride with."""
+    """How long an acknowledgement waits to be included in a reply."""
     loopback_datagram_bytes: int = 4_096
     datagram_bytes: int = 1_200
     """UDP payload on any other path."""
@@ -60,9 +60,9 @@ class TransportSettings:
     """`reno` or `cubic`; qh3 always uses cubic."""
     socket_buffer_bytes: int = 4 << 20
     quic: QuicLibrary = "aioquic"
-    """What carries the links of this side; the other side may use another. `qh3` is in the extra `fast`."""
+    """The QUIC library of this side; the other side may use another. `qh3` is in the extra `fast`."""
     links: LinkModels = field(default_factory=LinkModels)
-    """Delay, jitter and loss of what this side sends, on purpose; nothing by default."""
+    """Injected delay, jitter and loss of what this side sends; none by default."""
 
 
 class PeerEventKind(StrEnum):

@@ -237,7 +237,8 @@ def parse_links(text: str) -> LinkModels:
         if not colon:
             if default is not None:
                 raise LinkModelError(
-                    f"link {text!r}: two models apply to all pairs, but only one may; name a pair as in 0-1:delay=4ms"
+                    f"link {text!r}: two fault specifications apply to all pairs of nodes, but only one may; name a "
+                    "pair as in 0-1:delay=4ms"
                 )
             default = _parse_model(part)
             continue

@@ -274,7 +274,7 @@ def _read_uints(data: bytes, at: int, cursor: int) -> tuple[tuple[int, ...], int
 
 def _check_count(count: int) -> None:
     if count > COUNT_MAX:
-        raise WireError(f"a list of {count} elements; at most {COUNT_MAX} are allowed")
+        raise WireError(f"the message holds a list of {count} elements; at most {COUNT_MAX} are allowed")
 
 
 def _write_struct(plan: StructPlan) -> Writer:

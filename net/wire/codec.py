@@ -72,7 +72,10 @@ def encode(message: Message, kind: CodecKind) -> bytes:
         raise WireError(f"{type(message).__name__} is not a wire message")
     data = prefix + _CODECS[kind].encode(message)
     if len(data) > MESSAGE_BYTES_MAX:
-        raise WireError(f"{type(message).__name__} of {len(data)} bytes is longer than {MESSAGE_BYTES_MAX}")
+        raise WireError(
+            f"{type(message).__name__} of {len(data)} bytes is longer than {MESSAGE_BYTES_MAX} bytes, the limit for "
+            "a message"
+        )
     return data
 
 
@@ -82,7 +85,7 @@ def decode(data: bytes) -> Message:
         raise WireError(f"invalid message length: {len(data)} bytes")
     version, codec, number, reserved = data[:HEADER_BYTES]
     if version != VERSION:
-        raise WireError(f"wire version {version:#04x} is unknown; this program speaks {VERSION:#04x}")
+        raise WireError(f"wire version {version:#04x} is unknown; this release uses version {VERSION:#04x}")
     reader = _CODECS.get(codec)
     kind = _CLASS_OF.get(number)
     if reader is None or kind is None or reserved:

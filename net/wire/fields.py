@@ -66,19 +66,19 @@ Check = Callable[[Any], Any]
 
 def _check_uint(value: Any) -> int:
     if type(value) is not int or not 0 <= value <= UINT64_MAX:
-        raise WireError(f"{value!r:.40} is not an unsigned 64-bit integer")
+        raise WireError(f"invalid message field: {value!r:.40} is not an unsigned 64-bit integer")
     return value
 
 
 def _check_bool(value: Any) -> bool:
     if type(value) is not bool:
-        raise WireError(f"{value!r:.40} is not a boolean")
+        raise WireError(f"invalid message field: {value!r:.40} is not a boolean")
     return value
 
 
 def _check_bytes(value: Any) -> bytes:
     if type(value) is not bytes:
-        raise WireError(f"{value!r:.40} is not a byte string")
+        raise WireError(f"invalid message field: {value!r:.40} is not a byte string")
     return value
 
 
@@ -88,7 +88,7 @@ def enum_check(kind: type) -> Check:
 
     def check(value: Any) -> Any:
         if type(value) is not int or value not in members:
-            raise WireError(f"{value!r:.40} is not a valid {kind.__name__}")
+            raise WireError(f"invalid message field: {value!r:.40} is not a valid {kind.__name__}")
         return members[value]
 
     return check
@@ -116,7 +116,7 @@ def decoder_of(field: FieldType, record: Callable[[type], Check]) -> Check:
 def _many(one: Check) -> Check:
     def check(value: Any) -> tuple[Any, ...]:
         if type(value) is not list or len(value) > COUNT_MAX:
-            raise WireError(f"expected a list of at most {COUNT_MAX} elements")
+            raise WireError(f"invalid message field: expected a list of at most {COUNT_MAX} elements")
         return tuple([one(element) for element in value])
 
     return check

@@ -41,11 +41,11 @@ def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
     equal rows have equal bytes in every codec. Registering the same pair again does nothing. Raises ValueError.
     """
     if not 1 <= layout <= LAYOUT_MAX:
-        raise ValueError(f"layout {layout} must be from 1 to {LAYOUT_MAX}")
+        raise ValueError(f"the id of record layout {layout} must be from 1 to {LAYOUT_MAX}")
     _check_dtype(layout, dtype)
     known = _DTYPE_OF.get(layout)
     if known is not None and known != dtype:
-        raise ValueError(f"layout {layout} is already registered for another dtype")
+        raise ValueError(f"record layout {layout} is already registered for another dtype")
     if _LAYOUT_OF.get(dtype, layout) != layout:
         raise ValueError(f"the dtype of layout {layout} is already registered as layout {_LAYOUT_OF[dtype]}")
     _DTYPE_OF[layout] = dtype
@@ -54,17 +54,19 @@ def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
 
 def _check_dtype(layout: int, dtype: np.dtype[Any]) -> None:
     if dtype.names is None or dtype.fields is None:
-        raise ValueError(f"layout {layout}: expected a record dtype with named fields")
+        raise ValueError(f"record layout {layout}: expected a record dtype with named fields")
     width = 0
     for name in dtype.names:
         part, offset = dtype.fields[name][:2]
         if offset != width:
-            raise ValueError(f"layout {layout}: field {name} leaves padding; pack the dtype")
+            raise ValueError(f"record layout {layout}: field {name} leaves padding; pack the dtype")
         if part.subdtype is not None or part.kind not in _PYTHON_TYPE or part.newbyteorder("<") != part:
-            raise ValueError(f"layout {layout}: field {name} must be a little-endian number, boolean or S string")
+            raise ValueError(
+                f"record layout {layout}: field {name} must be a little-endian number, boolean or S string"
+            )
         width += part.itemsize
     if width != dtype.itemsize:
-        raise ValueError(f"layout {layout}: the dtype ends in padding; pack it")
+        raise ValueError(f"record layout {layout}: the dtype ends in padding; pack it")
 
 
 def layout_dtype(layout: int) -> np.dtype[np.void]:
@@ -72,7 +74,7 @@ def layout_dtype(layout: int) -> np.dtype[np.void]:
     try:
         return _DTYPE_OF[layout]
     except KeyError:
-        raise WireError(f"layout {layout} is not registered in this process") from None
+        raise WireError(f"record layout {layout} is not registered in this process") from None
 
 
 def check_records(layout: int, size_bytes: int) -> None:
@@ -103,7 +105,7 @@ def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
     dtype = layout_dtype(layout)
     names = dtype.names or ()
     if type(rows) is not list or len(rows) > COUNT_MAX:
-        raise WireError(f"expected a list of at most {COUNT_MAX} rows")
+        raise WireError(f"invalid record array: expected a list of at most {COUNT_MAX} rows")
     width = len(names)
     try:
         values = [tuple([row[name] for name in names]) for row in rows if len(row) == width]

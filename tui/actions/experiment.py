@@ -41,7 +41,7 @@ class ExperimentActions(MonitorBase):
         elif not self._live.started:
             self._say("nothing to compare: no cycle has run yet")
         elif self._live.is_experiment_elsewhere:
-            self._say("another operator's experiment is running: wait")
+            self._say("another operator's experiment is running: wait until it ends")
         elif unknown := self._toggles_unknown():
             self._say(f"not started: {unknown}; press a again")
         elif not isinstance(self.screen, ExperimentDialog):
@@ -86,7 +86,7 @@ class ExperimentActions(MonitorBase):
         elif running.experiment.finished:
             self._say("the experiment is over: the toggles are being set")
         elif len(running.experiment.design.cells) != 2:
-            self._say("several toggles: wait for the end, or a stops it")
+            self._say("several toggles are being compared: wait for the end, or press a to stop")
         elif running.experiment.accept():
             kept = in_words(running.experiment.toggles_after, running.switches)
             self._say(f"ending the experiment: keeping {kept}")

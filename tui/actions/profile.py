@@ -36,7 +36,7 @@ class ProfileActions(MonitorBase):
             return
         pair = self._pair()
         if pair is not None and self._experiments.running is not None:
-            self._say("cannot profile during an experiment: a stops it")
+            self._say("cannot profile during an experiment: press a to stop it")
             return
         if pair is not None and (unknown := self._toggles_unknown()):
             self._say(f"not profiling: {unknown}; press e again")

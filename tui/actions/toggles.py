@@ -29,7 +29,7 @@ class ToggleActions(TradingActions):
             self._say(f"{key} ignored: an A/B profile is running")
             return
         if self._experiments.running is not None:
-            self._say(f"{key} ignored: an experiment sets the toggles; a stops it")
+            self._say(f"{key} ignored: an experiment sets the toggles; press a to stop it")
             return
         if key in SWITCH_OF_KEY and all(key != each.key for each in own_switches(self._live.snapshot.nodes)):
             self._say(f"{key} is for a switch of your own strategy; see docs/strategy.md")

@@ -27,7 +27,8 @@ def add_completion_command(commands: Any, whole: argparse.ArgumentParser) -> Non
     completion.add_argument(
         "shell",
         choices=SHELLS,
-        help='for bash and zsh: eval "$(tradetui completion bash)"; for fish: tradetui completion fish | source',
+        help='the shell to complete for; load the code in bash or zsh with eval "$(tradetui completion bash)", in '
+        "fish with tradetui completion fish | source",
     )
     completion.set_defaults(run=partial(_completion, whole))
 

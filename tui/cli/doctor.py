@@ -12,8 +12,13 @@ from tui.cli.settings_flags import add_settings_flags, settings_of
 
 def add_doctor_command(commands: Commands) -> None:
     """Add `tradetui doctor`."""
-    doctor = commands.add_parser("doctor", help="check environment, ports, data, clock and kernels")
-    doctor.add_argument("--warm", action="store_true", help="compile every kernel now, and check nothing else")
+    doctor = commands.add_parser(
+        "doctor",
+        help="check that this machine can run a swarm: Python environment, ports, market data, clock and kernels",
+    )
+    doctor.add_argument(
+        "--warm", action="store_true", help="compile every numerical kernel now, and check nothing else"
+    )
     doctor.add_argument(
         "--venue",
         action="store_true",

@@ -41,24 +41,29 @@ def add_bench_command(commands: Commands) -> None:
     add_transport_benches(subjects)
     add_order_benchmark(subjects)
     monitor = subjects.add_parser(
-        "monitor", help="overhead of an attached monitor, from alternating runs with and without it"
+        "monitor", help="measure the overhead of an attached monitor, by alternating runs with and without it"
     )
     monitor.add_argument(
         "--replicates",
         type=int,
         default=6,
         metavar="N",
-        help="replicates of four segments (without, with, with, without); 6 or more",
+        help="number of repetitions, 6 or more; each has four timed segments: without, with, with and without the "
+        "monitor",
     )
-    monitor.add_argument("--recorder", action="store_true", help="measure the cost of recording instead")
+    monitor.add_argument(
+        "--recorder", action="store_true", help="measure the overhead of the recorder instead of the monitor's"
+    )
     monitor.add_argument(
         "--soak-s",
         type=float,
         default=0.0,
         metavar="S",
-        help="run a soak test instead: stay attached for this many seconds",
+        help="run a soak test instead of the comparison: keep the monitor attached for this many seconds",
     )
-    monitor.add_argument("--seconds", type=float, default=10.0, metavar="S", help="length of each segment")
+    monitor.add_argument(
+        "--seconds", type=float, default=10.0, metavar="S", help="length of each timed segment, in seconds"
+    )
     add_json_flag(monitor)
     add_settings_flags(monitor)
     monitor.set_defaults(run=_bench_monitor)
@@ -74,7 +79,9 @@ def _bench_monitor(arguments: argparse.Namespace, console: Console) -> int:
         asyncio.run(soak_monitor(settings, arguments.soak_s, arguments.json, console))
         return 0
     if arguments.replicates < ROUNDS_MIN:
-        raise ConfigError(f"--replicates {arguments.replicates}: must be {ROUNDS_MIN} or more for an interval")
+        raise ConfigError(
+            f"--replicates {arguments.replicates}: must be {ROUNDS_MIN} or more for a confidence interval"
+        )
     if arguments.recorder:
         from core.bench.recorder import bench_recorder as measure
     else:
@@ -90,12 +97,19 @@ def add_experiment_command(commands: Commands) -> None:
         "keys",
         nargs="+",
         metavar="KEYS",
-        help="toggle keys to test: b for one toggle, bp for a factorial design, aa to compare a setting"
-        " with itself; a SESSION may follow",
+        help="keys of the toggles to test, such as b for one toggle or bp for two in every combination; aa compares "
+        "a setting with itself; a SESSION may follow",
     )
     add_json_flag(experiment)
-    experiment.add_argument("--replicates", type=int, metavar="N", help="maximum number of replicates per experiment")
-    experiment.add_argument("--attach", action="store_true", help="use the running swarm, not a new one")
+    experiment.add_argument(
+        "--replicates",
+        type=int,
+        metavar="N",
+        help="maximum number of replicates (repeated A/B measurements) per experiment",
+    )
+    experiment.add_argument(
+        "--attach", action="store_true", help="run the experiment on the running swarm instead of starting a new swarm"
+    )
     add_session_argument(experiment, "a new swarm", word=False)
     add_settings_flags(experiment)
     experiment.set_defaults(run=_experiment)
@@ -128,17 +142,26 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_sim_command(commands: Commands) -> None:
     """Add `tradetui sim`."""
-    sim = commands.add_parser("sim", help="simulate consensus under faults, checking after every event")
+    sim = commands.add_parser(
+        "sim", help="simulate consensus under faults, checking its safety properties after every event"
+    )
     sim.add_argument(
-        "--seeds", type=int, default=200, metavar="N", help="number of simulated clusters, one for each seed"
+        "--seeds", type=int, default=200, metavar="N", help="number of simulated clusters, one for each random seed"
     )
     sim.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "all")
     sim.add_argument("--family", choices=families, default="all", help="kinds of cluster to simulate")
-    sim.add_argument("--events", type=int, default=2_000, metavar="N", help="minimum number of events per seed")
+    sim.add_argument(
+        "--events", type=int, default=2_000, metavar="N", help="minimum number of events to simulate in each cluster"
+    )
     sim.add_argument("--jobs", type=int, default=os.cpu_count() or 1, metavar="N", help="worker processes")
     add_json_flag(sim)
-    sim.add_argument("--replay", type=int, metavar="SEED", help="replay one seed of --kind and print each event")
+    sim.add_argument(
+        "--replay",
+        type=int,
+        metavar="SEED",
+        help="replay the simulation with this seed, for the cluster given by --kind, and print each event",
+    )
     sim.add_argument(
         "--kind",
         default="raft, n = 4",

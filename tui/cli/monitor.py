@@ -37,12 +37,14 @@ def add_monitor_arguments(parser: argparse.ArgumentParser) -> None:
         "--session",
         type=session_directory,
         metavar="SESSION",
-        help="directory or name of a session; a new directory starts a swarm there; default: the running one",
+        help="directory or name of a session; a new directory starts a swarm there; default: the running session",
     )
     add_live_flag(parser)
     add_trust_flag(parser)
     parser.add_argument(
-        "--watch", action="store_true", help="with --strategy FILE: start a new session whenever the file has changed"
+        "--watch",
+        action="store_true",
+        help="with --strategy FILE: start a new session whenever the strategy file changes",
     )
     add_settings_flags(parser)
     parser.set_defaults(run=open_monitor)
@@ -288,7 +290,7 @@ async def _show(
     loop = asyncio.get_running_loop()
 
     def refuse(sentence: str) -> None:
-        client.add_event(Severity.ERROR, f"{sentence}; the swarm keeps running the previous code")
+        client.add_event(Severity.ERROR, f"{sentence}; the swarm keeps running the previous strategy code")
         app.notify(sentence, title="strategy file not loaded", severity="error", timeout=15, markup=False)
 
     watching = None if watched is None else asyncio.create_task(watched.follow(lambda: app.exit(True), refuse))
@@ -305,7 +307,7 @@ async def _show(
                 task.cancel()
         console = PlainConsole(stderr=True)
         if app.unsettled:
-            console.print("waiting until the toggles are restored", style="dim")
+            console.print("waiting until the experiment has restored the toggles", style="dim")
         for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
             print_error(sentence, console)
         leaving(client.snapshot())

@@ -18,15 +18,15 @@ from tui.cli.parser import Commands
 
 def add_replay_command(commands: Commands) -> None:
     """Add `tradetui replay`."""
-    replay = commands.add_parser("replay", help="open the monitor on a recording")
+    replay = commands.add_parser("replay", help="open the monitor on the recording of a session")
     add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
     replay.add_argument("--speed", type=float, default=1.0, metavar="X", help="playback speed; 0 starts paused")
-    replay.add_argument("--cycle", type=int, metavar="N", help="start at the end of this cycle")
+    replay.add_argument("--cycle", type=int, metavar="N", help="start the replay at the end of this cycle")
     replay.add_argument(
         "--csv",
         type=Path,
         metavar="FILE",
-        help="write the spans up to --cycle (or the end) as CSV instead of opening the monitor",
+        help="write the timings of the recorded spans up to --cycle (or the end) as CSV instead of opening the monitor",
     )
     replay.set_defaults(run=_replay)
 
@@ -59,9 +59,11 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_export_command(commands: Commands) -> None:
     """Add `tradetui export`."""
-    export = commands.add_parser("export", help="export a recording as Parquet files")
+    export = commands.add_parser("export", help="export a session's recording as Parquet files")
     add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
-    export.add_argument("directory", type=Path, metavar="DIR", help="directory for the files; created if missing")
+    export.add_argument(
+        "directory", type=Path, metavar="DIR", help="directory for the Parquet files; created if missing"
+    )
     export.set_defaults(run=_export)
 
 

@@ -77,22 +77,22 @@ def monitor_page() -> str:
 
 
 GENERATED = (
-    "Generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test checks that"
-    " the page is up to date."
+    "This page is generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test "
+    "checks that the page is up to date."
 )
 _SETTINGS = (
     "Every setting can be given in a TOML file (`--config`) or as an environment variable, such as"
     f" `{ENVIRONMENT_PREFIX}NODES`. Flags override the environment, which overrides the file."
 )
 _SETTINGS_FLAGS = (
-    "Every command that links here accepts these flags. Except for `--config`, each overrides the"
-    " [setting](#settings) of the same name."
+    "The commands that start or check a swarm share a set of flags for settings. Except for `--config`, each flag "
+    "overrides the [setting](#settings) of the same name."
 )
 _ARGUMENTS_HEADER = ("| argument | |", "|---|---|")
 _OWN_KEYS = (
-    "The setting `keys` binds actions to other keys: `inject_fault=F,next_row=down n`. Bindings saved with `S` apply"
-    " immediately and in monitors that you open later. Screens and help show them."
-    f" `{ENVIRONMENT_PREFIX}KEYS` and the `--config` file take precedence."
+    "The setting `keys` binds the monitor's actions to other keys: `inject_fault=F,next_row=down n`. Bindings saved "
+    "in the settings screen (`S`) apply immediately and in monitors that you open later. Screens and help show your "
+    f"bindings. `{ENVIRONMENT_PREFIX}KEYS` and the `--config` file take precedence over saved bindings."
 )
 _HELP: dict[str, str] = {}
 
@@ -160,7 +160,7 @@ def _default(action: argparse.Action) -> str:
         return ""
     # The number of processors is that of the machine which writes the page.
     if action.dest in ("jobs", "processes"):
-        return " (default: the processors of the machine)"
+        return " (default: the number of processors)"
     value = " ".join(map(str, action.default)) if isinstance(action.default, list) else str(action.default)
     return f" (default: `{value}`)"
 

@@ -22,19 +22,22 @@ TOKEN_BYTES: Final = 24
 def add_serve_command(commands: argparse._SubParsersAction[Any]) -> None:
     parser = commands.add_parser("serve", help="show the monitor of a running swarm in a browser")
     add_session_argument(parser)
-    parser.add_argument("--host", default="127.0.0.1", help="address to listen on")
-    parser.add_argument("--port", type=int, default=8000, help="TCP port to listen on")
+    parser.add_argument("--host", default="127.0.0.1", help="address on which the web server listens")
+    parser.add_argument("--port", type=int, default=8000, help="TCP port on which the web server listens")
     parser.add_argument(
         "--control", action="store_true", help="print a URL with a token; pages opened with it can change the swarm"
     )
     parser.add_argument(
-        "--no-token", action="store_true", help="with --control: anybody who reaches the port can change the swarm"
+        "--no-token",
+        action="store_true",
+        help="with --control: require no token, so that anybody who reaches the port can change the swarm",
     )
     parser.add_argument(
         "--proxy",
         action="append",
         metavar="NAME",
-        help="public name of a reverse proxy or of this machine; may be repeated; overrides the setting serve_proxies",
+        help="public name of a reverse proxy or of this machine, under which browsers may open the monitor; may be "
+        "repeated; overrides the setting serve_proxies",
     )
     parser.set_defaults(run=_run)
 

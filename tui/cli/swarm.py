@@ -23,8 +23,12 @@ from tui.cli.settings_flags import add_settings_flags, settings_of
 
 def add_run_command(commands: Commands) -> None:
     """Add `tradetui run`."""
-    run = commands.add_parser("run", help="trade without the monitor; --json records the time of every span")
-    run.add_argument("--cycles", type=int, required=True, metavar="N", help="trading cycles to run, 1 or more")
+    run = commands.add_parser(
+        "run", help="trade without the monitor; --json records how long each stage of the cycle took"
+    )
+    run.add_argument(
+        "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
+    )
     add_json_flag(run)
     run.add_argument("--session", type=Path, metavar="DIR", help="keep the session in this new directory")
     add_live_flag(run)
@@ -73,7 +77,9 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_limits_command(commands: Commands) -> None:
     """Add `tradetui limits`."""
-    limits = commands.add_parser("limits", help="show the limits of a running swarm; change them while it trades")
+    limits = commands.add_parser(
+        "limits", help="show the trading limits of a running swarm; change them while it trades"
+    )
     limits.add_argument(
         "changes",
         nargs="*",
@@ -98,15 +104,19 @@ def _limits(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_members_command(commands: Commands) -> None:
     """Add `tradetui members`."""
-    members = commands.add_parser("members", help="show the voting nodes (without an ACTION), add and remove nodes")
+    members = commands.add_parser("members", help="show the voting nodes (the default), or add and remove nodes")
     actions = members.add_subparsers(dest="action", metavar="ACTION")
-    for name, text in (("show", "list every member"), ("add", "start another node and give it a vote")):
+    for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):
         add_session_argument(actions.add_parser(name, help=text))
     remove = actions.add_parser("remove", help="remove a node and end its process")
     remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
     add_session_argument(remove)
     add_session_argument(
-        actions.add_parser("rules", help="upgrade to the newest rules version; every voter must support it")
+        actions.add_parser(
+            "rules",
+            help="upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
+            "voting node must support it",
+        )
     )
     members.set_defaults(run=_members, session=None)
 

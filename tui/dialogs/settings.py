@@ -1,4 +1,4 @@
-"""`S`: every setting of the configuration file, changed here and written only if all of it is valid."""
+"""The settings screen (`S`): edits the configuration file, and writes it only if every value is valid."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from tui.web.privacy import PAGE_SETTINGS
 
 NAME_CELLS = 30
 ALERTS = ("on_alert", "alert_rate_max_minute")
-"""A running swarm follows these."""
+"""Settings that a running swarm applies without a restart."""
 
 
 class SettingsScreen(ModalScreen[str]):
-    """Dismissed with a sentence on what was written, empty where nothing was."""
+    """Dismissed with a sentence that says what was written; empty if nothing was."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("ctrl+s", "write", "write"),  # no priority: it would pass the letters that were typed before it
@@ -146,7 +146,7 @@ class SettingsScreen(ModalScreen[str]):
 
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:
-        """Go to the first setting that begins so, else to one that has it in its name."""
+        """Go to the first setting whose name begins with the text, or else contains it."""
         names = list(Settings.model_fields)
         found = [name for name in names if event.value.strip() in name]
         if self._searching and event.value and found:
@@ -161,7 +161,7 @@ class SettingsScreen(ModalScreen[str]):
             self._say(f"{len(self._changes)} changed, not written yet" if self._changes else "")
 
     def _take(self) -> bool:
-        """Take the value that is being typed; False, and said why, where it is not valid."""
+        """Accept the value being typed. If it is invalid, show the reason and return False."""
         name = self._chosen()
         if name in self._withheld:  # the cursor can move while a value is being typed
             self._leave_the_value()
@@ -189,7 +189,7 @@ class SettingsScreen(ModalScreen[str]):
         self.query_one("#problem", Static).update(Text(text))
 
     def action_back(self) -> None:
-        """Out of the value, or out of the screen."""
+        """Stop editing the value, or close the screen."""
         if self.query_one(Input).has_focus:
             self._leave_the_value()
         elif self._changes and self._changes != self._warned_of:
@@ -220,7 +220,7 @@ class SettingsScreen(ModalScreen[str]):
         self.dismiss(said + self._alert_from_now_on(changes))
 
     def _alert_from_now_on(self, changes: Mapping[str, object]) -> str:
-        """Hand changed alerts to the running swarm; what to add to the sentence on what was written."""
+        """Apply changed alert settings to the running swarm, and return the text to append to the confirmation."""
         alerts = {name: changes[name] for name in ALERTS if name in changes}
         if not alerts or self._session_file is None:
             return ""

@@ -99,7 +99,7 @@ def steps_to_play(
             source,
             f"only {len(rows)} steps have a price of every instrument, at least {STEPS_LEAST} are needed: "
             f"{latest} begins on {day(ts_ns[start])}; {names} have the fewest prices",
-            remedy + (", or carry the last price over gaps with gaps=carry" if carried else ""),
+            remedy + (", or carry the last price over gaps with gaps=carry in data_reading" if carried else ""),
         )
     remedy = "Leave out rarely traded instruments with without= in data_reading, or read a shorter span"
     check_cells(source, len(rows), len(symbols), len(step), remedy)

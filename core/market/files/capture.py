@@ -121,12 +121,14 @@ def _read_parts(connection: duckdb.DuckDBPyConnection, files: list[Path], source
     for path in sorted(files):
         named = capture_part(path)
         if named is None:
-            problem = "the file is not part of the capture in its directory"
-            raise MarketDataError(path, problem, "Rename it like spot_btcusdt_trades.parquet, or move it elsewhere")
+            problem = "the file is not part of the capture (recorded trades, quotes and depth) in its directory"
+            raise MarketDataError(
+                path, problem, "Rename the file like spot_btcusdt_trades.parquet, or move it elsewhere"
+            )
         symbol, part = named
         if part in found.setdefault(symbol, {}):
             problem = f"{symbol} has two {part} files, the other is {found[symbol][part].name}"
-            raise MarketDataError(path, problem, "Keep one of them")
+            raise MarketDataError(path, problem, "Keep only one of the two files")
         found[symbol][part] = path
     for part in ("trades", "quotes", "depth"):
         without = [symbol for symbol, paths in found.items() if part not in paths]

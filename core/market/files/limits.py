@@ -70,15 +70,15 @@ def check_cells(source: str, steps: int, instruments: int, rows: int, remedy: st
 def check_instruments(source: str, count: int) -> None:
     if count > INSTRUMENTS_MAX:
         problem = f"more than {INSTRUMENTS_MAX} instruments are too many"
-        raise MarketDataError(source, problem, f"Give at most {INSTRUMENTS_MAX}")
+        raise MarketDataError(source, problem, f"Give data with at most {INSTRUMENTS_MAX} instruments")
 
 
 def long_line(path: str | Path) -> MarketDataError:
     problem = f"a line is longer than the limit of {LINE_BYTES_MAX / 1e6:g} MB"
-    return MarketDataError(path, problem, "Check that it is intact and has one row per line")
+    return MarketDataError(path, problem, "Check that the file is intact and has one row per line")
 
 
 def check_columns(source: str | Path, count: int) -> None:
     if count > COLUMNS_MAX:
-        problem = f"it has {count:,} columns, over the limit of {COLUMNS_MAX:,}"
+        problem = f"the file has {count:,} columns, over the limit of {COLUMNS_MAX:,}"
         raise MarketDataError(source, problem, "Write one row per price, with the columns date, instrument, close")

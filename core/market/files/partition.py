@@ -88,7 +88,7 @@ class _Panel:
         for name in kinds:
             if name not in source.columns:
                 problem = f"the column is missing; the file has {', '.join(source.columns)}"
-                raise MarketDataError(self.path, problem, "Add or rename it", column=name)
+                raise MarketDataError(self.path, problem, "Add or rename the column", column=name)
         columns = [kind.value.format(source.columns[name]) for name, kind in kinds.items()]
         named = ", ".join(f"{sql} AS {name}" for sql, name in zip(columns, ("t", "instrument", "close"), strict=True))
         if source.beyond is not None:
@@ -118,13 +118,13 @@ class _Panel:
             missing = self._run(f"SELECT count(*) FROM {self._sorted} WHERE {column} IS NULL").fetchone()
             if missing and missing[0]:
                 problem = f"{missing[0]} values are missing or have the wrong type"
-                raise MarketDataError(self.path, problem, "Correct the rows or remove them", column=name)
+                raise MarketDataError(self.path, problem, "Correct or remove the invalid rows", column=name)
         bad = self._run(
             f"SELECT instrument, t, close FROM {self._sorted} WHERE NOT (close > 0 AND isfinite(close)) LIMIT 1"
         ).fetchone()
         if bad:
             problem = f"{bad[2]} of {bad[0]} at {bad[1]} is not a finite number above 0"
-            raise MarketDataError(self.path, problem, "Correct the row or remove it", column="close")
+            raise MarketDataError(self.path, problem, "Correct or remove the invalid row", column="close")
 
     def keep_shared_times(self) -> None:
         """From now on `each` gives only the times at which every instrument has a row, as trading plays them."""
@@ -148,7 +148,7 @@ def _write(panel: _Panel, folder: Path) -> None:
     for name, t, closes in panel.each():
         twice = first_true(t[1:] == t[:-1])
         if twice is not None:
-            raise MarketDataError(panel.path, f"{name} has two rows at {t[twice]}", "Remove one of the rows")
+            raise MarketDataError(panel.path, f"{name} has two rows at {t[twice]}", "Remove one of the duplicate rows")
         complete &= not ranges or np.array_equal(t, times)
         times = t
         ranges.append(PriceRange.of(closes))

@@ -49,7 +49,7 @@ from core.market.files.values import (
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
 from core.market.sql import literal, with_table
 
-SPAN_REMEDY: Final = "Read part of them, for example with from=2024-01-01,until=2024-02-01 in data_reading"
+SPAN_REMEDY: Final = "Read part of the rows, for example with from=2024-01-01,until=2024-02-01 in data_reading"
 TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
 _ZONES_MAX: Final = 100
 _HAS_OFFSET: Final = re.compile(OFFSET_SUFFIX)
@@ -101,7 +101,7 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
     check_instruments(source, len(found))
     if not found:
         raise MarketDataError(
-            source, "no instrument is left after applying without= in data_reading", "Leave out fewer of them"
+            source, "no instrument is left after applying without= in data_reading", "Leave out fewer instruments"
         )
     return found
 
@@ -236,7 +236,11 @@ class _Reader:
         places = [place for place in (*used, *bar_columns(sheet.names, form.prices[0])) if place is not None]
         for place in places:
             if is_nested(sheet.types[place]):
-                raise Unrecognised("the column holds lists or records", "Give one value per row", sheet.names[place])
+                raise Unrecognised(
+                    "the column holds lists or records instead of single values",
+                    "Give one value per row",
+                    sheet.names[place],
+                )
         for place in places:
             length = {"VARCHAR": "strlen", "JSON": "strlen", "BLOB": "octet_length"}.get(sheet.types[place])
             test = f"{length}({sheet.identifiers[place]}) > {VALUE_BYTES_MAX}"
@@ -349,7 +353,7 @@ class _Reader:
         step, place = np.nonzero(there)
         symbols = tuple(instrument_name(self._sheet.names[place]) for place in np.array(self._form.prices)[named])
         if len(set(symbols)) < len(symbols):
-            raise Unrecognised("two columns have one name", "Rename or remove one")
+            raise Unrecognised("two columns have the same name", "Rename or remove one of the duplicate columns")
         self._check_letters(symbols)
         time = self._sheet.names[self._form.time]
         found = {time: times[step], "instrument": place, "close": self._scaled(closes[there])}
@@ -473,7 +477,7 @@ class _Reader:
         text = zone_text(self._time_text)
         found = self._sheet.query(f"SELECT DISTINCT {text} FROM {{}} LIMIT {_ZONES_MAX + 1}").fetchall()
         if len(found) > _ZONES_MAX:
-            raise Unrecognised(f"the timestamps name more than {_ZONES_MAX} time zones", "Write them in UTC")
+            raise Unrecognised(f"the timestamps name more than {_ZONES_MAX} time zones", "Write the timestamps in UTC")
         suffixes = sorted(suffix for (suffix,) in found)
         codes = np.ma.getdata(self._fetch([_code(text, suffixes)])[0])
         codes = codes if rows is None else codes[rows]
@@ -620,7 +624,7 @@ class _Reader:
         as_others = f" in {_UNITS[usual]}, as the others are" if usual else ""
         problem = f"{times[wrong]} is not a time between 1980 and 2100{as_others}"
         row = Table(self._sheet.label, {}, rows).row(wrong)
-        raise MarketDataError(self._sheet.label, problem, "Correct the row or remove it", row=row, column=name)
+        raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row, column=name)
 
     def _check_empty(self, places: Sequence[int]) -> None:
         """Cells without a number say that there is no price. Raises MarketDataError for another text."""
@@ -641,7 +645,7 @@ class _Reader:
                 raise _too_long(column)
             if not self._sheet.letters_known and not name.isascii():
                 problem = f"{name!r} may be another name: the file is in an old code page, not in UTF-8"
-                raise Unrecognised(problem, "Save it as UTF-8", column)
+                raise Unrecognised(problem, "Save the file as UTF-8", column)
             if any(ord(letter) < ord(" ") for letter in name):
                 raise Unrecognised(f"the instrument name {name!r} has a control character", "Correct it", column)
 
@@ -656,7 +660,7 @@ class _Reader:
             wanted = "a date such as 2024-12-31" if place == self._form.time else "a number"
             problem = f"{found[0]!r:.100} is not {wanted}"
         name = self._sheet.names[place]
-        raise MarketDataError(self._sheet.label, problem, "Correct the row or remove it", row=row + 1, column=name)
+        raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row + 1, column=name)
 
     def _check_no_value_beyond(self) -> None:
         """A comma too many, as in an unquoted 1,234.50, would move values into other columns."""
@@ -670,7 +674,7 @@ class _Reader:
         found = first_true(np.asarray(values, dtype=np.bool_))
         if found is not None:
             problem = f"the row has more values than the header's {len(self._sheet.names)} columns"
-            raise MarketDataError(self._sheet.label, problem, "Correct the row or remove it", row=found + 1)
+            raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=found + 1)
 
 
 def _begins_earlier(times: NDArray[np.int64], bound: int, year: int) -> bool:

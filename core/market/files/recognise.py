@@ -206,8 +206,8 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
     if time is not None and others and all(columns.is_ticker(place) for place in others):
         return Form(Kind.WIDE, time, clock, prices=tuple(others))
     listed = ", ".join(names[:20])
-    remedy = "A panel has date (or ts_ns), instrument, close; ticks have ts_ns, price, quantity"
-    raise Unrecognised(f"the columns {listed} match neither a panel nor ticks", remedy)
+    remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
+    raise Unrecognised(f"the columns {listed} match neither a table of prices nor a list of trades", remedy)
 
 
 def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
@@ -225,7 +225,9 @@ def _chosen(names: Sequence[str], price: str) -> int | None:
         return None
     if price not in names:
         raise Unrecognised(
-            f"the column is missing; the file has {', '.join(names)}", "Change price= in data_reading", price
+            f"the column is missing; the file has {', '.join(names)}",
+            "Set price= in data_reading to a column that the file has",
+            price,
         )
     return names.index(price)
 
@@ -233,7 +235,7 @@ def _chosen(names: Sequence[str], price: str) -> int | None:
 def _missing(column: str, names: Sequence[str]) -> Unrecognised:
     return Unrecognised(
         f"the column is missing; the file has {', '.join(names[:20])}",
-        "Add it, or rename the one that holds it",
+        "Add the column, or rename the column that holds these values",
         column,
     )
 
@@ -256,7 +258,11 @@ class _Columns:
             found = [place for place, plain in enumerate(self._plain) if plain == name]
             exact = [place for place in found if self._names[place] == name]
             if len(exact or found) > 1:
-                raise Unrecognised("two columns have this name", "Rename or remove one", self._names[found[0]])
+                raise Unrecognised(
+                    "two columns have the same name",
+                    "Rename or remove one of the duplicate columns",
+                    self._names[found[0]],
+                )
             if found:
                 return (exact or found)[0]
         return None

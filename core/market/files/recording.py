@@ -88,7 +88,7 @@ def finish(
     count = f"{len(symbols)} instrument{'' if len(symbols) == 1 else 's'}"
     spec = MarketSpec(
         name=recording.name,
-        title=f"{recording.name}: {count}, {step_text} a step",
+        title=f"{recording.name}: {count}, {step_text} per step",
         instruments=tuple(Instrument(index, symbol) for index, symbol in enumerate(symbols)),
         tick_size=each.tick_size,
         lot_size=each.lot_size,

@@ -118,11 +118,15 @@ def open_sheet(
     """
     if _suffix(path) not in (*SUFFIXES, _ARCHIVE):
         problem = "the file is neither .parquet nor .csv, .tsv, .txt, .json or .jsonl, plain or as .gz, .zst or .zip"
-        raise MarketDataError(path, problem, "Save it as one of them; pandas does with to_parquet or to_csv")
+        raise MarketDataError(
+            path,
+            problem,
+            "Save the file in one of the supported formats, for example with pandas' to_parquet or to_csv",
+        )
     try:
         path.open("rb").close()
     except OSError as error:
-        remedy = "Change its permissions, or give another file"
+        remedy = "Change the file's permissions, or give another file"
         raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
     budget = budget or UnpackBudget(path.stat().st_size)
     file = extract(path, _only_member(path), scratch, budget) if _suffix(path) == _ARCHIVE else path
@@ -145,7 +149,7 @@ def unreadable(path: str | Path, error: Exception) -> MarketDataError:
         return long_line(path)
     problem = f"the file cannot be read: {text.partition(chr(10))[0][:300]}"
     is_encoding = "unicode" in problem.lower() or "utf" in problem.lower()
-    return MarketDataError(path, problem, "Give a file in UTF-8" if is_encoding else "Check that it is intact")
+    return MarketDataError(path, problem, "Give a file in UTF-8" if is_encoding else "Check that the file is intact")
 
 
 def _is_array(head: bytes) -> bool:
@@ -157,7 +161,11 @@ def _only_member(path: Path) -> str:
     names = [name for name in member_names(path) if _suffix(Path(name)) in SUFFIXES]
     names = [name for name in names if _suffix(Path(name)) != ".json"] or names
     if len(names) != 1:
-        raise MarketDataError(path, f"it has {len(names)} recordings, not one", "Unpack it and give the folder")
+        raise MarketDataError(
+            path,
+            f"the zip archive holds {len(names)} data files, but must hold exactly one",
+            "Unpack the archive and give the folder",
+        )
     return names[0]
 
 
@@ -277,7 +285,7 @@ def _json_objects(
     connection: duckdb.DuckDBPyConnection, path: Path, file: Path, options: str, rows: Sequence[Any]
 ) -> Sheet:
     if not all(isinstance(row, dict) for row in rows):
-        raise Unrecognised("a row is not a JSON object", _JSON_REMEDY)
+        raise Unrecognised("a row of the market data file is not a JSON object", _JSON_REMEDY)
     names = tuple(dict.fromkeys(name for row in rows for name in row))
     if not names:
         raise Unrecognised("the file is empty", _JSON_REMEDY)
@@ -335,7 +343,9 @@ def _separated(
     top = _top(rows, 1 if declared else 0)
     header = rows[top] if rows else []
     if len(header) < 2:
-        raise Unrecognised("the file has no columns of prices", "Give a recording, such as date,instrument,close")
+        raise Unrecognised(
+            "the file has no columns of prices", "Give a file with columns such as date,instrument,close"
+        )
     check_columns(path, len(header))
     form, names, first = None, header, top + 1
     if any(header) and (is_value(header[0]) or is_date(header[1].strip())):

@@ -78,13 +78,13 @@ class Table:
         found = first_true(~good)
         if found is not None:
             wanted = "0 or a finite number above" if zero_allowed else "a finite number above 0"
-            self.refuse(found, column, f"{values[found]} is not {wanted}", "Correct the row or remove it")
+            self.refuse(found, column, f"{values[found]} is not {wanted}", "Correct or remove the invalid row")
 
     def check_one_of(self, column: str, allowed: tuple[int, ...]) -> None:
         found = first_true(~np.isin(self[column], allowed))
         if found is not None:
             wanted = " or ".join(map(str, allowed))
-            self.refuse(found, column, f"{self[column][found]} is not {wanted}", "Correct the row or remove it")
+            self.refuse(found, column, f"{self[column][found]} is not {wanted}", "Correct or remove the invalid row")
 
     def check_unique(self, column: str, keys: NDArray[np.int64], what: str) -> None:
         """No key occurs twice. keys: int64 [rows]; `what` names it in the message."""
@@ -92,7 +92,10 @@ class Table:
         if found is not None:
             later, earlier = found
             self.refuse(
-                later, column, f"duplicate {what}, first seen in row {self.row(earlier)}", "Remove one of the rows"
+                later,
+                column,
+                f"duplicate {what}, first seen in row {self.row(earlier)}",
+                "Remove one of the duplicate rows",
             )
 
     def units(self, column: str, unit: float | NDArray[np.float64]) -> NDArray[np.int64]:
@@ -154,7 +157,7 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
     for name in kinds:
         if name not in source.columns:
             problem = f"the column is missing; the file has {', '.join(source.columns)}"
-            raise MarketDataError(path, problem, "Add or rename it", column=name)
+            raise MarketDataError(path, problem, "Add or rename the column", column=name)
     selected = ", ".join(
         f"{kind.value.format(source.columns[name])} AS {identifier(name)}" for name, kind in kinds.items()
     )
@@ -170,7 +173,7 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
             value = (
                 "the value is missing" if text is None or text[0] is None else f"{text[0]!r} is not {_EXPECTED[kind]}"
             )
-            table.refuse(found, name, value, "Correct the row or remove it")
+            table.refuse(found, name, value, "Correct or remove the invalid row")
     return Table(table.file, {name: np.ma.getdata(values) for name, values in table.columns.items()})
 
 
@@ -204,7 +207,7 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
     try:
         path.open("rb").close()
     except OSError as error:
-        remedy = "Change its permissions, or give another file"
+        remedy = "Change the file's permissions, or give another file"
         raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
     if path.suffix.lower() == ".parquet":
         described = _query(connection, path, "SELECT * FROM read_parquet(?) LIMIT 0").description or ()
@@ -221,7 +224,9 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
     columns = dict(zip(names, identifiers, strict=False))
     if len(columns) < len(names):
         twice = next(name for index, name in enumerate(names) if name in names[:index])
-        raise MarketDataError(path, "two columns have this name", "Rename or remove one", column=twice)
+        raise MarketDataError(
+            path, "two columns have the same name", "Rename or remove one of the duplicate columns", column=twice
+        )
     return Source(connection, path, scan, columns, beyond=identifiers[-1])
 
 
@@ -239,7 +244,7 @@ def _check_no_value_beyond(source: Source, beyond: str) -> None:
     found = first_true(np.asarray(places, dtype=np.bool_))
     if found is not None:
         problem = f"the row has more values than the header's {len(source.columns)} columns"
-        raise MarketDataError(source.path, problem, "Correct the row or remove it", row=found + 1)
+        raise MarketDataError(source.path, problem, "Correct or remove the invalid row", row=found + 1)
 
 
 def _query(
@@ -249,4 +254,6 @@ def _query(
         return connection.execute(sql, [file_pattern(path)] if with_path else [])
     except (duckdb.Error, UnicodeDecodeError) as error:
         first_line = str(error).splitlines()[0]
-        raise MarketDataError(path, f"the file cannot be read: {first_line}", "Check that it is intact") from error
+        raise MarketDataError(
+            path, f"the file cannot be read: {first_line}", "Check that the file is intact"
+        ) from error

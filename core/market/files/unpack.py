@@ -77,8 +77,8 @@ def extract(path: Path, name: str, scratch: Path, budget: UnpackBudget) -> Path:
         member = archive.getinfo(name)
         if member.compress_type == zipfile.ZIP_BZIP2 and not budget.stored:
             # zipfile would inflate a few kilobytes to gigabytes before it compares them with the declared size.
-            problem = "it is compressed with bzip2, whose unpacked size cannot be limited"
-            raise MarketDataError(path, problem, "Unpack it yourself and give the unpacked file")
+            problem = "the archive is compressed with bzip2, whose unpacked size cannot be limited"
+            raise MarketDataError(path, problem, "Unpack the archive yourself and give the unpacked file")
         budget.spend(path, member.file_size)  # zipfile returns no more than the declared size
         target = Path(tempfile.mkdtemp(dir=scratch)) / f"member{''.join(Path(name).suffixes[-2:])}"
         with archive.open(member) as packed, target.open("wb") as unpacked:
@@ -92,4 +92,4 @@ def _archive(path: Path) -> Iterator[zipfile.ZipFile]:
         with zipfile.ZipFile(path) as archive:
             yield archive
     except (zipfile.BadZipFile, zlib.error, lzma.LZMAError, RuntimeError, OSError, EOFError, ValueError) as error:
-        raise MarketDataError(path, f"the file cannot be read: {error}", "Check that it is intact") from error
+        raise MarketDataError(path, f"the file cannot be read: {error}", "Check that the file is intact") from error

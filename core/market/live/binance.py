@@ -230,7 +230,10 @@ class BinanceMarket:
         symbols = [symbol.lower().replace("/", "") for symbol in self._traded.symbols]
         names = {f"{symbol}@{kind}": at for at, symbol in enumerate(symbols) for kind in kinds}
         if len(names) > _STREAMS_MAX:
-            raise SourceError(f"{len(names)} streams are needed, but a connection allows {_STREAMS_MAX}")
+            raise SourceError(
+                f"{len(names)} market data streams are needed, but a connection allows {_STREAMS_MAX}; trade fewer "
+                "symbols"
+            )
         self._refuse_paused()
         address = f"{self._place()[1]}/stream?streams={'/'.join(names)}"
         try:
@@ -243,7 +246,9 @@ class BinanceMarket:
                 while True:
                     message = await link.receive(timeout=SILENCE_S)
                     if getattr(message.data, "code", None) == aiohttp.WSCloseCode.MESSAGE_TOO_BIG:
-                        raise SourceError(f"the stream sent a message larger than {size_text(MESSAGE_BYTES_MAX)}")
+                        raise SourceError(
+                            f"the exchange's stream sent a message larger than {size_text(MESSAGE_BYTES_MAX)}"
+                        )
                     if message.type is not aiohttp.WSMsgType.TEXT:
                         raise SourceError(f"the exchange closed the stream ({link.close_code})")
                     check_value_count(message.data)
@@ -254,11 +259,11 @@ class BinanceMarket:
                         take(names[event["stream"]], event["data"])
         except aiohttp.WSServerHandshakeError as error:
             self._heed(error.status, error.headers or {})
-            raise SourceError(f"the exchange refuses the stream: {error.status}") from None
+            raise SourceError(f"the exchange refuses the stream of market data: HTTP status {error.status}") from None
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise SourceError(f"the stream ended: {_said(error)}") from None
+            raise SourceError(f"the exchange's stream ended: {_said(error)}") from None
         except MALFORMED as error:
-            raise SourceError(f"the stream sent an invalid event: {shorten(repr(error))}") from None
+            raise SourceError(f"the exchange's stream sent an invalid event: {shorten(repr(error))}") from None
 
 
 def _listing(rules: SymbolRules) -> Listing:

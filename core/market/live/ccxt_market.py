@@ -97,7 +97,9 @@ class CcxtMarket:
             raise SourceError(f"{self._name} is not supported: it has no fixed ticks (tick sizes depend on the price)")
         if self._step not in self._exchange.timeframes:
             offered = [name for name in self._exchange.timeframes if name[-1] in "smhd"]
-            raise SourceError(f"{self._name} has no steps of {self._step}; choose one by --step: {', '.join(offered)}")
+            raise SourceError(
+                f"{self._name} has no steps of {self._step}; choose one of these with --step: {', '.join(offered)}"
+            )
 
     async def close(self) -> None:
         await self._exchange.close()

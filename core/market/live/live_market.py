@@ -122,7 +122,7 @@ class LiveMarket:
         count = len(traded.symbols)
         return MarketSpec(
             name=self.exchange,
-            title=f"{self.exchange} live: {count} instrument{'' if count == 1 else 's'}, {length} a step",
+            title=f"{self.exchange} live: {count} instrument{'' if count == 1 else 's'}, {length} per step",
             instruments=tuple(Instrument(index, symbol) for index, symbol in enumerate(traded.symbols)),
             tick_size=traded.tick_size,
             lot_size=traded.lot_size,

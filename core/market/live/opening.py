@@ -106,7 +106,7 @@ def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
     """In the exchange's ticks and lots. Raises ValueError for what cannot be traded together, or not now."""
     for listing in listings:
         if listing.obstacle:
-            raise ValueError(f"{listing.symbol} is not traded now ({listing.obstacle})")
+            raise ValueError(f"{listing.symbol} is not traded now at the exchange ({listing.obstacle})")
     quotes = sorted({listing.quote for listing in listings})
     if len(quotes) > 1:
         raise ValueError(f"the symbols are priced in {', '.join(quotes)}; a session needs a single quote currency")

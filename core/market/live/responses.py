@@ -34,7 +34,7 @@ async def read_body(chunks: AsyncIterable[bytes]) -> bytearray:
     body = bytearray()
     async for chunk in chunks:
         if len(body) + len(chunk) > RESPONSE_BYTES_MAX:
-            raise LimitError(f"the response is larger than {size_text(RESPONSE_BYTES_MAX)}")
+            raise LimitError(f"the exchange's response is larger than {size_text(RESPONSE_BYTES_MAX)}")
         body += chunk
     check_value_count(body)
     return body
@@ -45,7 +45,7 @@ def check_value_count(text: bytes | bytearray | str) -> None:
     if len(text) > VALUES_MAX:
         count = sum(map(text.count, ",:[")) if isinstance(text, str) else sum(map(text.count, b",:["))
         if count > VALUES_MAX:
-            raise LimitError(f"the response has more than {VALUES_MAX:,} values")
+            raise LimitError(f"the exchange's response has more than {VALUES_MAX:,} values")
 
 
 def decimal_of(value: object) -> Decimal:
@@ -57,13 +57,13 @@ def decimal_of(value: object) -> Decimal:
             return number
     except InvalidOperation:
         pass
-    raise ValueError(f"{text!r:.40} is not a price or an amount")
+    raise ValueError(f"invalid response from the exchange: {text!r:.40} is not a price or an amount")
 
 
 def integer_of(value: object, least: int = 0, bound: int = INTEGER_BOUND) -> int:
     """Return `value` if it is an integer from `least` up to but excluding `bound`."""
     if type(value) is not int or not least <= value < bound:
-        raise ValueError(f"{value!r:.40} is not an integer in the expected range")
+        raise ValueError(f"invalid response from the exchange: {value!r:.40} is not an integer in the expected range")
     return value
 
 
@@ -82,7 +82,7 @@ def symbol_rules_of(row: Mapping[str, Any]) -> SymbolRules:
     rules = SymbolRules.of(row)
     names, bounds = (values := dataclasses.astuple(rules))[:4], values[4:]
     if not all(isinstance(name, str) for name in names):
-        raise ValueError("a symbol's name, status or asset is not text")
+        raise ValueError("invalid response from the exchange: a symbol's name, status or asset is not text")
     for numbers in bounds:
         for number in numbers:
             decimal_of(number)

@@ -128,14 +128,14 @@ class UnitScale:
         """Nearest tick. Raises ArithmeticError or ValueError for what is no number, or beyond 64 bits."""
         ticks = Decimal(str(text)) / self._ticks[instrument]
         if ticks.adjusted() >= _EXPONENT_MAX and ticks.copy_abs() >= INTEGER_BOUND - 1:
-            raise ValueError(f"price {text!r:.40} is too large")
+            raise ValueError(f"the exchange's price {text!r:.40} is too large")
         return round(ticks)
 
     def quantity(self, instrument: int, text: str | float) -> int:
         """Whole lots, rounded down. Raises as `price` does."""
         lots = Decimal(str(text)) / self._lots[instrument]
         if lots.adjusted() >= _EXPONENT_MAX and lots.copy_abs() >= INTEGER_BOUND:
-            raise ValueError(f"quantity {text!r:.40} is too large")
+            raise ValueError(f"the exchange's quantity {text!r:.40} is too large")
         return int(lots)
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:

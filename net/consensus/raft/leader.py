@@ -122,7 +122,7 @@ class RaftLeader:
         """Append `contents` as entries of the current term; while leadership is being transferred they wait."""
         state = self._state
         if state.role != "leader":
-            raise RuntimeError(f"node {state.node} does not lead term {state.term}")
+            raise RuntimeError(f"cannot act as Raft leader: node {state.node} does not lead term {state.term}")
         if self._transfer is None:
             self._append(contents, now)
             return
@@ -186,7 +186,9 @@ class RaftLeader:
             entries = state.log.slice(first, limit, MESSAGE_PAYLOAD_BYTES) if limit else ()
             term = state.log.term_at(first - 1)
             if term is None:
-                raise IndexError(f"node {progress.follower} needs index {first - 1}, which this log does not hold")
+                raise IndexError(
+                    f"node {progress.follower} needs log index {first - 1}, which the leader's log does not hold"
+                )
             message = AppendEntries(
                 state.epoch.number, state.term, state.node, first - 1, term, state.commit_index, round_, entries
             )
@@ -303,7 +305,7 @@ class RaftLeader:
         """See `RaftCore.transfer_leadership`."""
         state = self._state
         if state.role != "leader":
-            raise RuntimeError(f"node {state.node} does not lead term {state.term}")
+            raise RuntimeError(f"cannot act as Raft leader: node {state.node} does not lead term {state.term}")
         if to not in state.peers:
             raise ValueError(f"cannot transfer leadership to node {to}: expected one of the voters {state.peers}")
         if self._transfer is not None:

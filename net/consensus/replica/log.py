@@ -290,7 +290,9 @@ class ReplicaLog:
         """The durable log that the stable checkpoint allows: it, what was decided above it, what the cores hold."""
         stable, epoch = self.stable, self.running_epoch
         if stable is None:
-            raise RuntimeError("the log can only be compacted up to a stable checkpoint")
+            raise RuntimeError(
+                "the log can only be compacted up to a stable checkpoint, which enough nodes have signed"
+            )
         warrant = stable.checkpoint.warrant
         records = [
             encode_record(IncarnationRecord(self.incarnation)),

@@ -39,7 +39,7 @@ def assemble(certificate: CheckpointCertificate, data: bytes) -> CertifiedCheckp
     """The checkpoint in `data`; raises `CheckpointError` where it is not the one that `certificate` signs."""
     checkpoint = decode_checkpoint(data)
     if checkpoint.index != certificate.index or checkpoint.statement != certificate.digest:
-        raise CheckpointError(f"the data does not match the signed checkpoint of entry {certificate.index}")
+        raise CheckpointError(f"the received data does not match the signed checkpoint of entry {certificate.index}")
     return CertifiedCheckpoint(checkpoint, certificate, data)
 
 
@@ -143,7 +143,8 @@ class SnapshotReceiver:
         elif certificate.index == self.index:
             if chunk.total_bytes != self._total_bytes:
                 raise CheckpointError(
-                    f"chunks disagree on the checkpoint size: {self._total_bytes} and {chunk.total_bytes} bytes"
+                    f"the received chunks disagree on the checkpoint size: {self._total_bytes} and "
+                    f"{chunk.total_bytes} bytes"
                 )
             return
         # Who begins a newer one has not begun later because of it, or it could begin for ever.

@@ -197,7 +197,7 @@ class BftCore:
                 for answer in for_fetch(state, message):
                     self._out.send(sender, answer)
             case _:
-                raise TypeError(f"{type(message).__name__} is not a Byzantine message")
+                raise TypeError(f"{type(message).__name__} is not a Byzantine consensus message")
         return self._take(now)
 
     def propose_contents(self, contents: Iterable[Content], now: float) -> list[Effect]:

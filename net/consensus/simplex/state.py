@@ -356,7 +356,7 @@ class BftState:
                 self.settle(committed, None)
                 return (committed,)
             case _:
-                raise TypeError(f"{type(record).__name__} is not a Byzantine record")
+                raise TypeError(f"{type(record).__name__} is not a Byzantine consensus record")
         return ()
 
     def block_record(self, block: Block) -> BlockRecord:

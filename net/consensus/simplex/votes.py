@@ -179,13 +179,17 @@ class Contradiction:
         """
         first, second = self.first, self.second
         if first.voter != second.voter or first.view != second.view:
-            raise EvidenceError("invalid evidence: votes from different nodes or views do not conflict")
+            raise EvidenceError(
+                "invalid evidence of double voting: votes from different nodes or views do not conflict"
+            )
         if not _contradict(first, second):
-            raise EvidenceError("invalid evidence: the two votes do not conflict, so an honest node may sign both")
+            raise EvidenceError(
+                "invalid evidence of double voting: the two votes do not conflict, so an honest node may sign both"
+            )
         for vote in (first, second):
             said = signed_bytes(self.context, vote.phase, vote.view, vote.height, vote.digest)
             if not verifier.verifies(vote.voter, said, vote.signature):
-                raise EvidenceError(f"invalid evidence: a vote is not signed by node {vote.voter}")
+                raise EvidenceError(f"invalid evidence of double voting: a vote is not signed by node {vote.voter}")
 
     def encode(self) -> bytes:
         """The bytes to keep."""
@@ -222,5 +226,7 @@ def _vote(fields: Any) -> Vote:
     epoch, phase, view, height, digest, voter, signature = fields
     numbers = (epoch, view, height, voter)
     if any(type(each) is not int or each < 0 for each in numbers) or type(digest) is not bytes:
-        raise EvidenceError("invalid evidence: a vote has a field that is out of range or of the wrong type")
+        raise EvidenceError(
+            "invalid evidence of double voting: a vote has a field that is out of range or of the wrong type"
+        )
     return Vote(epoch, Phase(phase), view, height, digest, voter, signature)

@@ -308,7 +308,7 @@ class FakeSession:
         invested = sum(row.quantity * row.mark_price for row in positions)
         equity = self.equity()
         return SwarmSnapshot(
-            taken_ns=self.now_ns, session="20251115-143000", market="us-stocks: 20 instruments, 1 day a step",
+            taken_ns=self.now_ns, session="20251115-143000", market="us-stocks: 20 instruments, 1 day per step",
             nodes=tuple(self._node(n) for n in range(4)), leader=self.leader, venue=self.venue,
             gateway_connected=self.gateway_connected, toggles=self.toggles, cycles=tuple(self.cycles),
             cycles_total=self.cycle, decisions_total=self.committed, denied_total=self.denied,
@@ -417,7 +417,7 @@ class FakeClient:
         return BookLadder(instrument, bids, asks)
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
-        """A day a step, as the session says of its market."""
+        """A day per step, as the session says of its market."""
         assert self.session is not None
         past = self.session.past[-steps:]
         numbers = np.arange(self.session.cycle + 1 - len(past), self.session.cycle + 1) + 3325

@@ -221,7 +221,9 @@ def test_without_a_name_it_is_the_session_that_runs(sessions: list[Session], mon
     assert newest_session(None, Console(quiet=True)) == older
     assert newest_session(None, Console(quiet=True), ended=True) == newer
     shutil.rmtree(newer.directory)
-    with pytest.raises(SessionError, match=f"{older.directory.name} still runs, and there is no finished session"):
+    with pytest.raises(
+        SessionError, match=f"{older.directory.name} is still running, and there is no finished session"
+    ):
         newest_session(None, Console(quiet=True), ended=True)
 
 

@@ -190,8 +190,8 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
     text = readme.read_text(encoding="utf-8")
     assert text == f"# before\n{to_readme(document)}\nafter\n"
     assert "**13.5 times (13.0–20.0)**" in text
-    assert "batching 2.9 times (2.3–20.0) as fast." in text
-    assert "No clear difference when switched on alone: 0-RTT." in text
+    assert "2.9 times (2.3–20.0) as fast with batching." in text
+    assert "Optimisations that make no clear difference when switched on alone: 0-RTT." in text
     assert document["machine"]["processor"] in text
     assert document["settings"]["taken"][:10] in text
     write_readme(readme, document)
@@ -204,7 +204,10 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
 def test_a_loss_is_reported_as_a_loss(tmp_path):
     document = read_document(document_of(tmp_path))
     document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
-    assert "- Slower when switched on alone: stream multiplexing 0.89 times (0.85–0.92) as fast." in to_readme(document)
+    assert (
+        "- Optimisations that hurt when switched on alone: the median cycle is 0.89 times (0.85–0.92) as fast with "
+        "stream multiplexing."
+    ) in to_readme(document)
     assert "No clear" not in to_readme(document)
     row = "| stream multiplexing on | ms per cycle | 393.2 | off | 349.7 | 0.89 | 0.85–0.92 | **loss** | 72 |"
     assert row in to_markdown(document)

@@ -28,5 +28,5 @@ def test_a_steady_drift_falls_on_both_sides_of_a_block_alike() -> None:
 
 def test_of_one_cycle_there_is_no_rate() -> None:
     cycles = [replace(record(1, 20.0, Toggles()), started_ns=5 * MS)]
-    with pytest.raises(SessionError, match="1 cycles in 1"):
+    with pytest.raises(SessionError, match="only 1 cycles ran in 1"):
         rate_between(cycles, 0, 1_000 * MS)

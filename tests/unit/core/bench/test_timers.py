@@ -44,7 +44,7 @@ def test_shares_are_of_the_steps_that_compute_with_all_nested_in_them():
     assert "one long call of compiled code" in explained(shares["pattern_matching_dtw"])
     assert "many Python calls" in explained(shares["news_sentiment_analysis"])
     assert share_rows(shares["pattern_matching_dtw"])[0].ratio is None
-    with pytest.raises(ValueError, match="no step of a cycle"):
+    with pytest.raises(ValueError, match="no stage of the trading cycle"):
         compared(cycles, b"run node.py:1;idle loop.py:2 100")
 
 

@@ -22,7 +22,7 @@ def snapshot(cycle_ms: float = 400.0, **by_node: MarketStatus) -> SwarmSnapshot:
     taken = FakeSession(cycles=3).snapshot()
     nodes = tuple(replace(node, market=by_node.get(f"n{node.node}", WELL)) for node in taken.nodes)
     cycles = (*taken.cycles[:-1], replace(taken.cycles[-1], wall_ms=cycle_ms))
-    return replace(taken, nodes=nodes, cycles=cycles, market="binance live: 2 instruments, 1 second a step")
+    return replace(taken, nodes=nodes, cycles=cycles, market="binance live: 2 instruments, 1 second per step")
 
 
 def status_line(taken: SwarmSnapshot, width: int = 120) -> dict[str, str]:
@@ -34,7 +34,7 @@ def status_line(taken: SwarmSnapshot, width: int = 120) -> dict[str, str]:
 
 def test_the_status_line_says_how_live_the_market_is() -> None:
     line = status_line(snapshot(n2=replace(WELL, steps_missed=1_234)))
-    assert "binance live: 2 instruments, 1 second a step   live 3 s  budget 40%  missed 1,234" in line[""]
+    assert "binance live: 2 instruments, 1 second per step   live 3 s  budget 40%  missed 1,234" in line[""]
     assert (line["3 s"], line["40%"], line["1,234"]) == ("plain", "plain", "warning")
     narrow = status_line(snapshot(n2=replace(WELL, steps_missed=1)), 80)
     assert "live 3 s  budget 40%" in narrow[""]

@@ -55,6 +55,6 @@ def test_the_process_of_a_node_that_is_out_already_can_still_be_ended(
     assert session.wanted_nodes() == (0, 1, 2, 3)
     assert signals == [(4711, signal.SIGUSR1)]
     assert session.read_faults() == {2: Fault.SLOW}, "every caption would name a node that is not there"
-    assert said.getvalue() == "node 4 is not a member; its process ends\n"
+    assert said.getvalue() == "node 4 is not a member; its process is being stopped\n"
     with pytest.raises(SessionError, match="node 4 is not a member; members are 0, 1, 2, 3"):
         asyncio.run(remove_node(session, 4, Console(file=said)))

@@ -168,7 +168,7 @@ def test_a_run_on_numpy_kernels_is_not_compared_with_compiled_ones(tmp_path):
 def test_a_file_of_another_specification_is_not_mixed_in(tmp_path):
     path = tmp_path / "out.duckdb"
     SweepFile(path, read_spec(written(tmp_path))).close()
-    with pytest.raises(SessionError, match="another specification"):
+    with pytest.raises(SessionError, match="another sweep specification"):
         SweepFile(path, read_spec(written(tmp_path, SPEC.replace("cycles = 20", "cycles = 30"))))
 
 
@@ -207,5 +207,5 @@ def test_too_few_runs_are_said_and_no_freedom_gives_no_interval():
     found = effects(cells, np.zeros(4, np.int64), np.array([4.0, 4.0, 2.0, 2.0]), factors)
     assert [each.low for each in found] == [None, None, None]
     assert found[0].ratio == pytest.approx(2.0)
-    with pytest.raises(ValueError, match="3 runs do not determine"):
+    with pytest.raises(ValueError, match="3 runs are too few to estimate"):
         effects(cells[:3], np.zeros(3, np.int64), np.ones(3), factors)

@@ -21,5 +21,5 @@ def test_secrets_are_masked_but_still_told_apart(tmp_path):
     SweepFile(path, spec).close()
     SweepFile(path, spec).close()
     assert b"letmein" not in path.read_bytes() + json.dumps([spec.as_dict(), *labels]).encode()
-    with pytest.raises(SessionError, match="another specification"):
+    with pytest.raises(SessionError, match="another sweep specification"):
         SweepFile(path, spec_with("other"))

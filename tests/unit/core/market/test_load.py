@@ -21,7 +21,7 @@ SUFFIXES = (".csv", ".parquet")
 def test_us_stocks_is_the_shipped_panel() -> None:
     data = load_market("us-stocks")
     spec = data.spec
-    assert spec.title == "us-stocks: 20 instruments, 1 day a step"
+    assert spec.title == "us-stocks: 20 instruments, 1 day per step"
     assert (spec.tick_size, spec.lot_size, spec.steps_total) == (0.0001, 1.0, 8_313)
     assert (spec.step_label, spec.has_depth, spec.source, spec.annualisation) == ("day", False, "package", 252.0)
     assert [i.index for i in spec.instruments] == list(range(20))
@@ -33,7 +33,7 @@ def test_us_stocks_is_the_shipped_panel() -> None:
 
 def test_futures_ticks_is_the_shipped_tick_recording() -> None:
     data = load_market("futures-ticks")
-    assert data.spec.title == "futures-ticks: 1 instrument, 1 second a step"
+    assert data.spec.title == "futures-ticks: 1 instrument, 1 second per step"
     assert (data.spec.tick_size, data.spec.lot_size, data.spec.steps_total) == (0.25, 1.0, 34_171)
     assert (data.spec.step_label, data.spec.has_depth) == ("second", False)
     assert data.events.count(0, 34_171) == 500_000
@@ -52,7 +52,9 @@ def test_a_damaged_shipped_file_is_refused(tmp_path: Path) -> None:
     content = bytearray(copy.read_bytes())
     content[1000] ^= 1
     copy.write_bytes(content)
-    with pytest.raises(MarketDataError, match=r"us_stocks_daily\.parquet: its SHA-256 is .* install tradetui again"):
+    with pytest.raises(
+        MarketDataError, match=r"us_stocks_daily\.parquet: the file's SHA-256 is .* install tradetui again"
+    ):
         verify_checksum(copy)
     copy.unlink()
     with pytest.raises(MarketDataError, match="missing"):
@@ -80,7 +82,7 @@ def test_a_panel_of_the_user(tmp_path: Path, suffix: str) -> None:
         expected = np.array([row[2] for row in sheet.rows]).reshape(200, 3).T
         np.testing.assert_array_equal(data.closes(0, 200), expected)
         assert 360 < data.spec.annualisation < 370
-    assert load_market(path).spec.title == "prices: 3 instruments, 1 day a step"
+    assert load_market(path).spec.title == "prices: 3 instruments, 1 day per step"
 
 
 def test_a_panel_by_ts_ns_knows_its_step(tmp_path: Path) -> None:
@@ -89,7 +91,7 @@ def test_a_panel_by_ts_ns_knows_its_step(tmp_path: Path) -> None:
     for index, row in enumerate(sheet.rows):
         row[0] = 1_700_000_000_000_000_000 + index // 3 * 300_000_000_000
     data = load_market(sheet.write(tmp_path / "five.csv"))
-    assert data.spec.title == "five: 3 instruments, 5 minutes a step"
+    assert data.spec.title == "five: 3 instruments, 5 minutes per step"
     assert data.spec.step_label == "minute"
 
 
@@ -176,7 +178,7 @@ def test_the_first_bad_row_is_named_when_many_are_bad(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_what_is_no_recording_is_refused(tmp_path: Path) -> None:
-    refused(tmp_path / "nowhere", None, None, "neither a file or directory", "us-stocks, futures-ticks")
+    refused(tmp_path / "nowhere", None, None, "no file, directory or bundled data set", "us-stocks, futures-ticks")
     refused(tmp_path, None, None, "has no .parquet or .csv file")
     (tmp_path / "notes.pdf").write_text("close", encoding="utf-8")
     refused(tmp_path / "notes.pdf", None, None, "neither .parquet nor .csv")
@@ -186,7 +188,7 @@ def test_what_is_no_recording_is_refused(tmp_path: Path) -> None:
     broken.write_bytes(b"not a parquet file")
     refused(broken, None, None, "cannot be read")
     strange = Sheet(["colour", "size"], [["red", 1]]).write(tmp_path / "strange.csv")
-    refused(strange, None, None, "neither a panel nor ticks")
+    refused(strange, None, None, "neither a table of prices nor a list of trades")
     refused(tmp_path, None, None, "cannot be read", file=broken)
     refused(Sheet(panel().header, []).write(tmp_path / "empty.csv"), None, None, "no rows")
     short = panel(steps=160).write(tmp_path / "short.csv")
@@ -238,7 +240,7 @@ def test_csv_columns_are_told_apart_by_case_and_not_named_twice(tmp_path: Path) 
         row.append(-1)
     assert load_market(sheet.write(tmp_path / "prices.csv")).spec.tick_size == 0.01
     sheet.header[-1] = "close"
-    refused(sheet.write(tmp_path / "prices.csv"), None, "close", "two columns have this name")
+    refused(sheet.write(tmp_path / "prices.csv"), None, "close", "two columns have the same name")
 
 
 def test_a_csv_with_a_byte_order_mark_is_read_and_one_of_another_encoding_refused(tmp_path: Path) -> None:
@@ -247,4 +249,4 @@ def test_a_csv_with_a_byte_order_mark_is_read_and_one_of_another_encoding_refuse
     path.write_text(text, encoding="utf-8-sig")
     assert load_market(path).spec.symbols == ("BBB", "CCC", "Ä")
     path.write_text(text, encoding="latin-1")
-    refused(path, None, "instrument", "'Ä' may be another name", "Save it as UTF-8")
+    refused(path, None, "instrument", "'Ä' may be another name", "Save the file as UTF-8")

@@ -88,11 +88,11 @@ def test_rules_wait_for_the_word_of_every_voter() -> None:
     second = begin(2)
     check_rules_known(EPOCH, EPOCH, {})
     check_rules_known(EPOCH, second, {0: 2, 1: 2, 2: 3, 3: 2})
-    with pytest.raises(MembershipError, match=r"^node 1 and node 3 did not report knowing rules 2: run a newer"):
+    with pytest.raises(MembershipError, match=r"^node 1 and node 3 did not report support for rules 2: run a newer"):
         check_rules_known(EPOCH, second, {0: 2, 1: 1, 2: 2})
     five = replace(second, membership=all_voters(roster_of(5)))
     check_rules_known(second, five, {4: 2})
-    with pytest.raises(MembershipError, match=r"^node 4 did not report knowing rules 2"):
+    with pytest.raises(MembershipError, match=r"^node 4 did not report support for rules 2"):
         check_rules_known(second, five, {0: 2, 1: 2, 2: 2, 3: 2})
 
 
@@ -146,7 +146,9 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     state = make_state()
     payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 4)
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
-    with pytest.raises(ValueError, match="rules 4 need a newer release; this one supports rules up to 3"):
+    with pytest.raises(
+        ValueError, match="rules 4 need a newer release of tradetui; this release supports rules up to 3"
+    ):
         make_state().apply(entry)
     monkeypatch.setattr("core.model.rules.NEWEST_RULES", 4)
     denied = make_state()

@@ -439,7 +439,7 @@ def test_timestamps_and_fields_are_read_or_refused() -> None:
 
 def test_bytes_without_an_end_are_refused() -> None:
     start = b"8=FIX.4.4\x019=99\x01"
-    with pytest.raises(FixError, match="without a complete message"):
+    with pytest.raises(FixError, match="without a complete FIX message"):
         list(FixParser().feed(start + b"58=" + b"x" * 2_000_000))
     with pytest.raises(FixError, match="no FIX message"):
         list(FixParser().feed(b"GET / HTTP/1.1\r\n" + b"x" * 5_000))

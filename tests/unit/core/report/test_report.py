@@ -235,7 +235,7 @@ def test_it_opens_with_what_all_optimisations_bring(session):
         assert text.startswith("All on: 40.0 → 4.00 ms per cycle, 10.0 times as fast (95 %: 9.0"), text
         assert text.endswith("with venue latency 3 ms (injected).")
     ran = headline(replace(evidence, experiments=(there | {"failure": "stopped by hand"},)))
-    assert "One ran after the other; for a confidence interval" in ran
+    assert "The two settings ran one after the other; for a confidence interval" in ran
     few = {toggles: cycles[:7] if toggles == BASELINE else cycles for toggles, cycles in evidence.by_toggles.items()}
     assert "one of them for 7 cycles only; for a confidence interval" in headline(
         replace(evidence, experiments=(), by_toggles=few)

@@ -34,7 +34,7 @@ def test_the_installed_version_is_known(library: str, monkeypatch: pytest.Monkey
 
 
 def test_the_doctor_names_the_vectors_taken_and_how_to_force_each_other() -> None:
-    taken, _, others = _vectors(Settings()).partition("; to force another: ")
+    taken, _, others = _vectors(Settings()).partition("; to force another instruction set: ")
     assert taken.startswith(f"{INSTRUCTIONS.name}, {INSTRUCTIONS.lanes} patterns")
     assert [other.split(" with ")[0] for other in others.split(", ")] == [
         each.name for each in available() if each is not INSTRUCTIONS

@@ -132,7 +132,7 @@ def with_field(place: int, value: object) -> bytes:
     ],
 )
 def test_other_bytes_are_no_change(data: bytes) -> None:
-    with pytest.raises(ValueError, match=r"change of the toggles|switch order"):
+    with pytest.raises(ValueError, match=r"change of the toggles|switch order|request to switch modes"):
         decode_toggles(data)
 
 
@@ -297,7 +297,7 @@ def test_a_leader_commits_switches_and_tells() -> None:
         assert await node.change(signed(RAFT)) == ToggleAnswer(f"now {in_words(RAFT)}"), "twice is once"
         assert node.log.state.applied_index == index
         late = await node.change(signed(BATCHING, 4, node.log.epoch))
-        assert late.text == "refused: superseded by a toggle change with a newer timestamp; request the switch again"
+        assert late.text == "refused: superseded by a toggle change with a newer timestamp; press the key again"
         assert not late.stale
         assert not await node.leader._apply_changes(), "nothing is left to do"
 
@@ -329,7 +329,7 @@ def test_an_epoch_that_overtakes_the_change_or_the_switch_is_told_as_stale() -> 
         answer = await node.change(signed(RAFT))
         assert answer.stale
         assert "consensus stays bft" in answer.text
-        assert "request the switch again" in answer.text
+        assert "press the key again" in answer.text
         node.before_commit = lambda: None
         node.switches = False
         asyncio.get_running_loop().call_later(0.02, node.log.add, members, EntryKind.MEMBERSHIP)

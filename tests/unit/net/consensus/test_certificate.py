@@ -143,7 +143,7 @@ def test_a_witness_is_of_the_epoch_of_its_entry() -> None:
     critical = Entry(12, 7, EntryKind.DATA, b"buy 5")
     witness = replace(quorum_certificate(context=first_epoch(Mode.AUTO, 0, MEMBERS).witness_context), epoch=99)
     proof = word_certificate(wrapped(critical, witness), Mode.AUTO)
-    with pytest.raises(WrongMode, match="witness of epoch 99"):
+    with pytest.raises(WrongMode, match="witness certificate of epoch 99"):
         verify_committed(Committed(1, critical, proof, witness), VERIFIER)
 
 

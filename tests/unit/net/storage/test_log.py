@@ -206,7 +206,7 @@ def test_after_a_failed_write_or_sync_everything_is_refused(
 def test_a_rewrite_whose_name_is_not_on_disk_is_a_failure(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with DurableLog(path) as log:
         monkeypatch.setattr("os.fsync", fail)
-        with pytest.raises(LogError, match="cannot sync its folder"):
+        with pytest.raises(LogError, match="cannot sync the log's folder"):
             log.rewrite([b"checkpoint"])
         with pytest.raises(LogError, match="refused"):
             log.append(b"later")

@@ -99,7 +99,7 @@ def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.Mon
     exchange.balances["USD"] = "0"
     with served(exchange):
         given = settings_at(exchange, tmp_path, monkeypatch)
-        with pytest.raises(ConfigError, match="holds no USD, and nothing else"):
+        with pytest.raises(ConfigError, match="holds no USD and none of the traded instruments"):
             take_from_exchange(given, check_data(given), print)
 
 

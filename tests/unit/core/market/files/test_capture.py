@@ -55,7 +55,7 @@ def assert_book_is(feed: Feed, instrument: int, expected: Book, levels: int) -> 
 def test_a_capture_becomes_steps_and_books(tmp_path: Path, suffix: str) -> None:
     directory = write_capture(tmp_path / "mine", {"btcusdt": capture(), "ethusdt": capture(1.0)}, suffix)
     data = load_market(directory)
-    assert data.spec.title == "mine: 2 instruments, 1 second a step"
+    assert data.spec.title == "mine: 2 instruments, 1 second per step"
     assert data.spec.symbols == ("BTCUSDT", "ETHUSDT")
     assert (data.spec.tick_size, data.spec.lot_size, data.spec.has_depth) == (0.01, 0.01, True)
     assert [(a.symbol, a.checks, a.agreed) for a in data.agreement] == [("BTCUSDT", 200, 200), ("ETHUSDT", 200, 200)]
@@ -114,7 +114,7 @@ def test_without_depth_the_quotes_make_the_best_prices(tmp_path: Path) -> None:
     row = quotes.rows[feed.data.layout.row_of(5)]
     assert (step.best_bid[0] / 100, step.best_ask[0] / 100) == (row[2], row[4])
     assert not feed.data.spec.has_depth
-    with pytest.raises(LookupError, match="no recorded depth"):
+    with pytest.raises(LookupError, match="no recorded order book depth"):
         feed.book(0)
 
 

@@ -100,7 +100,10 @@ def test_an_archive_with_one_recording_is_read(tmp_path: Path, expected: MarketD
     same(load_market(tmp_path / "mine.zip"), expected)
     with zipfile.ZipFile(tmp_path / "mine.zip", "a") as archive:
         archive.write(path, "more.csv")
-    with pytest.raises(MarketDataError, match=r"mine\.zip: it has 2 recordings, not one\. Unpack it"):
+    with pytest.raises(
+        MarketDataError,
+        match=r"mine\.zip: the zip archive holds 2 data files, but must hold exactly one\. Unpack the archive",
+    ):
         load_market(tmp_path / "mine.zip")
 
 
@@ -315,7 +318,7 @@ def test_too_few_common_steps_are_refused_with_the_instruments_that_cost_them(tm
 def test_what_was_understood_is_said_in_a_paragraph(tmp_path: Path) -> None:
     assert load_market(panel().write(tmp_path / "prices.csv")).understood == (
         "Panel of AAA, BBB, CCC, prices from the column close. "
-        "200 steps, 1 day a step, from 2020-01-01 00:00:00 to 2020-07-18 00:00:00 UTC."
+        "200 steps, 1 day per step, from 2020-01-01 00:00:00 to 2020-07-18 00:00:00 UTC."
     )
 
 

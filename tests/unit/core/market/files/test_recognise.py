@@ -43,8 +43,8 @@ def test_columns_are_known_by_their_meaning(header: str, row: str, kind: Kind, m
         ("date,instrument", "close", "the column is missing"),
         ("ts_ns,price", "quantity", "the column is missing"),
         ("instrument,close", "date", "the column is missing"),
-        ("date,close,close", "close", "two columns have this name"),
-        ("date,bid,spread", None, "match neither a panel nor ticks"),
+        ("date,close,close", "close", "two columns have the same name"),
+        ("date,bid,spread", None, "match neither a table of prices nor a list of trades"),
     ],
 )
 def test_what_has_no_meaning_or_two_is_refused(header: str, column: str | None, problem: str) -> None:

@@ -129,7 +129,7 @@ def test_records_that_do_not_fit_are_refused() -> None:
         replica(records=[b"\x93\x01\x02"])
     with pytest.raises(RecordError, match="epoch 5"):
         replica(records=[encode_record(HardState(5, 1, None))])
-    with pytest.raises(RecordError, match="Byzantine record"):
+    with pytest.raises(RecordError, match="Byzantine consensus record"):
         replica(records=[encode_record(VoteRecord(1, False, Phase.NOTARIZE, 4, 1, bytes(32), bytes(64)))])
 
 
