@@ -32,6 +32,7 @@ from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry
 from net.storage.files import replace_file
+from net.storage.rotation import append_line, read_lines, rotation_note
 from net.transport.loopback import family_of, loopback
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ LOOPBACK = "127.0.0.1"
 EVENTS_BYTES_MAX = 4_000_000
 
 EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder store no further events"
+"""The last event of a full file from an earlier release, which did not rotate it."""
 
 KEPT_SESSIONS: int = Settings.model_fields["kept_sessions"].default
 
@@ -318,33 +320,24 @@ class Session:
             )
 
     def add_event(self, severity: Severity, source: str, text: str) -> None:
-        """Append to the event file that every local monitor follows.
+        """Append to the event file that every local monitor follows. It rotates at 4 MB.
 
-        It stops growing at 4 MB: whoever reaches them says so in its last line. On a full disk nothing is added:
-        trading does without.
+        On a full disk the event is dropped, so that trading continues.
         """
-        with contextlib.suppress(OSError), self.events_file.open("ab") as file:
-            if file.tell() >= EVENTS_BYTES_MAX:
-                return
-            line = _line(severity, source, text)
-            file.write(line)
-            file.flush()
-            # Where this line itself ends: of several writers at once only one crosses the limit.
-            if file.tell() - len(line) < EVENTS_BYTES_MAX <= file.tell():
-                text = EVENTS_END.format(name=self.events_file.name, mb=EVENTS_BYTES_MAX / 1e6)
-                file.write(_line(Severity.WARNING, "session", text))
+
+        def first_line() -> bytes:
+            return _line(Severity.INFO, "session", rotation_note(self.events_file, EVENTS_BYTES_MAX))
+
+        with contextlib.suppress(OSError):
+            append_line(self.events_file, _line(severity, source, text), EVENTS_BYTES_MAX, first_line)
 
     def read_events(self, offset: int = 0) -> tuple[list[EventRow], int]:
-        """Events from byte `offset` on, and the offset to continue from."""
-        try:
-            with self.events_file.open("rb") as file:
-                file.seek(offset)
-                data = file.read(2 * EVENTS_BYTES_MAX)  # Only a damaged file is that long.
-        except FileNotFoundError:
-            return [], offset
-        whole = data[: data.rfind(b"\n") + 1]
-        found = [_event(line) for line in whole.splitlines()]
-        return [event for event in found if event is not None], offset + len(whole)
+        """Return the events after `offset`, and the offset to continue from, which stays valid across rotations.
+
+        Offset 0 is the start of the current file.
+        """
+        lines, offset = read_lines(self.events_file, offset, 2 * EVENTS_BYTES_MAX)
+        return [event for line in lines if (event := _event(line)) is not None], offset
 
 
 def _read_json(path: Path, shape: type[Stored]) -> Stored | None:

@@ -3,13 +3,19 @@
 Layout: an 8-byte magic, then frames of length (uint32), CRC-32 of the body (uint32), body. A frame holds all events of
 one request, so that half a request never comes back. A torn tail, as a crash during a write leaves it, is cut at the
 last whole frame; damage with whole bytes after it refuses to open. So nothing is written after a write that failed.
+
+A large file moves to the folder `archive` and is compressed there. Its successor starts with another magic and the
+position at which it continues. Positions count as if all files were one.
 """
 
 from __future__ import annotations
 
 import fcntl
+import io
 import os
 import struct
+import sys
+import threading
 import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -17,9 +23,17 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from core.venue.events import VenueEvent, pack_events, unpack_events
-from net.storage.files import sync_file
+from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, write_compressed
+from net.storage.files import sync_file, sync_folder
 
 MAGIC: Final = b"TTVENUE1"
+CONTINUED_MAGIC: Final = b"TTVENUE2"
+SEGMENT_BYTES: Final = 4_000_000
+"""Size at which the file moves to the archive."""
+COMPRESSED_BYTES_MAX: Final = 16 * SEGMENT_BYTES
+"""A larger file, which only an earlier release leaves, is archived uncompressed: compression happens in memory."""
+_UNCOMPRESSED: Final = ".events"
+_CONTINUED: Final = struct.Struct("<8sQI")  # magic, then the position of the first frame
 _FRAME: Final = struct.Struct("<II")
 _CHUNK: Final = 1 << 20
 
@@ -30,12 +44,12 @@ class JournalError(RuntimeError):
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """A place in a journal, between two frames."""
+    """A position in a journal, between two frames."""
 
     end: int
     """Bytes before it."""
     checksum: int
-    """CRC-32 of all of them, by which damage there is still found when nobody reads their events any more."""
+    """CRC-32 of those bytes, which detects damage without decoding their events."""
 
 
 BEGINNING: Final = Position(len(MAGIC), zlib.crc32(MAGIC))
@@ -44,34 +58,33 @@ BEGINNING: Final = Position(len(MAGIC), zlib.crc32(MAGIC))
 class VenueJournal:
     """One open journal. Only one process may hold it (an advisory lock refuses a second)."""
 
-    def __init__(self, path: Path, sync: bool = False) -> None:
-        """Open or create, and cut a torn tail. Raises JournalError, or OSError where the folder is unusable."""
+    def __init__(self, path: Path, sync: bool = False, segment_bytes: int = SEGMENT_BYTES) -> None:
+        """Open or create the journal. Raises JournalError, or OSError if the folder is unusable."""
         self.path = path
         self._sync = sync
-        self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            os.close(self._file)
-            raise JournalError(f"{path} is held by another venue process; stop it first") from None
-        size = os.fstat(self._file).st_size
-        if size < len(MAGIC):
+        self._segment_bytes = segment_bytes
+        self._file = _open_locked(path)
+        if os.fstat(self._file).st_size < len(MAGIC):
             os.ftruncate(self._file, 0)
             os.write(self._file, MAGIC)
         self.position = BEGINNING
-        """Behind what `recover` gave and `append` wrote."""
+        """The position after what `recover` returned and `append` wrote."""
         self.cut_bytes = 0
-        """Bytes of a torn tail that were cut at opening."""
+        """Bytes of a torn tail that `recover` cut."""
         self._failed = ""
+        self._start = BEGINNING
+        """The position of the current file's first frame."""
+        self._compressing: threading.Thread | None = None
 
     def start_at(self, position: Position) -> bool:
-        """Let `recover` begin at `position`. False, and it begins at the first event, where that is no place of this
-        journal: one byte before it is another than when it was noted, or missing."""
-        if not len(MAGIC) <= position.end <= os.fstat(self._file).st_size:
-            return False
+        """Let `recover` begin at `position`. Return False, and change nothing, if the current file does not have it."""
+        if position == BEGINNING:
+            self.position = position
+            return True
         with self.path.open("rb") as file:
-            checksum, left = 0, position.end
-            while left and (data := file.read(min(left, _CHUNK))):
+            start = _read_header(file, self.path)
+            checksum, left = start.checksum, position.end - start.end
+            while left > 0 and (data := file.read(min(left, _CHUNK))):
                 checksum, left = zlib.crc32(data, checksum), left - len(data)
         if left or checksum != position.checksum:
             return False
@@ -79,17 +92,54 @@ class VenueJournal:
         return True
 
     def recover(self) -> Iterator[list[VenueEvent]]:
-        """The events of each request, from the start on; `position` is then behind them. At the end the torn tail, if
-        any, is cut. Raises JournalError."""
+        """Yield the events of each request from `position` on, then cut any torn tail. Raises JournalError."""
         with self.path.open("rb", _CHUNK) as file:
-            size = os.fstat(self._file).st_size
-            for head, body in _frames(file, size, self.position.end, self.path):
-                events = _events(body, self.path, self.position.end)
-                self._passed(head + body)
+            self._start = _read_header(file, self.path)
+            hidden_bytes = self._start.end - file.tell()
+            for frame, events in _requests(file, self.path, self._start, self.position.end):
+                self._passed(frame)
                 yield events
-        if self.position.end < size:
-            self.cut_bytes = size - self.position.end
-            os.ftruncate(self._file, self.position.end)
+        size, whole = os.fstat(self._file).st_size, self.position.end - hidden_bytes
+        if whole < size:
+            self.cut_bytes = size - whole
+            os.ftruncate(self._file, whole)
+
+    def rotate_if_large(self) -> None:
+        """Move a large file to the archive and continue in a new one. Raises JournalError.
+
+        Call it right after a checkpoint: a restart then needs only the new file.
+        """
+        is_busy = self._compressing is not None and self._compressing.is_alive()
+        if self._failed or is_busy or self.position.end - self._start.end < self._segment_bytes:
+            return
+        try:
+            self._rotate()
+        except OSError as error:
+            self._failed = f"{self.path} cannot be archived: {error}"
+            raise JournalError(self._failed) from error
+        self._compressing = threading.Thread(target=_compress, args=(self.path,), name="compressor", daemon=True)
+        self._compressing.start()
+
+    def _rotate(self) -> None:
+        """Replace the file without a moment in which `path` is missing, unlocked or refers to missing events."""
+        archived, successor = _segment_file(self.path, self._start.end), self.path.with_suffix(".next")
+        archived.parent.mkdir(mode=0o700, exist_ok=True)
+        for leftover in (archived, successor):
+            leftover.unlink(missing_ok=True)
+        sync_file(self._file, data_only=True)
+        os.link(self.path, archived)
+        sync_folder(archived.parent)
+        file = _open_locked(successor)
+        try:
+            os.write(file, _CONTINUED.pack(CONTINUED_MAGIC, self.position.end, self.position.checksum))
+            sync_file(file)
+            successor.replace(self.path)
+        except OSError:
+            os.close(file)
+            raise
+        os.close(self._file)
+        self._file, self._start = file, self.position
+        sync_folder(self.path.parent)
 
     def _passed(self, frame: bytes) -> None:
         end, checksum = self.position.end, self.position.checksum
@@ -98,7 +148,7 @@ class VenueJournal:
     def append(self, events: Sequence[VenueEvent]) -> None:
         """Write the events of one request as one frame, safe from the death of this process once it returns.
 
-        Raises JournalError where it cannot, and from then on always: what happened is then not in the journal.
+        Raises JournalError if the write fails, and on every later call: the journal then lacks events.
         """
         if self._failed:
             raise JournalError(self._failed)
@@ -121,25 +171,88 @@ class VenueJournal:
         self._passed(data)
 
     def close(self) -> None:
+        if self._compressing is not None:
+            self._compressing.join()
         os.close(self._file)
 
 
 def read_events(path: Path) -> Iterator[VenueEvent]:
-    """Every whole event of a journal that another process may be writing. Raises JournalError."""
+    """Yield every whole event of a journal and its archive. The venue may be running. Raises JournalError."""
     with path.open("rb", _CHUNK) as file:
-        size, at = os.fstat(file.fileno()).st_size, len(MAGIC)
-        for head, body in _frames(file, size, at, path):
-            yield from _events(body, path, at)
-            at += len(head) + len(body)
+        for _, events in _requests(file, path, _read_header(file, path), BEGINNING.end):
+            yield from events
 
 
-def _frames(file: BinaryIO, size: int, start: int, path: Path) -> Iterator[tuple[bytes, bytes]]:
-    """(head, body) of each whole frame from byte `start` on, among the first `size` bytes of the file."""
+def _open_locked(path: Path) -> int:
+    file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        os.close(file)
+        raise JournalError(f"{path} is held by another venue process; stop it first") from None
+    return file
+
+
+def _segment_file(path: Path, start: int) -> Path:
+    return path.parent / "archive" / f"{path.stem}-{start:020}{_UNCOMPRESSED}"
+
+
+def _compress(path: Path) -> None:
+    """Compress the journal's archived files, including any that a crash left uncompressed."""
+    try:
+        for file in sorted(_segment_file(path, 0).parent.glob(f"*{_UNCOMPRESSED}")):
+            if file.stat().st_size <= COMPRESSED_BYTES_MAX:
+                write_compressed(file.with_suffix(SUFFIX), file.read_bytes())
+                file.unlink()
+    except OSError as error:
+        print(f"the venue's archive stays uncompressed for now: {error}", file=sys.stderr)
+
+
+def _open_segment(file: Path) -> BinaryIO:
+    try:
+        return file.open("rb", _CHUNK)
+    except FileNotFoundError:
+        pass
+    try:
+        return io.BytesIO(read_compressed(file.with_suffix(SUFFIX)))
+    except FileNotFoundError:
+        raise JournalError(f"{file.with_suffix(SUFFIX)} is missing; it holds earlier events of the venue") from None
+    except DamagedFileError as error:
+        raise JournalError(str(error)) from None
+
+
+def _read_header(file: BinaryIO, path: Path) -> Position:
+    """Return the position of a file's first frame, and leave the file there."""
     magic = file.read(len(MAGIC))
-    if magic != MAGIC:
+    if magic == MAGIC:
+        return BEGINNING
+    header = magic + file.read(_CONTINUED.size - len(MAGIC))
+    if magic != CONTINUED_MAGIC or len(header) < _CONTINUED.size:
         raise JournalError(f"{path} is not a venue journal (it starts with {magic!r})")
-    file.seek(start)
-    at = start
+    return Position(*_CONTINUED.unpack(header)[1:])
+
+
+def _requests(file: BinaryIO, path: Path, start: Position, at: int) -> Iterator[tuple[bytes, list[VenueEvent]]]:
+    """Yield frame and events of each request from position `at` on. `file` stands at its first frame, `start`."""
+    size = os.fstat(file.fileno()).st_size
+    while at < start.end:
+        name, before = _segment_file(path, at), at
+        with _open_segment(name) as segment:
+            segment_size = segment.seek(0, os.SEEK_END)
+            segment.seek(0)
+            _read_header(segment, name)
+            for frame, events in _frames(segment, segment_size, name):
+                at += len(frame)
+                yield frame, events
+        if not before < at <= start.end:
+            raise JournalError(f"{name} is damaged: it does not end where the next file begins")
+    file.seek(at - start.end, os.SEEK_CUR)
+    yield from _frames(file, size, path)
+
+
+def _frames(file: BinaryIO, size: int, path: Path) -> Iterator[tuple[bytes, list[VenueEvent]]]:
+    """Yield each whole frame with its events, from the file's current offset up to `size`."""
+    at = file.tell()
     while at + _FRAME.size <= size:
         head = file.read(_FRAME.size)
         length, checksum = _FRAME.unpack(head)
@@ -149,12 +262,9 @@ def _frames(file: BinaryIO, size: int, start: int, path: Path) -> Iterator[tuple
             if length and end < size:
                 raise JournalError(f"{path} is damaged at byte {at}, {size - end} bytes before its end")
             return
-        yield head, body
+        try:
+            events = unpack_events(body)
+        except ValueError as error:
+            raise JournalError(f"{path}, byte {at}: {error}") from error
+        yield head + body, events
         at = end
-
-
-def _events(body: bytes, path: Path, at: int) -> list[VenueEvent]:
-    try:
-        return unpack_events(body)
-    except ValueError as error:
-        raise JournalError(f"{path}, byte {at}: {error}") from error

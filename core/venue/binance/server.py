@@ -171,6 +171,7 @@ class VenueServer:
             return
         try:
             self._api.exchange.checkpoint(self._journal.position)
+            self._journal.rotate_if_large()
         except JournalError as failure:
             self.fail(failure)
 

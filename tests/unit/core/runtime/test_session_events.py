@@ -1,4 +1,4 @@
-"""The event file of a session: what is damaged costs one line, and where it ends it says so."""
+"""The event file of a session: what is damaged costs one line, and a full file rotates."""
 
 from __future__ import annotations
 
@@ -20,18 +20,22 @@ def test_a_torn_line_of_the_events_costs_that_line_alone(tmp_path: Path) -> None
     session.add_event(Severity.INFO, "monitor", "after")
     events, offset = session.read_events()
     assert [event.text for event in events] == ["before", "after"]
-    assert offset == session.events_file.stat().st_size
+    assert session.read_events(offset) == ([], offset)
 
 
-def test_events_that_end_say_so_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("read_every", [1, 7, 40])
+def test_a_reader_misses_no_event_when_the_file_rotates(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read_every: int
+) -> None:
     monkeypatch.setattr(session_module, "EVENTS_BYTES_MAX", 1_000)
     session = Session(tmp_path)
-    for number in range(100):
+    seen, offset = [], 0
+    for number in range(281):
         session.add_event(Severity.INFO, "supervisor", f"event {number}")
-    events, offset = session.read_events()
-    assert [event.text for event in events[:-1]] == [f"event {number}" for number in range(len(events) - 1)]
-    assert 5 < len(events) < 100
-    assert events[-1].severity is Severity.WARNING
-    assert events[-1].text.startswith("events end here: events.jsonl has reached")
-    Session(tmp_path).add_event(Severity.INFO, "monitor", "too late")
-    assert session.read_events(offset) == ([], offset)
+        if number % read_every == 0:
+            events, offset = session.read_events(offset)
+            seen += events
+    assert [event.text for event in seen if event.source == "supervisor"] == [f"event {n}" for n in range(281)]
+    assert session.read_events()[0][0].text.startswith("events.jsonl reached 0.001 MB: earlier lines are in")
+    assert len(list(tmp_path.iterdir())) == 10
+    assert max(path.stat().st_size for path in tmp_path.iterdir()) < 1_200

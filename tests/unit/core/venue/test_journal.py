@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from core.venue.events import AccountOpened, OrderAccepted, OrderEnded, StepAdvanced, Traded, VenueEvent
-from core.venue.journal import JournalError, VenueJournal, read_events
+from core.venue.journal import JournalError, Position, VenueJournal, read_events
 
 EVENTS: list[VenueEvent] = [
     AccountOpened(1, 10, 1, 10**15),
@@ -123,3 +123,40 @@ def test_it_begins_at_a_noted_place_while_every_byte_before_that_is_as_it_was(tm
         assert not journal.start_at(noted[3])
         assert journal.position == noted[0], "it begins at the first event"
         journal.close()
+
+
+def write_rotating(path: Path) -> list[Position]:
+    """Write each event to a file of its own, and return the positions after them."""
+    positions = []
+    for event in EVENTS:
+        journal = VenueJournal(path, segment_bytes=1)
+        recovered(journal)
+        journal.rotate_if_large()
+        journal.append([event])
+        positions.append(journal.position)
+        with pytest.raises(JournalError, match="another venue process"):
+            VenueJournal(path)
+        journal.close()
+    return positions
+
+
+def test_archived_events_are_read_and_a_restart_does_not_need_them(tmp_path: Path) -> None:
+    path = tmp_path / "j"
+    positions = write_rotating(path)
+    archived = sorted((tmp_path / "archive").iterdir())
+    assert [file.suffix for file in archived] == [".zst"] * (len(EVENTS) - 1)
+    assert list(read_events(path)) == EVENTS
+    archived[1].write_bytes(archived[1].read_bytes()[:-1])
+    with pytest.raises(JournalError, match=f"{archived[1].name} is damaged"):
+        list(read_events(path))
+    archived[0].unlink()
+    with pytest.raises(JournalError, match=f"{archived[0].name} is missing"):
+        list(read_events(path))
+    whole = path.read_bytes()
+    path.write_bytes(whole + b"torn")
+    journal = VenueJournal(path)
+    assert not journal.start_at(positions[0])
+    assert journal.start_at(positions[-2])
+    assert recovered(journal) == EVENTS[-1:]
+    assert (journal.position, path.read_bytes()) == (positions[-1], whole)
+    journal.close()
