@@ -31,11 +31,13 @@ from core.model.records import (
     LogEnd,
     NodeStatus,
     OrderRow,
+    ResultsRow,
     Severity,
     SwarmSnapshot,
     VenueState,
 )
 from core.model.toggles import parse_toggles
+from core.model.trade_changes import TradeChanges
 from core.runtime.masking import mask_text
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -48,6 +50,9 @@ ORDERS_KEPT = 200
 """Maximum number of orders in a snapshot."""
 ORDERS_KNOWN = 4_000
 """Orders remembered for the charts; as many as the gateway resends to a new monitor."""
+
+LAG_ENTRIES_MAX = 256
+"""A node that is further behind the leader has outdated results."""
 
 STALE_AFTER_S = 1.5
 """Age after which pushed data is stale; pushes arrive two to ten times per second."""
@@ -242,7 +247,7 @@ class SwarmNews:
             positions=newest.positions if newest else (),
             cash=newest.cash if newest else 0.0,
             equity=newest.equity if newest else 0.0,
-            results=newest.results if newest else None,
+            results=_results(newest, shown, heard, gateway),
             events=self._events_by_time,
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
@@ -289,6 +294,28 @@ def _members(newest: NodeReport | None) -> frozenset[int]:
     """
     replica = newest.status.replica if newest is not None else None
     return frozenset((*replica.voters, *replica.learners)) if replica is not None and replica.voters else frozenset()
+
+
+def _results(
+    newest: NodeReport | None, reports: list[NodeReport], statuses: list[NodeStatus], gateway: GatewayReport | None
+) -> ResultsRow | None:
+    """Return the results of the newest node, with the gateway's counts added.
+
+    If that node missed a part of the log, another one is used that missed nothing and keeps up with the leader.
+    """
+    if newest is None or (results := newest.results) is None:
+        return None
+    if not results.is_drawdown_exact:
+        for report, status in zip(reports, statuses, strict=True):
+            keeps_up = report.cycles_total >= newest.cycles_total or (
+                status.reachable and status.lag_entries is not None and status.lag_entries <= LAG_ENTRIES_MAX
+            )
+            if keeps_up and report.results is not None and report.results.is_drawdown_exact:
+                results = report.results
+                break
+    if gateway is None or not gateway.changes:
+        return results
+    return replace(results, changes=TradeChanges((*results.changes, *gateway.changes)).counts())
 
 
 def _progress(report: NodeReport) -> tuple[int, int]:

@@ -38,7 +38,7 @@ from core.runtime.masking import mask_text
 SCALARS = (
     "cycle", "step", "lap", "leader", "epoch", "term", "started_ns", "wall_ms", "untimed_ms", "rounds", "messages",
     "datagrams", "bytes_on_wire", "decisions_committed", "decisions_denied", "orders_sent", "orders_filled",
-    "orders_rejected", "numpy_kernels",
+    "orders_rejected", "numpy_kernels", "market_ns",
 )  # fmt: skip
 
 ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
@@ -143,7 +143,7 @@ class SessionRecording:
         columns = ", ".join(f"{sql.identifier(column)} {_type(column)}" for column in _cycle_columns())
         self._db.execute(f"CREATE TABLE IF NOT EXISTS cycles ({columns})")
         # a session begun under an older release lacks the newest columns
-        have = {name for (name, *_) in self._db.execute("DESCRIBE cycles").fetchall()}
+        have = self._columns("cycles")
         for column in _cycle_columns():
             if column not in have:
                 self._db.execute(f"ALTER TABLE cycles ADD COLUMN {sql.identifier(column)} {_type(column)} DEFAULT 0")
@@ -157,6 +157,11 @@ class SessionRecording:
             " instrument VARCHAR, side VARCHAR, quantity DOUBLE, limit_price DOUBLE, state VARCHAR,"
             " filled_quantity DOUBLE, average_price DOUBLE, fee DOUBLE, reason VARCHAR)"
         )
+        if "market_ns" not in self._columns("orders"):
+            self._db.execute("ALTER TABLE orders ADD COLUMN market_ns BIGINT DEFAULT 0")
+
+    def _columns(self, table: str) -> set[str]:
+        return {name for (name, *_) in self._db.execute(f"DESCRIBE {table}").fetchall()}
 
     def close(self) -> None:
         self._db.close()
@@ -255,14 +260,17 @@ class SessionRecording:
             self._beside(ending).unlink(missing_ok=True)
 
     def export_parquet(self, directory: Path) -> list[Path]:
-        """Each table as a Parquet file in `directory`."""
+        """Write each table to `directory` as a Parquet file. Cycles and orders get a column `market_time` (UTC)."""
         directory.mkdir(parents=True, exist_ok=True)
         paths = {table: directory / f"{table}.parquet" for table in TABLES}
         self._db.close()  # The files that a connection may write are fixed when it is opened.
         self._db = self._connect(list(paths.values()))
         try:
             for table, path in paths.items():
-                self._db.execute(f"COPY ({masked_query(self._db, table)}) TO {sql.output_file(path)} (FORMAT parquet)")
+                query = masked_query(self._db, table)
+                if "market_ns" in self._columns(table):
+                    query = f"SELECT *, make_timestamp(nullif(market_ns, 0) // 1000) AS market_time FROM ({query})"
+                self._db.execute(f"COPY ({query}) TO {sql.output_file(path)} (FORMAT parquet)")
         except duckdb.Error as error:
             raise RecordingError(f"{self.path} cannot be exported: {' '.join(str(error).split())}") from None
         return list(paths.values())

@@ -14,9 +14,11 @@ from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
+from core.model.order_ends import why_not_filled
 from core.model.orders import Order, OrderRequest
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
+from core.model.trade_changes import TradeChanges
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
 from core.state.machine import CLOSED_STATES
@@ -40,7 +42,10 @@ class Wire(Protocol):
 class MonitorFeed:
     """Keeps the newest orders and the totals; pushes to each subscriber what it has not had."""
 
-    def __init__(self, wire: Wire, spec: MarketSpec) -> None:
+    def __init__(self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0) -> None:
+        """`market_ns` returns the Unix time of a market step."""
+        self._market_ns = market_ns
+        self._changes = TradeChanges()
         self._wire = wire
         self._spec = spec
         self.venue = VenueState.UNKNOWN
@@ -98,12 +103,19 @@ class MonitorFeed:
         if order.state in CLOSED_STATES and name in self._sent:
             self._sent.discard(name)
             self._totals["filled" if order.state is OrderState.FILLED else "unfilled"] += 1
+            self._count(order)
+        elif order.state is OrderState.DENIED and (name not in self._rows or self._rows[name][1] != order):
+            self._count(order)
         self._number += 1
         self._rows[name] = (self._number, order)
         self._rows.move_to_end(name)
         if len(self._rows) > ROWS_KEPT:
             _, (number, _) = self._rows.popitem(last=False)
             self._untold.update(operator for operator, had in self._had.items() if 0 < had < number)
+
+    def _count(self, order: Order) -> None:
+        if order.state is not OrderState.FILLED:
+            self._changes.add(*why_not_filled(order))
 
     def _row(self, order: Order) -> OrderRow:
         spec, request = self._spec, order.request
@@ -121,6 +133,7 @@ class MonitorFeed:
             average_price=order.value_quanta / filled * tick_size if filled else 0.0,
             fee=order.fee_quanta * spec.quantum,
             reason=order.reason,
+            market_ns=self._market_ns(request.step),
         )
 
     def _push(self, operator: int) -> None:
@@ -138,6 +151,7 @@ class MonitorFeed:
             orders_rejected=self._totals["unfilled"],
             orders=tuple(map(self._row, _newer(self._rows.values(), had))),
             events=_newer(self._events, max(had, self._heard_event[operator])),
+            changes=self._changes.counts(),
         )
         if self._wire.send(operator, report_message(report)):
             self._had[operator] = self._number

@@ -24,6 +24,7 @@ from core.gateway.settings import GatewaySettings
 from core.market.live.books import LiveBooks
 from core.market.live.opening import source_for, source_of
 from core.market.live.pause import Pause
+from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
 from core.model.orders import TRANSFER
 from core.model.records import Severity, VenueState
@@ -82,7 +83,7 @@ class GatewayProcess:
             self._on_peer,
             tickets=session.folder("gateway") / "tickets",
         )
-        self._feed = MonitorFeed(self._endpoint, data.spec)
+        self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step))
         chosen = GatewaySettings(
             session.folder("gateway"),
             synchronous="FULL" if settings.durability == "strict" else "NORMAL",

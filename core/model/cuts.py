@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
 
 class Cut(IntEnum):
-    """A rule that reduced a target or an order. Targets stay 5 % inside each limit, which counts as that limit."""
+    """A rule that reduced a target or an order. Targets stay 5 % inside each limit, which counts as that limit.
+
+    The log stores these codes as bits of a 16-bit mask: never renumber them.
+    """
 
     POSITION_LIMIT = 1
     """The target exceeds the limit `position_notional_max`."""
@@ -36,3 +40,16 @@ class TradeCut(NamedTuple):
 
     instrument: int
     cut: Cut
+
+
+def cut_masks(cuts: Iterable[TradeCut]) -> dict[int, int]:
+    """Return the cuts as a bit mask for each instrument that has any."""
+    masks: dict[int, int] = {}
+    for instrument, cut in cuts:
+        masks[instrument] = masks.get(instrument, 0) | 1 << (cut - 1)
+    return masks
+
+
+def cuts_in(mask: int) -> list[int]:
+    """Return the `Cut` codes in one mask of `cut_masks`."""
+    return [bit + 1 for bit in range(mask.bit_length()) if mask >> bit & 1]

@@ -6,8 +6,15 @@ from typing import Final
 
 import numpy as np
 
+from core.market.events import MarketData
+
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
+
+
+def step_time_ns(data: MarketData, step: int) -> int:
+    """Return the Unix time at which the bar of a market step is complete."""
+    return data.time_ns(data.layout.row_of(step))
 
 
 def market_time(time_ns: int, *, daily: bool | None = None) -> str:

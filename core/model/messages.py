@@ -24,6 +24,7 @@ from core.model.records import (
     ResultsRow,
 )
 from core.model.toggles import Toggles, from_dict
+from core.model.trade_changes import ChangeCount
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.epoch import Epoch, make_epoch, with_fast_path
 from net.consensus.membership import decode_membership, encode_membership
@@ -180,6 +181,8 @@ class GatewayReport:
     trading_reason: str = ""
     signed_ns: int = 0
     """The date of the change of the trading state that it obeyed last."""
+    changes: tuple[ChangeCount, ...] = ()
+    """Orders that the gateway or the venue denied, or that ended unfilled, by reason."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:
@@ -234,6 +237,8 @@ def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
     for name in _ARRAYS:
         values[name] = values[name].tobytes()
     del values["own_spans"]  # an earlier release reads cycles that have none
+    if not record.market_ns:
+        del values["market_ns"]
     if record.own_spans:
         values["own_spans"] = [astuple(each) for each in record.own_spans]
     return values

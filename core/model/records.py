@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.toggles import OwnSwitch, Toggles
+from core.model.trade_changes import ChangeCount
 from net.consensus.effects import ReplicaStatus
 from net.frozen import dataclass
 
@@ -68,6 +69,8 @@ class CycleRecord:
     """Kernels that were not compiled yet and ran in numpy; such a cycle enters no experiment."""
     own_spans: tuple[OwnSpan, ...] = ()
     """Nested in `strategy_signal_generation`, whose times in the arrays include them."""
+    market_ns: int = 0
+    """Unix time of the step's bar; 0 under rules 1 and 2."""
 
 
 class OrderState(StrEnum):
@@ -102,6 +105,8 @@ class OrderRow:
     average_price: float
     fee: float
     reason: str
+    market_ns: int = 0
+    """Unix time of the bar on which the order was decided; 0 if an earlier release reported the order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +122,7 @@ class PositionRow:
 
 @dataclass(frozen=True, slots=True)
 class ResultsRow:
-    """What all trading came to so far, quote currency; equity at the prices of the decisions."""
+    """The results of all trading so far, in the quote currency."""
 
     fees: float
     turnover: float
@@ -128,6 +133,16 @@ class ResultsRow:
     closed_trades: int
     winning_trades: int
     """After fees."""
+    is_drawdown_exact: bool = False
+    """False if the node missed market steps, or ran an earlier release, which valued positions at limit prices."""
+    step: int = -1
+    """The last market step that these results include; -1 if it is not known."""
+    orders_open: int = 0
+    """Orders whose end is not in the log yet."""
+    changes: tuple[ChangeCount, ...] = ()
+    """Changed trades by reason. A node reports those in the log; a snapshot has the gateway's as well."""
+    are_changes_complete: bool = False
+    """False if the node missed log entries, or the log does not hold the cuts (rules 1 and 2)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ RULES_OF_STRATEGY_STATE: Final = 3
 """The first version that replicates what a user's strategy needs between steps, such as its stops."""
 RULES_OF_GENERATIONS: Final = 3
 """The first version in which the log appoints the one gateway generation that may send each decision."""
+RULES_OF_LOGGED_CUTS: Final = 3
+"""The first version in which decisions carry the reasons why they are smaller than the strategy asked for."""
 NEWEST_RULES: Final = 3
 """The newest version that this release supports; new sessions start with it."""
 

@@ -15,8 +15,15 @@ from core.state.machine import SwarmState
 class ChartHistory:
     """Follows the log, and answers from memory: never from what lies ahead of the present step."""
 
-    def __init__(self, data: MarketData, state: SwarmState, step: Callable[[], int]) -> None:
-        """`step` is where this node's feed is."""
+    def __init__(
+        self,
+        data: MarketData,
+        state: SwarmState,
+        step: Callable[[], int],
+        closes: Callable[[], NDArray[np.int64] | None] = lambda: None,
+    ) -> None:
+        """`step` returns the step of this node's feed, and `closes` the closes of the last decided step."""
+        self._agreed_closes = closes
         self._data = data
         self._state = state
         self._step = step
@@ -28,8 +35,9 @@ class ChartHistory:
         state = self._state
         step = int(state.decided_step.max())
         if step >= 0:
-            slot = step % STEPS_MAX
-            self._steps[slot], self._equity[slot] = step, state.portfolio.equity(state.marks) * state.spec.quantum
+            slot, closes = step % STEPS_MAX, self._agreed_closes()
+            equity = state.portfolio.equity(state.marks if closes is None else closes)
+            self._steps[slot], self._equity[slot] = step, equity * state.spec.quantum
 
     def chart(self, symbol: str, steps: int) -> PriceChart:
         """The last `steps` of an instrument, fewer where fewer are known; without fills. Raises ValueError."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -17,8 +19,10 @@ from core.market.live.books import LiveBooks
 from core.market.live.live_bars import LiveBars
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
+from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, application, unpack
 from core.model.records import CycleRecord, Fault, Severity, VenueState
+from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.node.accusations import Accusations
 from core.node.agreement import Agreement, recover_replica
 from core.node.chart import ChartHistory
@@ -34,6 +38,7 @@ from core.node.live_prices import LivePrices
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import OpinionKind, Opinions, bars_in
+from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
@@ -103,7 +108,9 @@ class Node(FormerNodeMethods):
         )
         self._event = self._telemetry.event
         self._trader = Trader(settings, data, self._state, folder, self._event, session.strategies())
-        self._chart = ChartHistory(data, self._state, lambda: self._trader.step)
+        self._results = NodeResults(data, self._state, folder / "results.json")
+        self._market_ns = partial(step_time_ns, data)
+        self._chart = ChartHistory(data, self._state, lambda: self._trader.step, lambda: self._results.closes)
         self._log = DurableLog(folder / "log", "none" if settings.durability == "none" else "fdatasync")
         self._lost_disk = claim_incarnation(self._log, session.started_file(f"node-{node}"))
         self._replica = recover_replica(node, settings, self._state, self._log, identity, roster, self._faults)
@@ -205,6 +212,7 @@ class Node(FormerNodeMethods):
             event=self._event,
             chart=self._chart,
             prices=self._prices,
+            results=self._results,
         )
 
     def _answer(self, session: Session, accusations: Accusations) -> None:
@@ -223,6 +231,7 @@ class Node(FormerNodeMethods):
             accusations=accusations,
             claims=self._claims,
             denials=self._observer.denials,
+            results=self._results,
             prices=self._prices,
         )
         self._profiler = LoopProfiler(self._node, self._state, self._event)
@@ -298,6 +307,8 @@ class Node(FormerNodeMethods):
 
     def _on_cycle(self, record: CycleRecord) -> None:
         """Publish a cycle, unless the profiler slowed it."""
+        if self._state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
+            record = replace(record, market_ns=self._market_ns(record.step))
         start_ns, end_ns, intervals = self._tracer.last_intervals
         own = self._tracer.last_own
         self._trace.cycles.append(CycleTrace(record.cycle, self._node, start_ns, end_ns, intervals, record.step, own))

@@ -19,6 +19,7 @@ from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.operators import limits_text, parameters_text
 from core.node.opinions import Opinions
+from core.node.results import NodeResults
 from core.runtime.process_care import end_process
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import CODEC_OF, DecisionBatch, encode_limits_change, encode_trading_change, payload_kind
@@ -65,9 +66,11 @@ class ConsensusObserver:
         event: Callable[[Severity, str], None],
         chart: ChartHistory,
         prices: LivePrices | None = None,
+        results: NodeResults | None = None,
     ) -> None:
         """`certify`: as of `OrderFlow`. `prices`: of a live market."""
         self._prices = prices
+        self._results = results
         self._node = node
         self._state = state
         self._replica = replica
@@ -101,6 +104,8 @@ class ConsensusObserver:
         order = self._state.switch_order
         applied = self._state.apply(entry, denied)
         self._gossip.applied()
+        if self._results is not None:
+            self._results.applied(applied)
         self._chart.applied()
         self.denials.update(veto for veto in applied.vetoes if veto not in (Veto.NONE, Veto.DUPLICATE))
         for _, part in applied.parts if applied.denied else ():
@@ -183,6 +188,8 @@ class ConsensusObserver:
         """The state behind entry `index`, which was applied last."""
         self._trader.learn()
         state = self._checkpoint.take(index)
+        if self._results is not None:
+            self._results.save()
         if len(state) > STATE_BYTES_MAX:
             text = (
                 f"the log cannot be compacted: the state takes {len(state):,} bytes, but a checkpoint holds at most "
@@ -194,6 +201,8 @@ class ConsensusObserver:
     def restore(self, index: int, state: bytes) -> None:
         """The log goes on from a snapshot: what was waited for may have been decided before it."""
         self._checkpoint.restore(index, state)
+        if self._results is not None:
+            self._results.restore()
         self._gossip.forget_hashes()
         self.stop_leading()
         if self._prices is not None:

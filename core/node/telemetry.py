@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
 from core.model.proposals import Veto
-from core.model.records import CycleRecord, EventRow, NodeStatus, PeerLink, PositionRow, ResultsRow, Severity
+from core.model.records import CycleRecord, EventRow, NodeStatus, PeerLink, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
 from core.node.accusations import Accusations
 from core.node.faults import FaultyWire
@@ -22,6 +22,7 @@ from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.operators import ControlClaims
+from core.node.results import NodeResults
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
@@ -167,6 +168,7 @@ class NodeReporter:
     """How often each `Veto` denied a decision."""
     prices: LivePrices | None = None
     """The node's live prices; None for a recorded market."""
+    results: NodeResults | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         """The state now, around these events."""
@@ -190,7 +192,7 @@ class NodeReporter:
             limits=self.state.limits_in_money(),
             fault=str(self.faults.fault),
             in_control=self.claims.holder,
-            results=self._results(),
+            results=None if self.results is None else self.results.row(),
             denials=tuple((Veto(veto).name.lower().replace("_", " "), n) for veto, n in self.denials.most_common()),
             told_ns=time.time_ns(),
             signed_ns=self.state.signed_ns,
@@ -222,20 +224,10 @@ class NodeReporter:
             market=None if self.prices is None else self.prices.status,
         )
 
-    def _results(self) -> ResultsRow:
-        found, spec = self.state.results, self.state.spec
-        quantum = spec.quantum
-        return ResultsRow(
-            fees=self.state.portfolio.fees_paid * quantum,
-            turnover=found.turnover * quantum,
-            drawdown=found.drawdown * quantum,
-            drawdown_fraction=found.drawdown / found.drawdown_from if found.drawdown_from else 0.0,
-            closed_trades=found.closed_trades,
-            winning_trades=found.winning_trades,
-        )
-
     def _marks(self) -> NDArray[np.int64]:
-        """A node that has seen no market step since it started values positions at the prices in the log."""
+        """Return the prices at which positions are valued: the closes of the last decided step, once there is one."""
+        if self.results is not None and (closes := self.results.closes) is not None:
+            return closes
         marks = self.trader.marks
         return marks if marks.any() else self.state.marks
 

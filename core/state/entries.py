@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE
 from core.model.records import OrderState
 from core.model.toggles import Serialization
-from core.state.portfolio import ClosedTrade
+from core.state.portfolio import ClosedTrade, Fill
 from core.state.signed_changes import (
     LimitsChange,
     ParametersChange,
@@ -84,6 +84,8 @@ _REPORTS: Final = struct.Struct("<BI")  # kind, bytes of records
 
 _BARS: Final = struct.Struct("<BI")  # kind, bytes of records; decisions as of a recorded market follow
 
+_CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
+
 
 DECODED_KEPT: Final = 64
 """Payloads that need not be decoded again; a large one has some hundred kilobytes."""
@@ -133,6 +135,8 @@ class DecisionBatch:
     """BAR_DTYPE[k], each row's bar at `step`. A recorded market, the same for all, needs them only where a strategy
     names limit prices, which would be taken for the market's.
     """
+    cuts: tuple[int, ...] = ()
+    """One mask of `core.model.cuts.cut_masks` per row; empty if nothing was cut. Only counted, never acted on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +192,8 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
     for signed in batch.opinions:
         rows = encode_records(signed.opinions, codec)
         parts += [_OPINIONS.pack(signed.peer, len(rows)), rows, signed.signature]
+    if batch.cuts:
+        parts += [_CUTS_TAG, struct.pack(f"<{len(batch.cuts)}H", *batch.cuts)]
     return b"".join(parts)
 
 
@@ -275,9 +281,13 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
         offset += size
         opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
         offset += _SIGNATURE_BYTES
+    cuts: tuple[int, ...] = ()
+    if proposals.size and payload.startswith(_CUTS_TAG, offset):
+        cuts = struct.unpack_from(f"<{proposals.size}H", payload, offset + 1)
+        offset += 1 + 2 * proposals.size
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
-    return DecisionBatch(step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes)
+    return DecisionBatch(step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes, cuts=cuts)
 
 
 def _decode_reports(payload: bytes) -> ReportBatch:
@@ -331,6 +341,8 @@ class Applied:
     """It was refused as an operator's word for another epoch: signed anew it may count."""
     parts: tuple[tuple[bytes, Applied], ...] = ()
     """What each payload of the entry did, in order; the fields above are their sum."""
+    fills: tuple[Fill, ...] = ()
+    """The fills that one payload booked; not summed over `parts`."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:

@@ -19,7 +19,7 @@ from core.market.spec import MarketSpec
 from core.model.orders import TRANSFER, client_order_id
 from core.model.proposals import Veto, tally
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_OWN_UNITS, check_known
+from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, check_known
 from core.model.toggles import Toggles
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import (
@@ -421,6 +421,8 @@ class SwarmState:
             return False
         if len(instruments) != rows.size or not self._bars_are_valid(batch):
             return False
+        if batch.cuts and self.rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
+            return False
         peers = {signed.peer for signed in batch.opinions}
         if (
             len(peers) != len(batch.opinions)
@@ -542,6 +544,7 @@ class SwarmState:
             return Applied(batch, problem=f"reports {first}… are malformed")
         closed_trades: list[ClosedTrade] = []
         strays: list[str] = []
+        fills: list[Fill] = []
         for _, trade_id, quantity, price, fee, order, code in rows:
             name = order.decode(errors="replace")
             if name == TRANSFER and self.rules >= RULES_OF_OWN_UNITS:
@@ -552,7 +555,8 @@ class SwarmState:
                 strays += [name] if quantity > 0 else []
                 continue
             if quantity > 0:
-                closed = self.portfolio.apply([_fill(decision, trade_id, quantity, price, fee)])
+                fills.append(_fill(decision, trade_id, quantity, price, fee))
+                closed = self.portfolio.apply(fills[-1:])
                 self.results.traded(quantity * price, closed)
                 closed_trades += closed
             state = REPORT_STATES[code]
@@ -561,7 +565,7 @@ class SwarmState:
                 self.open_decisions.pop(decision.client_order_id, None)
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
         self.last_report += len(rows)
-        return Applied(batch, closed_trades=tuple(closed_trades), strays=tuple(strays))
+        return Applied(batch, closed_trades=tuple(closed_trades), strays=tuple(strays), fills=tuple(fills))
 
 
 def _fill(decision: OpenDecision, trade_id: int, quantity: int, price: int, fee: int) -> Fill:

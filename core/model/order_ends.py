@@ -1,0 +1,46 @@
+"""Classifies an order that ended without being filled, for the counts of `core.model.trade_changes`.
+
+The journal keeps only the text of an order's reason. These patterns match the texts of the gateway and of Binance's
+error messages, so that the orders of earlier releases are counted too.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from core.model.orders import Order
+from core.model.proposals import Veto
+from core.model.records import OrderState
+from core.model.trade_changes import BY_GATEWAY, DENIED, UNFILLED
+
+_GATEWAY: Final = {
+    "old prices": "old prices",
+    "no fresh quote": "no quote",
+    "too far from the venue's quote": "price band",
+    **{name: name for name in (veto.name.lower().replace("_", " ") for veto in Veto if veto)},
+}
+_VENUE: Final = {
+    "insufficient": "balance",
+    "filter failure": "filter",
+    "market is closed": "market closed",
+    "reject_rate": "injected",
+}
+_UNDELIVERED: Final = ("never reached the venue", "does not know it", "no longer knows it")
+
+
+def why_not_filled(order: Order) -> tuple[str, str]:
+    """Return kind and reason for an order that was denied, rejected, cancelled or has expired."""
+    text = order.reason.lower()
+    if order.state is OrderState.DENIED:
+        return DENIED, BY_GATEWAY + _matching(_GATEWAY, text)
+    if order.state is OrderState.REJECTED:
+        return DENIED, f"venue: {_matching(_VENUE, text)}"
+    if any(words in text for words in _UNDELIVERED):
+        return UNFILLED, "not delivered"
+    if order.state is OrderState.CANCELLED:
+        return UNFILLED, "cancelled"
+    return UNFILLED, "partial fill" if order.cumulative_quantity else "no fill"
+
+
+def _matching(reasons: dict[str, str], text: str) -> str:
+    return next((reason for words, reason in reasons.items() if words in text), "other")

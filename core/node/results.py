@@ -1,0 +1,209 @@
+"""Follows the log to compute what monitors show of the trading: equity, drawdown, and the changed trades by reason.
+
+The replicated portfolio cannot give the equity curve of `core.analysis.equity`: fills reach the log late, and on a
+recording the log may hold limit prices in place of closes. So this module assigns each fill to the step of its
+decision, and values a step once all earlier orders have ended. The result is the curve that `tradetui pnl` computes.
+
+None of this is replicated. Each node saves its results next to its checkpoint. A node that restores a peer's
+checkpoint has missed steps, and marks its results as incomplete.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from core.analysis.equity import Drawdown
+from core.market.events import MarketData
+from core.model.cuts import cuts_in
+from core.model.proposals import Veto
+from core.model.records import ResultsRow
+from core.model.rules import RULES_OF_LOGGED_CUTS
+from core.model.trade_changes import ChangeCount, TradeChanges
+from core.state.entries import Applied, DecisionBatch
+from core.state.machine import SwarmState
+from core.state.portfolio import Fill
+from net.storage.files import replace_file
+
+STEPS_WAITING_MAX: Final = 256
+"""Steps that may wait for an order to end. Beyond that they are valued without it, and the results are incomplete."""
+CHECKPOINTS_KEPT: Final = 3
+"""A node restarts from its last certified checkpoint, which need not be the last one that it took."""
+
+
+class _Step(msgspec.Struct):
+    """A market step whose orders may not all have ended."""
+
+    number: int
+    closes: list[int]
+    """Ticks, by instrument."""
+    cash: int = 0
+    """Change of cash by the fills of this step's orders, in quanta."""
+    lots: dict[int, int] = {}
+    """Change of each position by those fills."""
+
+
+class _Curve(msgspec.Struct):
+    """The equity curve: the drawdown of its settled part, and the steps after that. Money is in quanta."""
+
+    cash: int
+    positions: list[int]
+    """In lots. Both are from before the orders of `steps[0]`."""
+    steps: list[_Step] = []
+    """Oldest first. The latest step always stays here."""
+    drawdown: Drawdown = Drawdown()
+    is_complete: bool = True
+
+
+class _Saved(msgspec.Struct):
+    """The results at one checkpoint."""
+
+    index: int
+    chain: bytes
+    """`SwarmState.chain` after entry `index`."""
+    curve: _Curve
+    changes: tuple[ChangeCount, ...]
+    are_changes_complete: bool
+
+
+class NodeResults:
+    """The results of trading as one node has seen them in the log."""
+
+    def __init__(self, data: MarketData, state: SwarmState, file: Path) -> None:
+        """`state` is the state before the first entry. `file` holds the results at the last checkpoints."""
+        self._data, self._state, self._file = data, state, file
+        self._curve = _Curve(state.portfolio.cash, state.portfolio.positions.tolist())
+        self._changes = TradeChanges()
+        self._are_changes_complete = True
+
+    @property
+    def closes(self) -> NDArray[np.int64] | None:
+        """Closes of the last decided step, int64[n] ticks; None before the first decision."""
+        return np.array(self._curve.steps[-1].closes, np.int64) if self._curve.steps else None
+
+    def applied(self, applied: Applied) -> None:
+        """Take an entry that the state has just applied."""
+        for _, part in applied.parts:
+            if isinstance(part.payload, DecisionBatch) and part.vetoes:
+                self._decided(part.payload, part.vetoes)
+            for fill in part.fills:
+                self._filled(fill)
+        self._settle()
+
+    def _decided(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
+        if any(vetoes):
+            sides = batch.proposals["side"].tolist()
+            self._changes.add_vetoes(veto for veto, side in zip(vetoes, sides, strict=True) if side)
+        for mask, veto in zip(batch.cuts, vetoes, strict=False):
+            if mask and veto != Veto.DUPLICATE:
+                self._changes.add_cuts(cuts_in(mask))
+        self._are_changes_complete &= self._state.rules >= RULES_OF_LOGGED_CUTS
+        curve = self._curve
+        latest = curve.steps[-1].number if curve.steps else -1
+        if batch.step > latest:
+            if batch.step > latest + 1 and self._state.portfolio.positions.any():
+                curve.is_complete = False  # a live market moved during steps that the swarm missed
+            curve.steps.append(_Step(batch.step, self._closes_at(batch.step)))
+        elif batch.step == latest and self._data.spec.is_live:
+            curve.steps[-1].closes = self._closes_at(latest)  # a step's bars can arrive in several entries
+
+    def _closes_at(self, step: int) -> list[int]:
+        if self._data.spec.is_live:
+            # Until its first bar is agreed, a starting holding is worth what it cost.
+            cost = self._state.portfolio.average_price
+            return [mark or round(cost(at)) for at, mark in enumerate(self._state.marks.tolist())]
+        row = self._data.layout.row_of(step)
+        closes: list[int] = self._data.events.closes(row, row + 1)[0].tolist()
+        return closes
+
+    def _filled(self, fill: Fill) -> None:
+        steps = self._curve.steps
+        step = next((each for each in reversed(steps) if each.number <= fill.step), steps[0])
+        step.cash -= fill.side * fill.quantity * fill.price + fill.fee
+        step.lots[fill.instrument] = step.lots.get(fill.instrument, 0) + fill.side * fill.quantity
+
+    def _settle(self) -> None:
+        """Move the steps whose orders have all ended into the drawdown."""
+        curve = self._curve
+        oldest = next(iter(self._state.open_decisions.values()), None)
+        while len(curve.steps) > 1:
+            if oldest is not None and oldest.step <= curve.steps[0].number:
+                if len(curve.steps) <= STEPS_WAITING_MAX:
+                    return
+                curve.is_complete = False
+            step = curve.steps.pop(0)
+            curve.drawdown = curve.drawdown.after([_equity(curve.cash, curve.positions, step)])
+            curve.cash += _book(step, curve.positions)
+
+    def _drawdown(self) -> Drawdown:
+        """Return the drawdown of the whole curve, with the fills that are known so far."""
+        curve = self._curve
+        cash, positions, equity = curve.cash, list(curve.positions), []
+        for step in curve.steps:
+            equity.append(_equity(cash, positions, step))
+            cash += _book(step, positions)
+        return curve.drawdown.after(equity + [_equity(cash, positions, step) for step in curve.steps[-1:]])
+
+    def row(self) -> ResultsRow:
+        """Return the results in the quote currency."""
+        state, drawdown = self._state, self._drawdown()
+        quantum = state.spec.quantum
+        return ResultsRow(
+            fees=state.portfolio.fees_paid * quantum,
+            turnover=state.results.turnover * quantum,
+            drawdown=drawdown.amount * quantum,
+            drawdown_fraction=drawdown.fraction,
+            closed_trades=state.results.closed_trades,
+            winning_trades=state.results.winning_trades,
+            is_drawdown_exact=self._curve.is_complete,
+            step=self._curve.steps[-1].number if self._curve.steps else -1,
+            orders_open=len(state.open_decisions),
+            changes=self._changes.counts(),
+            are_changes_complete=self._are_changes_complete,
+        )
+
+    def save(self) -> None:
+        """Save the results at a checkpoint. A failure must not stop trading: `restore` notices what is missing."""
+        index = self._state.applied_index
+        saved = _Saved(index, self._state.chain, self._curve, self._changes.counts(), self._are_changes_complete)
+        kept = [*(each for each in self._read() if each.index < index), saved][-CHECKPOINTS_KEPT:]
+        with contextlib.suppress(OSError):
+            replace_file(self._file, msgspec.json.encode(kept))
+
+    def _read(self) -> list[_Saved]:
+        try:
+            return msgspec.json.decode(self._file.read_bytes(), type=list[_Saved])
+        except (OSError, msgspec.MsgspecError):
+            return []
+
+    def restore(self) -> None:
+        """Continue after the state was restored from a checkpoint."""
+        state = self._state
+        saved = next((each for each in reversed(self._read()) if each.index <= state.applied_index), None)
+        if saved is not None and (saved.chain == state.chain or not self._curve.steps):
+            self._curve, self._changes = saved.curve, TradeChanges(saved.changes)
+            self._are_changes_complete = saved.are_changes_complete
+            if saved.chain == state.chain:
+                return
+        # Keep what this node saw before the gap, and continue from the restored portfolio.
+        step = int(state.decided_step.max())
+        steps = [_Step(step, self._closes_at(step))] if step >= 0 else []
+        portfolio = state.portfolio
+        self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), steps, self._drawdown(), is_complete=False)
+        self._are_changes_complete = False
+
+
+def _equity(cash: int, positions: list[int], step: _Step) -> int:
+    return cash + sum(lots * close for lots, close in zip(positions, step.closes, strict=True))
+
+
+def _book(step: _Step, positions: list[int]) -> int:
+    """Add the fills of a step to `positions`, and return the change of cash."""
+    for instrument, lots in step.lots.items():
+        positions[instrument] += lots
+    return step.cash

@@ -1,0 +1,149 @@
+"""A node's equity, drawdown and counts follow from the log alone, however late the fills arrive."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from core.analysis.equity import largest_drawdown
+from core.market.events import MarketData, PanelEvents
+from core.market.layout import Layout
+from core.model.cuts import Cut, TradeCut, cut_masks
+from core.model.proposals import Side, Veto
+from core.model.records import OrderState
+from core.model.rules import NEWEST_RULES
+from core.model.toggles import Serialization
+from core.model.trade_changes import ChangeCount
+from core.node import results
+from core.node.results import NodeResults
+from core.state.entries import REPORT_DTYPE, REPORT_STATES, Applied, ReportBatch, encode_reports
+from core.state.snapshot import restore_snapshot, take_snapshot
+from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
+
+CLOSES = np.array([[5_000, 900], [5_500, 950], [5_200, 800], [4_600, 820], [4_900, 870], [4_000, 700]])
+ORDERS = {0: (100, 300), 2: (-40, 200), 5: (50, 0)}
+"""Signed lots by step and instrument. Step 1, the high, and step 3 have no order."""
+DATA = MarketData(SPEC, Layout(len(CLOSES), 0, 0), np.arange(len(CLOSES)), PanelEvents(CLOSES))
+FEE = 700
+SLIP = 5
+
+
+class Follower:
+    """Applies hand-made entries to a state and its results."""
+
+    def __init__(self, folder: Path, rules: int = NEWEST_RULES) -> None:
+        self.state = make_state(rules=rules)
+        self.results = NodeResults(DATA, self.state, folder / "results.json")
+
+    def apply(self, payload: bytes) -> Applied:
+        applied = self.state.apply(committed(self.state.applied_index + 1, payload))
+        self.results.applied(applied)
+        return applied
+
+    def decide(self, step: int, *, batched: bool = True, veto: Veto = Veto.NONE, cuts: tuple[int, ...] = ()) -> Applied:
+        lots = ORDERS.get(step, (0, 0))
+        rows = [(at, Side(np.sign(n)), abs(n), CLOSES[step, at] + SLIP * np.sign(n)) for at, n in enumerate(lots)]
+        for part in [rows] if batched else [[row] for row in rows]:
+            decisions = batch(proposals(step, *part), dict.fromkeys(range(len(part)), veto))
+            applied = self.apply(encoded(replace(decisions, judged_index=self.state.applied_index, cuts=cuts)))
+        return applied
+
+    def fill(self, until_step: int) -> None:
+        for name, order in list(self.state.open_decisions.items()):
+            if order.step <= until_step:
+                number, filled = self.state.last_report + 1, REPORT_STATES.index(OrderState.FILLED)
+                row = (number, number, order.quantity, order.limit_price, FEE, name.encode(), filled)
+                self.apply(encode_reports(ReportBatch(np.array([row], REPORT_DTYPE), bytes(64)), Serialization.CAPNP))
+
+    def trade(self, steps: range, late_steps: int = 0, *, batched: bool = True) -> None:
+        for step in steps:
+            self.decide(step, batched=batched)
+            self.fill(step - late_steps)
+
+    def restore(self, snapshot: bytes) -> None:
+        restore_snapshot(self.state, snapshot)
+        self.results.restore()
+
+
+def expected_curve() -> list[int]:
+    cash, held, curve = make_state().portfolio.cash, np.zeros(2, np.int64), []
+    for step, closes in enumerate(CLOSES):
+        curve.append(cash + held @ closes)
+        lots = np.array(ORDERS.get(step, (0, 0)))
+        cash -= lots @ closes + SLIP * np.abs(lots).sum() + FEE * np.count_nonzero(lots)
+        held += lots
+    return [*curve, cash + held @ CLOSES[-1]]
+
+
+def assert_exact(node: Follower) -> None:
+    node.fill(len(CLOSES))
+    row, expected = node.results.row(), largest_drawdown(expected_curve())
+    assert (row.drawdown, row.drawdown_fraction) == (expected.amount * SPEC.quantum, expected.fraction)
+    assert (row.is_drawdown_exact, row.orders_open, row.step) == (True, 0, 5)
+    assert node.state.portfolio.equity(node.results.closes) == expected_curve()[-1]
+
+
+@pytest.mark.parametrize("batched", [True, False])
+@pytest.mark.parametrize("late_steps", [0, 1, 4])
+def test_the_drawdown_depends_on_neither_batching_nor_late_fills(tmp_path, late_steps, batched):
+    node = Follower(tmp_path)
+    node.trade(range(6), late_steps, batched=batched)
+    assert_exact(node)
+
+
+def test_a_restarted_node_continues_from_an_earlier_checkpoint(tmp_path):
+    before = Follower(tmp_path)
+    before.trade(range(3), late_steps=3)
+    before.results.save()
+    snapshot = take_snapshot(before.state)
+    before.trade(range(3, 5))
+    before.results.save()
+    after = Follower(tmp_path)
+    after.restore(snapshot)
+    after.trade(range(3, 6))
+    assert_exact(after)
+
+
+@pytest.mark.parametrize("content", [None, b"[{"])
+def test_a_node_that_missed_entries_says_so(tmp_path, content):
+    peer, node = Follower(tmp_path / "peer"), Follower(tmp_path)
+    if content is not None:
+        (tmp_path / "results.json").write_bytes(content)
+    peer.trade(range(3), late_steps=1)
+    node.restore(take_snapshot(peer.state))
+    node.trade(range(3, 6))
+    row = node.results.row()
+    assert (row.is_drawdown_exact, row.are_changes_complete) == (False, False)
+    assert 0 < row.drawdown_fraction < largest_drawdown(expected_curve()).fraction
+
+
+def test_steps_do_not_wait_for_an_order_without_end(tmp_path, monkeypatch):
+    monkeypatch.setattr(results, "STEPS_WAITING_MAX", 2)
+    node = Follower(tmp_path)
+    node.trade(range(6), late_steps=6)
+    node.fill(6)
+    assert not node.results.row().is_drawdown_exact
+
+
+def test_cuts_and_vetoes_count_once_although_a_new_leader_repeats_the_step(tmp_path):
+    node = Follower(tmp_path)
+    masks = cut_masks([TradeCut(1, Cut.POSITION_LIMIT), TradeCut(1, Cut.LIMIT_PRICE)])
+    for _ in range(2):
+        node.decide(0, veto=Veto.DAILY_LOSS, cuts=(0, masks[1]))
+    node.decide(1, veto=Veto.STALE_DATA)  # holds only, so no trade changes
+    assert node.results.row().changes == (
+        ChangeCount("cut", "limit price", 1),
+        ChangeCount("cut", "position limit", 1),
+        ChangeCount("vetoed", "daily loss", 2),
+    )
+    assert node.results.row().are_changes_complete
+
+
+def test_earlier_rules_refuse_cuts_and_report_that_the_counts_are_incomplete(tmp_path):
+    node = Follower(tmp_path, rules=2)
+    assert node.decide(0, cuts=(1, 0)).problem
+    node.decide(0)
+    assert not node.results.row().are_changes_complete
