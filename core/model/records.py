@@ -172,6 +172,8 @@ class StrategyStatus:
     printed_lines: int
     switches: tuple[OwnSwitch, ...] = ()
     parameters: tuple[OwnParameter, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """What the strategy's author should know although it did not fail, as sentences."""
 
 
 class Severity(StrEnum):
@@ -342,6 +344,13 @@ def own_parameters(nodes: Sequence[NodeStatus]) -> tuple[OwnParameter, ...]:
     """Return the parameters of the strategies that the nodes run."""
     told = (tuple(parameter for each in node.strategies for parameter in each.parameters) for node in nodes)
     return next((parameters for parameters in told if parameters), ())
+
+
+def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
+    """Return the warnings about each of the user's strategies, from the node that has the most to report."""
+    by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
+    fullest = (max(statuses, key=lambda each: (len(each.warnings), each.steps)) for statuses in by_strategy)
+    return [warning for status in fullest for warning in status.warnings]
 
 
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:

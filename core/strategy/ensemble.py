@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,7 +18,8 @@ from core.strategy.guarded import GuardedStrategy, Question, TimedPart
 from core.strategy.inputs import LEAST
 from core.strategy.load import AGENTS_MAX, WEIGHT, with_prefixes
 from core.strategy.sizing import position_sizing
-from core.strategy.tradetui import Market
+from core.strategy.tradetui import Market, Strategy
+from core.strategy.user.answers import Answer, Options, unset
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,8 @@ class Said:
     """[n], quote currency, of the first strategy with a weight that names one; else NaN, or None where none does."""
     is_silent: bool
     """No strategy said anything that counts."""
+    options: Options | None = None
+    """The exits and the rebalancing rule that the strategy gave last; None if all have their defaults."""
 
 
 class Ensemble:
@@ -44,7 +48,9 @@ class Ensemble:
     def __init__(
         self, sources: Sequence[StrategySource], limit_s: float, event: Callable[[Severity, str], None]
     ) -> None:
-        """`sources`: the user's own; without any the built-in agents trade. `limit_s`: for one call of one strategy."""
+        """Without `sources`, the built-in agents trade. `limit_s` limits one call of one strategy; if it is infinite,
+        `ask_now` always answers.
+        """
         self.is_own = bool(sources)
         self.decision = OWN_DECISION if self.is_own else DecisionConfig()
         """How their votes become positions."""
@@ -65,7 +71,18 @@ class Ensemble:
     def forget(self) -> None:
         """A new lap begins, without positions: whoever fails in it wants none."""
         self._last = [None] * len(self._members)
+        self._options: Options | None = None
         self._may_hold = False
+
+    def refuse_options(self, reason: str) -> None:
+        """Make it a failure to return exits or `rebalance=False`. An empty `reason` allows them again."""
+        if len(self._members) == 1:  # several strategies can never use them
+            self._members[0].options_refusal = reason
+
+    @property
+    def history(self) -> int:
+        """The largest number of bars that a started strategy declares, or 0."""
+        return max((member.history for member in self._members), default=0)
 
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
@@ -104,6 +121,15 @@ class Ensemble:
         for member in self._members:
             await member.start(history(), parameters, keys)
 
+    def start_now(
+        self, history: Callable[[], Market], parameters: Mapping[str, float], classes: Sequence[type[Strategy]] = ()
+    ) -> None:
+        """Do what `start` does, in this thread and without time limits. `classes` replace the sources' own."""
+        self._weigh(parameters)
+        keys = iter(SWITCH_OF_KEY)
+        for member, kind in zip_longest(self._members, classes):
+            member.start_now(history(), parameters, keys, kind)
+
     def _weigh(self, parameters: Mapping[str, float]) -> None:
         """Also those that say nothing: an operator gives their share to the others."""
         for name in self._weights:
@@ -129,6 +155,8 @@ class Ensemble:
         if not self._members:
             votes = self._built_in.signals(question.market)
             return Said(votes, np.ones(votes.shape[1]), None, None, is_silent=False)
+        if len(self._members) == 1 and (answer := self._members[0].said) is not None:
+            return self._alone(answer)
         self._weigh(question.parameters)
         n, shares = len(question.market), list(self._weights.values())
         signals, sizes, weights, limit_prices = [], [], [], np.full(n, np.nan)
@@ -138,7 +166,7 @@ class Ensemble:
             # one that trades alone has all, and leaves it to memory which of its ideas has how much
             weight = shares[at] / columns if shares else 1.0
             if member.said is not None:
-                own, size, prices = member.said
+                own, size, prices, _ = member.said
                 self._last[at] = own.reshape(n, columns), np.repeat(size[:, None], columns, axis=1)
                 if weight:
                     limit_prices = np.where(np.isnan(limit_prices), prices, limit_prices)
@@ -158,6 +186,23 @@ class Ensemble:
             sizes=_unless_all_nan(all_sizes),
             limit_prices=_unless_all_nan(limit_prices),
             is_silent=all(member.said is None for member in self._members),
+            options=self._options,
+        )
+
+    def _alone(self, answer: Answer) -> Said:
+        """Return what `_together` would for a single strategy that answered, at a fraction of the cost."""
+        votes = answer.signals.reshape(len(answer.signals), -1)
+        columns = votes.shape[1]
+        sizes = answer.sizes[:, None].repeat(columns, axis=1)
+        self._last[0], self._options = (votes, sizes), answer.options
+        none = unset(len(votes))
+        return Said(
+            votes=votes,
+            weights=np.ones(columns),
+            sizes=None if answer.sizes is none else _unless_all_nan(sizes),
+            limit_prices=None if answer.limit_prices is none else _unless_all_nan(answer.limit_prices),
+            is_silent=False,
+            options=answer.options,
         )
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:

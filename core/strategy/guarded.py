@@ -13,18 +13,19 @@ import contextlib
 import ctypes
 import io
 import itertools
+import math
 import queue
 import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial
+from types import FrameType
 from typing import Any, Final, TypeAlias
 
 import numpy as np
-from numpy.typing import NDArray
 
 from core.model.records import OwnParameter, Severity, StrategyStatus
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
@@ -35,19 +36,31 @@ from core.strategy.load import (
     FAULT_CHARACTERS_MAX,
     StrategyError,
     described,
+    history_of,
     is_of,
     load_strategy,
     parameters_of,
     sentence,
     told,
 )
-from core.strategy.tradetui import Market, Parameter, Strategy, Switch, Targets
+from core.strategy.tradetui import Market, Parameter, Strategy, Switch
+from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
+from core.strategy.user.history import strict_window
+from core.strategy.user.state_watch import StateWatch, state_warning
 
 START_MAX_S: Final = 120.0
 """For the import of the file, and again for `Strategy.start`; nodes wait for both before they trade."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """Above the limit of the check before the start, so that a strategy which passed there is not stopped here."""
 CPU_POLL_S: Final = 0.25
+COMPILERS: Final = (
+    "numba.core.dispatcher",
+    "numba.np.ufunc",
+    "jax._src.compiler",
+    "torch._dynamo.convert_frame",
+    "importlib._bootstrap",
+)
+"""Modules that are on a thread's stack while it compiles or imports. A step's time limit excludes that time."""
 QUICK_S: Final = 0.005
 """Processor time of a call below which the next one runs on the event loop, unless it waited for something."""
 ALARM_S: Final = 0.05
@@ -79,21 +92,6 @@ class Question:
     """By name as the log has it (`core.strategy.load.parameters_of`)."""
     leads: bool
     """Only the node that leads tells of faults and of what is printed: all others meet with the same."""
-
-
-def _numbers(answer: Any, dimensions: int = 0) -> NDArray[np.float64] | str:
-    """A copy as numbers, or, of what is none, how to call it; to be called where the strategy may fail."""
-    with contextlib.suppress(ValueError, TypeError):
-        numbers = np.array(answer, np.float64)
-        if numbers.ndim >= dimensions:
-            return numbers
-    return f"{answer!r:.60}"
-
-
-def _in_numbers(answer: Any) -> tuple[NDArray[np.float64] | str, ...]:
-    """Signals, sizes and limit prices."""
-    targets = answer if isinstance(answer, Targets) else Targets(answer)
-    return _numbers(targets.signals, 1), _numbers(targets.sizes), _numbers(targets.limit_prices)
 
 
 @dataclass(slots=True)
@@ -151,10 +149,17 @@ class _Thread(threading.Thread):
 
     def line(self, source: StrategySource) -> int | None:
         """The line of the strategy that runs now."""
+        return next((frame.f_lineno for frame in self._frames() if is_of(source, frame.f_code.co_filename)), None)
+
+    def is_compiling(self) -> bool:
+        """Return whether the running call compiles a function or imports a module, which happens only once."""
+        return any(str(frame.f_globals.get("__name__")).startswith(COMPILERS) for frame in self._frames())
+
+    def _frames(self) -> Iterator[FrameType]:
         frame = sys._current_frames().get(self.ident or 0)
-        while frame is not None and not is_of(source, frame.f_code.co_filename):
+        while frame is not None:
+            yield frame
             frame = frame.f_back
-        return frame.f_lineno if frame is not None else None
 
 
 @contextlib.contextmanager
@@ -184,7 +189,9 @@ class GuardedStrategy:
         *,
         prefix: str = "",
     ) -> None:
-        """`limit_s`: for one call of `signals`. `prefix`: of its parameters' names, where several strategies trade."""
+        """`limit_s` limits one call of `signals`. If it is infinite, the strategy runs unguarded in the caller's
+        thread, as a backtest needs. `prefix` is put before its parameters' names where several strategies trade.
+        """
         self._source = source
         self._limit_s = limit_s
         self._event = event
@@ -202,9 +209,15 @@ class GuardedStrategy:
         self._is_quick = True
         self._told: set[str] = set()
         self._steps = self._silent = self._lines = self._bytes = 0
-        self.said: Targets | None = None
-        """What it answered last, in arrays: signals float64[n, agents], sizes and limit prices float64[n]. None where
-        that was nothing that counts."""
+        self._watch: StateWatch | None = None
+        self._waited = 0
+        """Steps at which there were fewer bars than `history`."""
+        self.history = 0
+        """Number of bars that the class declares, or 0."""
+        self.options_refusal = "they need a session with one strategy" if prefix else ""
+        """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
+        self.said: Answer | None = None
+        """The answer at the last step; None if the strategy failed."""
         self.parts: tuple[TimedPart, ...] = ()
         """When the last call ran, and its parts."""
 
@@ -230,7 +243,17 @@ class GuardedStrategy:
                 OwnParameter(name, self._values.get(name, each.default), each.low, each.high)
                 for name, each in self._parameters.items()
             ),
+            tuple(self._warnings()),
         )
+
+    def _warnings(self) -> Iterator[str]:
+        if self._waited:
+            yield (
+                f"{self._source.name} held no position at {self._waited:,} of {self._steps:,} steps, because there were"
+                f" fewer bars than its history = {self.history}; lower `history` or use data that begins earlier"
+            )
+        if self._watch is not None and self._watch.changed:
+            yield state_warning(self._source.name, without_controls(self._watch.changed)[:60])
 
     @property
     def needs(self) -> tuple[str, ...]:
@@ -243,36 +266,53 @@ class GuardedStrategy:
     @property
     def is_quick(self) -> bool:
         """Whether `ask_now` answers, as far as the last call tells."""
-        # no signal interrupts another thread than the first
-        return self.strategy is None or (self._is_quick and threading.current_thread() is threading.main_thread())
+        if self.strategy is None or self._limit_s == math.inf:
+            return True
+        # The alarm can interrupt only the main thread.
+        return self._is_quick and threading.current_thread() is threading.main_thread()
 
     async def start(self, history: Market, parameters: Mapping[str, float], keys: Iterator[str]) -> None:
         """Load it and give it the history; what goes wrong silences it for good, and is told.
 
         `parameters`: those that the session began with. `keys`: free ones, of which its switches take the first.
         """
-
-        def begin(kind: type[Strategy]) -> Strategy:
-            strategy = kind()
-            self._parameters = parameters_of(type(strategy), self._prefix)
-            self._take(strategy, parameters)
-            strategy.start(history)
-            return strategy
-
         try:
             kind = await self._call(partial(load_strategy, self._source), START_MAX_S, "the import", IMPORT_CPU_MAX_S)
-            strategy = await self._call(partial(begin, kind), START_MAX_S, "start")
-            switches = described(type(strategy), Switch).items()
-            self._switches = {key: switch for switch, key in zip(switches, keys, strict=False)}
-            self.strategy, self._is_quick = strategy, False  # its first call may import and compile
+            self._began(await self._call(partial(self._begin, kind, history, parameters), START_MAX_S, "start"), keys)
         except StrategyError as error:
             self._is_wrong(str(error), tell=True)
+
+    def start_now(
+        self, history: Market, parameters: Mapping[str, float], keys: Iterator[str], kind: type[Strategy] | None = None
+    ) -> None:
+        """Do what `start` does, in this thread and without time limits. `kind` is the class, if it is loaded."""
+        try:
+            self._began(self._begin(kind or load_strategy(self._source), history, parameters), keys)
+        except (Exception, SystemExit) as error:
+            self._is_wrong(self._described(error), tell=True)
+
+    def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> Strategy:
+        strategy = kind()
+        self.history = history_of(kind)
+        self._parameters = parameters_of(kind, self._prefix)
+        self._take(strategy, parameters)
+        strategy.start(history)
+        self._watch = StateWatch(strategy)
+        return strategy
+
+    def _began(self, strategy: Strategy, keys: Iterator[str]) -> None:
+        switches = described(type(strategy), Switch).items()
+        self._switches = {key: switch for switch, key in zip(switches, keys, strict=False)}
+        # The first call may import and compile.
+        self.strategy, self._is_quick = strategy, False
 
     def _take(self, strategy: Strategy, values: Mapping[str, float]) -> None:
         """Raises ValueError for a value that a parameter cannot have."""
         for name, each in self._parameters.items():
-            self._values[name] = value = each.checked(values.get(name, each.default))
-            setattr(strategy, each.name, value)
+            value = values.get(name, each.default)
+            if value != getattr(strategy, each.name) or name not in self._values:
+                self._values[name] = value = each.checked(value)
+                setattr(strategy, each.name, value)
 
     async def ask(self, question: Question) -> None:
         """Have `said` answer; where the last call was slow in a thread of its own, so that the event loop goes on."""
@@ -283,7 +323,7 @@ class GuardedStrategy:
         said, fault = None, ""
         try:
             work = partial(self._work, self.strategy, question, times)
-            said = self._checked(await self._call(work, self._limit_s, "signals"), question.market)
+            said = await self._call(work, self._limit_s, "signals", compiling_s=START_MAX_S)
         except StrategyError as error:
             fault = str(error)
         self._answered(question, said, fault, times)
@@ -292,49 +332,86 @@ class GuardedStrategy:
         """Have `said` answer on the event loop; False where that took too long, and `ask` is to be awaited."""
         times: list[int] = []
         said, fault = None, ""
-        if self.strategy is not None:
+        if self.strategy is not None and self._limit_s == math.inf:
+            try:
+                said = self._signals(self.strategy, question, times)
+            except (Exception, SystemExit) as error:  # Ctrl+C must end a backtest
+                fault = self._described(error)
+        elif self.strategy is not None:
             try:
                 with _alarm(ALARM_S), contextlib.redirect_stdout(self._thread.printed):
-                    answer = self._work(self.strategy, question, times)
-                said = self._checked(answer, question.market)
+                    said = self._work(self.strategy, question, times)
             except _StoppedError:
                 self._is_quick = False
                 return False
             except BaseException as error:
-                fault = str(error) if isinstance(error, StrategyError) else told(self._source, error)
+                fault = self._described(error)
         self._answered(question, said, fault, times)
         return True
 
-    def _work(self, strategy: Strategy, question: Question, times: list[int]) -> tuple[NDArray[np.float64] | str, ...]:
-        """The call itself, wherever it runs; `times` gets its start and end."""
-        began_s = time.thread_time()
+    def _described(self, error: BaseException) -> str:
+        return str(error) if isinstance(error, StrategyError) else told(self._source, error)
+
+    def _work(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
+        """Call `_signals`, and note whether the next call may run on the event loop."""
+        began_cpu_s, began_s = time.thread_time(), time.perf_counter()
+        try:
+            return self._signals(strategy, question, times)
+        finally:
+            self._is_quick = time.thread_time() - began_cpu_s < QUICK_S and time.perf_counter() - began_s < WAITS_S
+
+    def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
+        """Call the strategy and check its answer. `times` gets the start and end of the call."""
+        market = question.market._for_strategy(self.history, strict_window)
+        if market is None:
+            self._waited += 1
+            n, agents = len(question.market), len(strategy.agents)
+            return Answer(np.zeros((n, agents) if agents else n), unset(n), unset(n))
         strategy.__dict__.pop("_parts", None)
         for key, (attribute, _) in self._switches.items():
             setattr(strategy, attribute, getattr(question.toggles, SWITCH_OF_KEY[key]))
         self._take(strategy, question.parameters)
         times.append(time.perf_counter_ns())
         try:
-            return _in_numbers(strategy.signals(question.market))
+            answer = checked_answer(strategy.signals(market), question.market.symbols, strategy.agents)
+        except AnswerError as error:
+            raise self._mistake(str(error)) from None
         finally:
             times.append(time.perf_counter_ns())
-            took_s = (times[1] - times[0]) / 1e9
-            self._is_quick = time.thread_time() - began_s < QUICK_S and took_s < WAITS_S
+        if answer.options is not None and self.options_refusal:
+            names = "stop_loss, take_profit, trailing_stop and rebalance=False"
+            raise self._mistake(f"{names} cannot be used: {self.options_refusal}")
+        if self._watch is not None:
+            self._watch.look()
+        return answer
 
-    def _answered(self, question: Question, said: Targets | None, fault: str, times: list[int]) -> None:
+    def _answered(self, question: Question, said: Answer | None, fault: str, times: list[int]) -> None:
         """`times`: start and end of the call, where there was one."""
         self.said, self.parts = said, ()
         self._steps += 1
         self._silent += said is None
         if fault:
             self._is_wrong(fault, tell=question.leads)
+        if self._limit_s == math.inf:
+            return
         if self.strategy is not None and len(times) == 2:
             parts = self.strategy.__dict__.get("_parts", [])[:PARTS_MAX]
             name = self._source.span_name
             self.parts = ((name, times[0], times[1]), *((f"{name}/{part}", a, b) for part, a, b in parts))
         self._pass_on_prints(tell=question.leads)
 
-    async def _call(self, work: Callable[[], Any], limit_s: float, what: str, cpu_limit_s: float | None = None) -> Any:
-        """Raises StrategyError."""
+    async def _call(
+        self,
+        work: Callable[[], Any],
+        limit_s: float,
+        what: str,
+        cpu_limit_s: float = math.inf,
+        compiling_s: float = 0.0,
+    ) -> Any:
+        """Run `work` in the strategy's thread and return its result. Raises StrategyError.
+
+        Up to `compiling_s` of compiling and importing do not count towards `limit_s`.
+        """
         if self._thread.is_busy:
             line = self._thread.line(self._source)
             self._thread.interrupt()  # perhaps it caught the last one
@@ -344,7 +421,7 @@ class GuardedStrategy:
         loop = asyncio.get_running_loop()
         call = _Call(work, loop, loop.create_future())
         self._thread.calls.put(call)
-        if exceeded := await self._wait(call, limit_s, cpu_limit_s):
+        if exceeded := await self._wait(call, limit_s, cpu_limit_s, compiling_s):
             line = self._thread.line(self._source)
             self._thread.interrupt()
             raise StrategyError(sentence(self._source, line, f"{what} took more than {exceeded} and was stopped"))
@@ -355,43 +432,20 @@ class GuardedStrategy:
             raise StrategyError(told(self._source, error))
         return answer
 
-    async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float | None) -> str:
+    async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float, compiling_s: float) -> str:
         """Wait for the call. Return the limit that it exceeded, in words, or an empty string."""
-        if cpu_limit_s is None:
-            await asyncio.wait({call.done}, timeout=limit_s)
-        else:
-            deadline_s, began_cpu_s = call.loop.time() + limit_s, self._thread.cpu_s()
-            while not call.done.done() and call.loop.time() < deadline_s:
-                if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
-                    return f"{cpu_limit_s:g} s of CPU time"
-                await asyncio.wait({call.done}, timeout=CPU_POLL_S)
-        return "" if call.done.done() else f"{limit_s:g} s"
-
-    def _checked(self, answer: Sequence[NDArray[np.float64] | str], market: Market) -> Targets:
-        """What was answered, where it can be traded. Raises StrategyError."""
-        signals, sizes, limit_prices = answer
-        n = len(market)
-        if not isinstance(signals, np.ndarray):
-            problem = f"signals returned {signals}, must be {n} numbers, one for each instrument"
-        elif signals.shape != (shape := (n, len(self.agents)) if self.agents else (n,)):
-            problem = f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
-        elif not (good := np.abs(signals) <= 1.0).all():
-            at = tuple(np.argwhere(~good)[0])
-            problem = f"signals returned {signals[at]:g} for {market.symbols[at[0]]}, must be -1 to +1"
-        else:
-            return Targets(signals, self._for_each("sizes", sizes, n), self._for_each("limit_prices", limit_prices, n))
-        raise self._mistake(problem)
-
-    def _for_each(self, name: str, numbers: NDArray[np.float64] | str, n: int) -> NDArray[np.float64]:
-        """float64[n] of one number or n. Raises StrategyError for others, or where one is below 0."""
-        if (
-            isinstance(numbers, str)
-            or numbers.shape not in ((), (n,))
-            or (numbers < 0.0).any()
-            or np.isinf(numbers).any()
-        ):
-            raise self._mistake(f"signals returned invalid {name}: expected one number or {n} numbers, each 0 or more")
-        return numbers + np.zeros(n)
+        began_s = now_s = call.loop.time()
+        began_cpu_s, compiled_s = self._thread.cpu_s(), 0.0
+        while (left_s := began_s + limit_s + compiled_s - now_s) > 0.0:
+            await asyncio.wait({call.done}, timeout=min(left_s, CPU_POLL_S, limit_s / 4))
+            if call.done.done():
+                return ""
+            if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
+                return f"{cpu_limit_s:g} s of CPU time"
+            before_s, now_s = now_s, call.loop.time()
+            if compiled_s < compiling_s and self._thread.is_compiling():
+                compiled_s += now_s - before_s
+        return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"
 
     def _mistake(self, problem: str) -> StrategyError:
         code = getattr(getattr(type(self.strategy), "signals", None), "__code__", None)

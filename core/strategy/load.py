@@ -10,9 +10,11 @@ import time
 import traceback
 import types
 from collections.abc import Callable, Generator, Mapping, Sequence
+from numbers import Integral, Real
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from core.market.live.live_market import HISTORY_ROWS
 from core.model.records import OwnParameter
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.plain_text import without_controls
@@ -21,6 +23,8 @@ from core.runtime.strategy_source import StrategySource, parse_parameters, strat
 from core.strategy import tradetui
 from core.strategy.tradetui import Parameter, Strategy, Switch
 from core.strategy.trial import POLL_S, run_trial, serve_trial
+from core.strategy.user.answers import AnswerError
+from core.strategy.user.history import HistoryError
 from net.bounded import MIB, LimitError, read_bytes
 
 FILE_BYTES_MAX: Final = 4 * MIB
@@ -59,6 +63,20 @@ WEIGHT: Final = Parameter(1.0, 0.0, 1e9, "weight")
 AGENTS_MAX: Final = 16
 """Columns of signals, of all strategies together: a session's memory has room for so many."""
 NEEDS: Final = ("patterns", "news", "book")
+HISTORY_MAX: Final = 100_000
+
+
+def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
+    """Return the number of bars that a strategy declares, or 0. Raises ValueError if it cannot be given that many."""
+    history: object = strategy.history
+    # Before `history` had a meaning, a strategy was free to use the name for a method, a parameter or its own data.
+    if not isinstance(history, (Real, str)):
+        return 0
+    most = HISTORY_ROWS if live else HISTORY_MAX
+    if not isinstance(history, Integral) or not 0 <= int(history) <= most:
+        where = " on a live market" if live else ""
+        raise ValueError(f"history = {history!r:.30}: must be a whole number of bars, at most {most:,}{where}")
+    return int(history)
 
 
 def parameters_of(strategy: type[Strategy], prefix: str) -> dict[str, Parameter[Any]]:
@@ -107,14 +125,14 @@ async def check_strategies_async(settings: Settings) -> None:
 
 
 def _checking(settings: Settings) -> Generator[None, None, None]:
-    arguments = (settings.strategy, settings.strategy_parameters)
+    arguments = (settings.strategy, settings.strategy_parameters, settings.market)
     if sources := strategy_sources(settings.strategy):
         yield from run_trial(__name__, arguments, sources)
     else:
         _check(lambda _: None, *arguments)
 
 
-def _check(importing: Callable[[int], None], strategies: str, parameters: str) -> None:
+def _check(importing: Callable[[int], None], strategies: str, parameters: str, market: str) -> None:
     known: dict[str, Parameter[Any]] = {}
     switches = agents = 0
     for index, (source, prefix) in enumerate(with_prefixes(strategy_sources(strategies))):
@@ -123,6 +141,10 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str) -
             strategy = load_strategy(source)
         except StrategyError as error:
             raise ConfigError(f"--strategy: {error}") from None
+        try:
+            history_of(strategy, live=bool(market))
+        except ValueError as error:
+            raise ConfigError(f"--strategy: {source.name}: {error}") from None
         own = parameters_of(strategy, prefix)
         if prefix:
             weight = f"{prefix}{WEIGHT.name}"
@@ -180,10 +202,12 @@ def told(source: StrategySource, error: BaseException) -> str:
     line = error.lineno if isinstance(error, SyntaxError) else lines[-1] if lines else None
     if isinstance(error, ModuleNotFoundError):
         what = f"module {error.name!r} is not installed: install it, or remove the import"
+    elif isinstance(error, (AnswerError, HistoryError)):
+        what = str(error)
     elif isinstance(error, SyntaxError):
         what = f"{type(error).__name__}: {error.msg}"
     else:
-        ahead = isinstance(error, IndexError) and "axis 1" in _text_of(error)
+        ahead = isinstance(error, IndexError) and "axis 1" in _text_of(error) and "index -" not in _text_of(error)
         what = f"{type(error).__name__}: {_text_of(error)}" + (AHEAD if ahead else "")
     return sentence(source, line, what)
 
@@ -199,7 +223,7 @@ def is_of(source: StrategySource, file: str) -> bool:
     if source.file is not None:
         return file == str(source.file)
     module = sys.modules.get(source.module)
-    return module is not None and file == module.__file__
+    return file == getattr(module, "__file__", None)
 
 
 def sentence(source: StrategySource, line: int | None, what: str) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import TypeAlias
 
 import numpy as np
@@ -15,34 +14,11 @@ from core.market.spec import MarketSpec
 from core.state.portfolio import Portfolio
 from core.strategy.inputs import AgentInputs
 from core.strategy.patterns import PatternForecast
-from core.strategy.tradetui import Bars, Market
+from core.strategy.tradetui import Market
+from core.strategy.user.history import BarHistory as BarHistory
 
 Levels: TypeAlias = tuple[ArrayLike, ArrayLike]
 """An order book's bids and asks, best first; each level is a price and a quantity."""
-
-
-class BarHistory:
-    """Makes each bar once, when a strategy first looks at it. For one thread."""
-
-    def __init__(self, data: MarketData) -> None:
-        self._data = data
-        self._made: dict[int, NDArray[np.int64]] = {}
-
-    def forget_from(self, row: int) -> None:
-        """Bars from this row on have changed."""
-        self._made = {at: made for at, made in self._made.items() if at < row}
-
-    def until(self, row: int, rows: int) -> Bars:
-        """The last `rows` bars up to and with row `row` of the recording."""
-        first = row + 1 - rows
-        self._made = {at: made for at, made in self._made.items() if first <= at <= row}
-        for at in range(first, row + 1):
-            if at not in self._made:
-                bars = self._data.events.bars(at)
-                self._made[at] = np.stack([bars.open, bars.high, bars.low, bars.close, bars.volume])
-        table = np.stack([self._made[at] for at in range(first, row + 1)], axis=1)
-        spec = self._data.spec
-        return Bars._make([*(spec.price(prices).T for prices in table[:4]), spec.quantity(table[4]).T])
 
 
 def market_at(
@@ -66,7 +42,7 @@ def market_at(
         cash=portfolio.cash * spec.quantum,
         step=step.number,
         time_ns=step.ts_ns,
-        bars=partial(bars.until, data.layout.row_of(step.number), history.shape[1]),
+        past=bars.at(data.layout.row_of(step.number)),
         inputs=inputs,
         patterns=None if patterns is None else (patterns.expected_return, patterns.deviation, patterns.confidence),
         news=news,
@@ -89,5 +65,5 @@ def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
         data.spec.symbols,
         cash=cash,
         time_ns=int(data.ts_ns[rows - 1]),
-        bars=partial(bars.until, rows - 1, rows),
+        past=bars.at(rows - 1),
     )

@@ -10,9 +10,10 @@ import math
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from functools import cache, lru_cache
 from importlib import import_module
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, Protocol, TypeVar, overload
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
@@ -35,6 +36,10 @@ __all__ = [
 ]
 
 Number = TypeVar("Number", bound=float)
+
+_INDICATOR_BARS = 1_000
+"""Older bars change no indicator by as much as a rounding error."""
+_ATR_BARS = 14
 
 
 class Bars(NamedTuple):
@@ -66,7 +71,7 @@ class Indicators(NamedTuple):
     rsi: NDArray[np.float64]
     """Relative strength index over 14 steps, from 0 to 100."""
     atr: NDArray[np.float64]
-    """Average true range over 14 steps, computed from closes only, in the quote currency."""
+    """Average true range over 14 steps, from highs, lows and closes, in the quote currency."""
     bollinger_lower: NDArray[np.float64]
     """Two standard deviations below `bollinger_middle`."""
     bollinger_middle: NDArray[np.float64]
@@ -103,6 +108,19 @@ class Book(NamedTuple):
     asks: NDArray[np.float64]
 
 
+class Past(Protocol):
+    """The bars up to and including one step. Each method returns the last `count` of them as read-only arrays."""
+
+    @property
+    def available(self) -> int: ...
+
+    def closes(self, count: int) -> NDArray[np.float64]: ...
+
+    def bars(self, count: int) -> Bars: ...
+
+    def times(self, count: int) -> NDArray[np.datetime64]: ...
+
+
 class Market:
     """The data available for n instruments at one market step. It contains nothing from later steps.
 
@@ -123,10 +141,15 @@ class Market:
         patterns: Sequence[ArrayLike] | None = None,
         news: ArrayLike | None = None,
         book: Callable[[int], tuple[ArrayLike, ArrayLike]] | None = None,
+        times: ArrayLike | None = None,
+        held: Callable[[], Sequence[ArrayLike]] | None = None,
+        past: Past | None = None,
     ) -> None:
         """To test a strategy, pass only `closes`: float64[n, t], oldest first.
 
         `bars` is called when the bars are first used. Pass `inputs` if they are already computed for these closes.
+        Without `times`, the steps are one day apart. `held` returns `entry_prices`, `bars_held`, `best_prices` and
+        `worst_prices`. tradetui itself passes `past` in place of `bars` and `times`.
         """
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
@@ -135,7 +158,7 @@ class Market:
         n = len(self.closes)
         self.symbols: tuple[str, ...] = tuple(symbols) or tuple(f"S{i}" for i in range(n))
         """Names of the instruments, in row order."""
-        self.positions: NDArray[np.float64] = _locked(np.zeros(n) if positions is None else positions)
+        self.positions: NDArray[np.float64] = _zeros(n) if positions is None else _locked(positions)
         """Units held, float64[n]; negative for a short position."""
         self.cash: float = cash
         """Cash balance in the quote currency."""
@@ -143,15 +166,41 @@ class Market:
         """Number of the market step, counted from 0 over the whole session."""
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
         """Time at which the current step ended, in UTC."""
-        self.patterns: Forecast = Forecast._make(map(_locked, patterns or (np.zeros(n),) * 3))
+        self.patterns: Forecast = Forecast._make(map(_locked, patterns) if patterns else (_zeros(n),) * 3)
         """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"` and this node is the leader."""
-        self.news: NDArray[np.float64] = _locked(np.zeros(n) if news is None else news)
+        self.news: NDArray[np.float64] = _zeros(n) if news is None else _locked(news)
         """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
         self._make_book = book
         self._make_bars = bars
         self._bars: Bars | None = None
         self._inputs = inputs
         self._indicators: Indicators | None = None
+        self._make_held = held
+        self._held: tuple[NDArray[np.float64], ...] | None = None
+        self._past = past
+        self._wrap: Callable[[NDArray[Any]], NDArray[Any]] = np.asarray
+        self._times: NDArray[np.datetime64] | None = None
+        if times is not None:
+            self._times = np.array(times, "datetime64[ns]")
+            self._times.flags.writeable = False
+            if self._times.shape != self.closes.shape[1:]:
+                raise ValueError(f"times {self._times.shape}: must have one entry for each of the steps of closes")
+
+    def _for_strategy(self, history: int, wrap: Callable[[NDArray[Any]], NDArray[Any]]) -> Market | None:
+        """Return a copy with at least `history` bars, whose arrays of bars pass through `wrap`.
+
+        Return None if there are fewer bars.
+        """
+        closes, past = self.closes, self._past
+        if history > (closes.shape[1] if past is None else past.available):
+            return None
+        market = object.__new__(Market)
+        market.__dict__.update(self.__dict__)
+        if history > closes.shape[1] and past is not None:
+            closes = past.closes(history)
+            market._bars = market._times = market._indicators = None
+        market.closes, market._wrap = wrap(closes), wrap
+        return market
 
     def __len__(self) -> int:
         """Return the number of instruments."""
@@ -162,10 +211,13 @@ class Market:
         """Open, high, low, close and volume for the same steps as `closes`."""
         if self._bars is None:
             closes = self.closes
-            found = (
-                self._make_bars() if self._make_bars else Bars(closes, closes, closes, closes, np.zeros_like(closes))
-            )
-            self._bars = Bars._make(map(_locked, found))
+            if self._past is not None:
+                found = self._past.bars(closes.shape[1])
+            elif self._make_bars is not None:
+                found = self._make_bars()
+            else:
+                found = Bars(closes, closes, closes, closes, np.zeros(closes.shape))
+            self._bars = Bars._make(self._wrap(_locked(values)) for values in found)
         return self._bars
 
     @property
@@ -174,17 +226,59 @@ class Market:
         return self.bars.volume
 
     @property
-    def indicators(self) -> Indicators:
-        """RSI, MACD and other technical indicators at the current step."""
-        if self._indicators is None:
-            if self._inputs is not None:
-                table = self._inputs.indicators
+    def times(self) -> NDArray[np.datetime64]:
+        """Time of each column of `closes` in UTC, datetime64[ns][t]; the last one is `time`."""
+        if self._times is None:
+            count = self.closes.shape[1]
+            if self._past is None:
+                times = self.time - np.arange(count - 1, -1, -1) * np.timedelta64(1, "D")
+                times.flags.writeable = False
             else:
-                with _borrowed_names():
-                    from kernels.indicator_table import indicator_table
+                times = self._past.times(count)
+            self._times = times
+        return self._times
 
-                    table = indicator_table(self.closes)
-            self._indicators = Indicators._make(map(_locked, table.T))
+    @property
+    def entry_prices(self) -> NDArray[np.float64]:
+        """Average entry price of each position, float64[n]; NaN without a position."""
+        return self._position_fact(0)
+
+    @property
+    def bars_held(self) -> NDArray[np.float64]:
+        """Steps since each position was opened, float64[n]; 0 without a position."""
+        return self._position_fact(1)
+
+    @property
+    def best_prices(self) -> NDArray[np.float64]:
+        """Most favourable price since each position was opened, float64[n]; NaN without a position."""
+        return self._position_fact(2)
+
+    @property
+    def worst_prices(self) -> NDArray[np.float64]:
+        """Least favourable price since each position was opened, float64[n]; NaN without a position."""
+        return self._position_fact(3)
+
+    def _position_fact(self, index: int) -> NDArray[np.float64]:
+        if self._held is None:
+            none = np.full(len(self), math.nan)
+            facts = self._make_held() if self._make_held else (none, _zeros(len(self)), none, none)
+            self._held = tuple(map(_locked, facts))
+        return self._held[index]
+
+    @property
+    def indicators(self) -> Indicators:
+        """RSI, MACD and other technical indicators at the current step, computed from `bars`."""
+        if self._indicators is None:
+            high, low, closes = (np.asarray(each)[:, -_INDICATOR_BARS:] for each in (*self.bars[1:3], self.closes))
+            with _borrowed_names():
+                from kernels.indicator_table import Column, indicator_table
+
+                table = indicator_table(closes)
+            # The table's own ATR is the built-in agents', which ignores highs and lows.
+            table[:, Column.ATR] = _average_true_range(high, low, closes)
+            columns = np.ascontiguousarray(table.T)
+            columns.flags.writeable = False
+            self._indicators = Indicators._make(columns)
         return self._indicators
 
     @property
@@ -194,7 +288,7 @@ class Market:
             with _borrowed_names():
                 from core.strategy.inputs import agent_inputs
 
-                self._inputs = agent_inputs(self.closes)
+                self._inputs = agent_inputs(np.asarray(self.closes))
         return self._inputs
 
     def book(self, instrument: int) -> Book:
@@ -212,12 +306,40 @@ class Market:
         return self.cash + float(self.positions @ self.closes[:, -1])
 
 
+def _average_true_range(
+    high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
+) -> NDArray[np.float64]:
+    """Return the latest ATR, float64[n], of prices float64[n, t]. Source: Wilder 1978."""
+    if closes.shape[1] <= _ATR_BARS:
+        return np.full(len(closes), math.nan)
+    before = closes[:, :-1]
+    ranges = np.maximum(high[:, 1:], before) - np.minimum(low[:, 1:], before)
+    average: NDArray[np.float64] = (ranges * _wilder_weights(ranges.shape[1])).sum(axis=1)
+    return average
+
+
+@lru_cache(maxsize=8)
+def _wilder_weights(count: int) -> NDArray[np.float64]:
+    """Return the weight of each of `count` values in Wilder's average, which starts as the mean of the first ones."""
+    ages = np.minimum(np.arange(count - 1, -1, -1), count - _ATR_BARS)
+    return np.power(1.0 - 1.0 / _ATR_BARS, ages) / _ATR_BARS
+
+
 def _borrowed_names() -> AbstractContextManager[None]:
     """Return a context in which `core` and `kernels` are tradetui's, whatever else has those names."""
-    # A checkout that is not installed has no `_tradetui`.
-    module = import_module("_tradetui" if find_spec("_tradetui") else "core.own_packages")
-    context: AbstractContextManager[None] = module.borrowed_names()
+    context: AbstractContextManager[None] = _own_packages().borrowed_names()
     return context
+
+
+@cache
+def _own_packages() -> Any:
+    # A checkout that is not installed has no `_tradetui`.
+    return import_module("_tradetui" if find_spec("_tradetui") else "core.own_packages")
+
+
+@lru_cache(maxsize=8)
+def _zeros(n: int) -> NDArray[np.float64]:
+    return _locked(np.zeros(n))
 
 
 def _locked(values: ArrayLike) -> NDArray[np.float64]:
@@ -312,9 +434,10 @@ def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf
 
 
 class Targets(NamedTuple):
-    """Signals with position sizes and limit prices, which `Strategy.signals` may return instead of plain signals.
+    """Signals with sizes, limit prices and exits, which `Strategy.signals` may return instead of plain signals.
 
-    `sizes` and `limit_prices` are each one number for all instruments, or one number per instrument.
+    Each field after `signals` is one value for all instruments, or one value per instrument. A dict or a pandas Series
+    is aligned by symbol; an instrument that it leaves out gets the signal 0, or the field's default.
     """
 
     signals: Any
@@ -323,6 +446,14 @@ class Targets(NamedTuple):
     """Size of a full position as a fraction of equity. NaN lets the risk stage choose it."""
     limit_prices: Any = math.nan
     """Worst price at which an order of this step may fill. NaN sets it slightly beyond the close."""
+    stop_loss: Any = math.nan
+    """Exit when the close is worse than the entry price by this fraction. NaN: no such exit."""
+    take_profit: Any = math.nan
+    """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
+    trailing_stop: Any = math.nan
+    """Exit when the close is worse than the best price since entry by this fraction. NaN: no such exit."""
+    rebalance: Any = True
+    """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
 
 
 class Strategy:
@@ -332,6 +463,8 @@ class Strategy:
     """Optional inputs to compute for this strategy: any of `"patterns"`, `"news"` and `"book"`."""
     agents: ClassVar[tuple[str, ...]] = ()
     """Names of sub-strategies. `signals` returns a column for each; the results of closed trades set their weights."""
+    history: ClassVar[int] = 0
+    """Bars that `signals` needs, including the current one. Without it, it gets 252, or fewer from a short file."""
 
     def start(self, market: Market) -> None:
         """Prepare the strategy, for example by fitting a model. Called once, with all prices before the first step.
@@ -342,8 +475,9 @@ class Strategy:
     def signals(self, market: Market) -> Any:
         """Return the target position of each instrument: n numbers from -1 (short) to +1 (long), or `Targets`.
 
-        0 means no position. The result may depend only on `market`, on what `start` computed, and on parameters and
-        switches. Keep no state between calls: nodes can join late or skip steps, so their states would differ.
+        0 means no position. A dict or a pandas Series is aligned by symbol, and instruments that it leaves out get 0.
+        The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
+        between calls: nodes can join late or skip steps, so their states would differ.
         """
         raise NotImplementedError(f"{type(self).__name__} does not implement signals()")
 

@@ -1,0 +1,189 @@
+"""Turns whatever `Strategy.signals` returns into checked arrays, in the order of the market's instruments."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from numbers import Integral
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.strategy.tradetui import Targets
+
+_NAMES_SHOWN: Final = 5
+_PLAIN: Final = (np.ndarray, float, int, list, tuple)
+"""Types that carry no labels."""
+
+
+class AnswerError(Exception):
+    """`signals` returned something that cannot be traded."""
+
+
+class Options(NamedTuple):
+    """The exits and the rebalancing rule of `Targets`. The fractions are float64[n], NaN where there is no exit."""
+
+    stop_loss: NDArray[np.float64]
+    take_profit: NDArray[np.float64]
+    trailing_stop: NDArray[np.float64]
+    rebalance: NDArray[np.bool_]
+
+
+class Answer(NamedTuple):
+    """A checked result of `Strategy.signals`. No array is shared with the strategy; do not write to any."""
+
+    signals: NDArray[np.float64]
+    """[n], or [n, agents]."""
+    sizes: NDArray[np.float64]
+    """[n]; `unset(n)` itself if the strategy left the default."""
+    limit_prices: NDArray[np.float64]
+    """[n]; `unset(n)` itself if the strategy left the default."""
+    options: Options | None = None
+    """None if all options have their defaults."""
+
+
+def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = ()) -> Answer:
+    """Check the result of `Strategy.signals`, and align labelled values by symbol. Raises AnswerError.
+
+    Converting a value can run the strategy's code, so call this where the strategy is allowed to fail.
+    """
+    if not isinstance(result, Targets):
+        none = unset(len(symbols))
+        return Answer(_signals(result, symbols, agents), none, none)
+    return Answer(
+        _signals(result.signals, symbols, agents),
+        _for_each("sizes", result.sizes, symbols),
+        _for_each("limit_prices", result.limit_prices, symbols),
+        _options(result, symbols),
+    )
+
+
+@lru_cache(maxsize=8)
+def unset(n: int) -> NDArray[np.float64]:
+    """Return the shared, read-only array of n NaNs."""
+    values = np.full(n, math.nan)
+    values.flags.writeable = False
+    return values
+
+
+def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArray[np.float64]:
+    n = len(symbols)
+    shape = (n, len(agents)) if agents else (n,)
+    signals = _numbers(value if isinstance(value, _PLAIN) else _aligned_signals(value, symbols, agents))
+    if signals is None or not signals.ndim:
+        raise AnswerError(f"signals returned {value!r:.60}, must be {n} numbers, one for each instrument")
+    if signals.shape != shape:
+        raise AnswerError(
+            f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
+        )
+    if not np.abs(signals).max() <= 1.0:  # NaN fails too
+        at = tuple(np.argwhere(~(np.abs(signals) <= 1.0))[0])
+        raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1")
+    return signals
+
+
+def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
+    stop_loss, take_profit, trailing_stop, rebalance = targets[3:]
+    if rebalance is True and stop_loss is take_profit is trailing_stop is math.nan:
+        return None
+    exits = [_for_each(name, getattr(targets, name), symbols) for name in Options._fields[:3]]
+    rebalances = _for_each("rebalance", rebalance, symbols, missing=1.0) == 1.0
+    if rebalance is not False and rebalances.all() and all(np.isnan(each).all() for each in exits):
+        return None
+    return Options(exits[0], exits[1], exits[2], rebalances)
+
+
+_EXPECTED: Final = {
+    "sizes": "0 or more",
+    "limit_prices": "0 or more",
+    "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %",
+    "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %",
+    "take_profit": "a fraction above 0, such as 0.05 for 5 %",
+    "rebalance": "True or False",
+}
+
+
+def _is_invalid(name: str, values: Any) -> Any:
+    """Test one number, or each number of an array. NaN selects the default, except for `rebalance`."""
+    if name == "rebalance":
+        return (values != 0.0) & (values != 1.0)
+    if name in ("sizes", "limit_prices"):
+        return (values < 0.0) | (values == math.inf)
+    return (values <= 0.0) | (values >= (math.inf if name == "take_profit" else 1.0))
+
+
+def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = math.nan) -> NDArray[np.float64]:
+    """Return a field of `Targets` as float64[n]. `missing` is for instruments that a labelled value leaves out."""
+    n = len(symbols)
+    if isinstance(value, (float, int)) and not _is_invalid(name, value):
+        return unset(n) if math.isnan(value) else np.full(n, float(value))
+    values = _numbers(_aligned(name, value, symbols, missing))
+    if values is None or values.shape not in ((), (n,)) or _is_invalid(name, values).any():
+        raise AnswerError(
+            f"signals returned invalid {name}: expected one number or {n} numbers, each {_EXPECTED[name]}"
+        )
+    return values + np.zeros(n)
+
+
+def _numbers(value: Any) -> NDArray[np.float64] | None:
+    try:
+        return np.array(value, np.float64)
+    except (ValueError, TypeError):
+        return None
+
+
+def _labelled(value: Any) -> list[tuple[Any, Any]] | None:
+    """Return the labels and values of a dict, a Series or the rows of a DataFrame; None if there are no labels."""
+    if isinstance(value, Mapping):
+        return list(value.items())
+    if hasattr(value, "iloc"):  # pandas, which need not be installed
+        return list(zip(value.index, value.to_numpy(), strict=True))
+    return None
+
+
+def _aligned_signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> Any:
+    if not agents or (rows := _labelled(value)) is None:
+        return _aligned("signals", value, symbols, 0.0)
+    if hasattr(value, "columns"):
+        columns = _indices("signals", list(value.columns), agents, "agent")
+        rows = [(symbol, dict(zip(columns, row, strict=True))) for symbol, row in rows]
+    rows = [(symbol, _aligned("signals", row, agents, 0.0, "agent")) for symbol, row in rows]
+    return _in_order("signals", rows, symbols, [0.0] * len(agents), "symbol")
+
+
+def _aligned(field: str, value: Any, names: Sequence[str], missing: float, kind: str = "symbol") -> Any:
+    """Return a labelled value as a list in the order of `names`, and any other value unchanged."""
+    pairs = _labelled(value)
+    return value if pairs is None else _in_order(field, pairs, names, missing, kind)
+
+
+def _in_order(field: str, pairs: list[tuple[Any, Any]], names: Sequence[str], missing: Any, kind: str) -> list[Any]:
+    values = [missing] * len(names)
+    for index, (_, value) in zip(_indices(field, [label for label, _ in pairs], names, kind), pairs, strict=True):
+        values[index] = value
+    return values
+
+
+def _indices(field: str, labels: Sequence[Any], names: Sequence[str], kind: str) -> list[int]:
+    """Return the index in `names` of each label. Raises AnswerError for an unknown or repeated label.
+
+    An integer label is an index already: pandas gives such labels to a table that was built without names.
+    """
+    known = {name: index for index, name in enumerate(names)}
+    where = "" if field == "signals" else f" in {field}"
+    found: dict[int, None] = {}
+    for label in labels:
+        is_index = isinstance(label, Integral) and 0 <= int(label) < len(names)
+        index = int(label) if is_index else known.get(str(label))
+        if index is None:
+            more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+            raise AnswerError(
+                f"signals returned the unknown {kind} {str(label)!r:.60}{where};"
+                f" the {kind}s are {', '.join(names[:_NAMES_SHOWN])}{more}"
+            )
+        if index in found:
+            raise AnswerError(f"signals returned the {kind} {names[index]} twice{where}; give each {kind} once")
+        found[index] = None
+    return list(found)

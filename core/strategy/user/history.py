@@ -1,0 +1,151 @@
+"""The past bars that a strategy sees: read-only views of a window that slides over the market's data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.events import MarketData, PanelEvents
+from core.strategy.tradetui import Bars
+
+_ROWS_AHEAD: Final = 256
+"""Rows of a recording that are converted in advance, so that most steps only take a view."""
+
+
+class HistoryError(Exception):
+    """A strategy sliced more bars than it was given."""
+
+
+class _Block:
+    """Consecutive rows of the data, converted once. The last axis is the time."""
+
+    def __init__(self, data: MarketData, convert: Callable[[int, int], NDArray[Any]]) -> None:
+        self._data = data
+        self._convert = convert
+        # One attribute, because the event loop and a strategy's thread both read and replace it.
+        self._kept: tuple[int, NDArray[Any]] = (0, np.empty(0))
+
+    def forget_from(self, row: int) -> None:
+        first, values = self._kept
+        self._kept = first, values[..., : max(0, row - first)]
+
+    def rows(self, first: int, stop: int) -> NDArray[Any]:
+        start, values = self._kept
+        end = start + values.shape[-1]
+        if first < start or stop > end:
+            ahead = 0 if self._data.spec.is_live else max(_ROWS_AHEAD, (stop - first) // 8)
+            until = max(stop, min(stop + ahead, self._data.layout.steps_total))
+            if start <= first < end:
+                values = np.concatenate([values[..., first - start :], self._convert(end, until)], axis=-1)
+            else:
+                values = self._convert(first, until)
+            start, values = first, np.ascontiguousarray(values)
+            values.flags.writeable = False
+            self._kept = start, values
+        return values[..., first - start : stop - start]
+
+
+class BarHistory:
+    """Converts each bar to quote currency and units once, when a strategy first needs it."""
+
+    def __init__(self, data: MarketData) -> None:
+        self._data = data
+        self._closes = _Block(data, data.closes)
+        self._bars = _Block(data, self._converted_bars)
+        self._times = _Block(data, lambda first, stop: data.times_ns(np.arange(first, stop)).view("datetime64[ns]"))
+
+    def forget_from(self, row: int) -> None:
+        """Drop the bars from `row` on, because a live market has corrected them."""
+        self._closes.forget_from(row)
+        self._bars.forget_from(row)
+
+    def at(self, row: int) -> PastBars:
+        """Return the history up to and including `row` of the data."""
+        return PastBars(self._closes, self._bars, self._times, row + 1)
+
+    def until(self, row: int, rows: int) -> Bars:
+        """Return the last `rows` bars up to and including `row` of the data."""
+        return self.at(row).bars(rows)
+
+    def _converted_bars(self, first: int, stop: int) -> NDArray[np.float64]:
+        """Return float64[5, n, rows]: open, high, low, close and volume."""
+        events, spec = self._data.events, self._data.spec
+        if isinstance(events, PanelEvents):
+            close = events.close[first:stop]
+            if events.rest is None:
+                table = np.stack([close, close, close, close, np.zeros_like(close)])
+            else:
+                opening, high, low, volume = events.rest[first:stop].transpose(2, 0, 1)
+                table = np.stack([opening, high, low, close, volume])
+        else:
+            each = map(events.bars, range(first, stop))
+            table = np.array([(bar.open, bar.high, bar.low, bar.close, bar.volume) for bar in each]).swapaxes(0, 1)
+        return np.stack([*map(spec.price, table[:4]), spec.quantity(table[4])]).swapaxes(1, 2)
+
+
+class PastBars(NamedTuple):
+    """The history at one step; implements `core.strategy.tradetui.Past`."""
+
+    close_block: _Block
+    bar_block: _Block
+    time_block: _Block
+    available: int
+
+    def closes(self, count: int) -> NDArray[np.float64]:
+        return self.close_block.rows(self.available - count, self.available)
+
+    def bars(self, count: int) -> Bars:
+        return Bars._make(self.bar_block.rows(self.available - count, self.available))
+
+    def times(self, count: int) -> NDArray[np.datetime64]:
+        return self.time_block.rows(self.available - count, self.available)
+
+
+class _Window(np.ndarray[Any, Any]):
+    """An array of bars that refuses `[..., -300:]` if it has fewer than 300, where numpy would return what there is.
+
+    Whatever is computed from it is a plain array.
+    """
+
+    length = 0
+    """Of the last axis. It stays 0 in derived views such as the transpose, whose last axis need not be the time."""
+
+    def __getitem__(self, key: Any) -> Any:
+        plain = self.view(np.ndarray)
+        if self.length:
+            if isinstance(key, tuple):
+                if key and (len(key) == plain.ndim or key[0] is Ellipsis):
+                    self._check(key[-1])
+            elif plain.ndim == 1:
+                self._check(key)
+            elif isinstance(key, (int, np.integer)):
+                return strict_window(plain[key])
+        return plain[key]
+
+    def _check(self, key: Any) -> None:
+        start = key.start if isinstance(key, slice) else key
+        if isinstance(start, (int, np.integer)) and start < -self.length:
+            raise HistoryError(
+                f"reads {-start:,} bars back, but the strategy is given only {self.length:,};"
+                f" set `history = {-start}` or more in its class"
+            )
+
+    def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
+        plain = array.view(np.ndarray)
+        return plain if plain.ndim else plain[()]
+
+    def __repr__(self) -> str:
+        return repr(self.view(np.ndarray))
+
+    def __str__(self) -> str:
+        return str(self.view(np.ndarray))
+
+
+def strict_window(values: NDArray[Any]) -> NDArray[Any]:
+    """Return a view of `values` that raises HistoryError when it is indexed before its first bar."""
+    window = values.view(_Window)
+    window.length = values.shape[-1]
+    return window

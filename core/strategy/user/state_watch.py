@@ -1,0 +1,93 @@
+"""Notices a strategy that changes its own attributes between steps."""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+import zlib
+from typing import Any, Final
+
+from core.strategy.tradetui import Strategy
+
+_BYTES_MAX: Final = 64 * 1024
+"""How much of each attribute is compared, so that a large model costs no more than a small one."""
+_CONTENT_EVERY: Final = 251
+"""Calls between comparisons of content, after the first calls. A prime, so that it follows no strategy's period."""
+_FIRST_CALLS: Final = 8
+_OURS: Final = ("_parts", "_switch_", "_parameter_")
+"""Prefixes of the attributes in which tradetui keeps spans, switches and parameters."""
+
+
+class StateWatch:
+    """Compares a strategy's attributes with those that it had after `start`.
+
+    Assignments are looked for at every call. Changes within an object, such as `self.seen.append(x)`, cost more to
+    find, so they are looked for at the first calls and then at growing intervals.
+    """
+
+    def __init__(self, strategy: Strategy) -> None:
+        self._strategy = strategy
+        self._values = dict(vars(strategy))
+        self._checksums = self._current_checksums()
+        self._calls = 0
+        self.changed = ""
+        """Name of the first attribute that was seen to change."""
+
+    def look(self) -> None:
+        """Update `changed`. Call it after each `signals`, where the strategy may fail: pickling runs its code."""
+        if self.changed:
+            return
+        self._calls = calls = self._calls + 1
+        if calls <= _FIRST_CALLS or calls.bit_count() == 1 or calls % _CONTENT_EVERY == 0:
+            before, now = self._checksums, self._current_checksums()
+            self.changed = next((name for name in now | before if now.get(name) != before.get(name)), "")
+            return
+        for name, value in vars(self._strategy).items():
+            if value is not self._values.get(name, self) and not name.startswith(_OURS):
+                if _checksum(value) != self._checksums.get(name):
+                    self.changed = name
+                    return
+                self._values[name] = value
+
+    def _current_checksums(self) -> dict[str, tuple[int, int]]:
+        # `seen = []` in the class body is reached through `self` too.
+        shared = {
+            name: value
+            for kind in reversed(type(self._strategy).__mro__)
+            for name, value in vars(kind).items()
+            if not name.startswith(("__", "_abc_")) and not hasattr(type(value), "__get__")
+        }
+        attributes = shared | vars(self._strategy)
+        return {name: _checksum(value) for name, value in attributes.items() if not name.startswith(_OURS)}
+
+
+def state_warning(name: str, attribute: str) -> str:
+    """Explain why the strategy called `name` should not change `attribute`."""
+    return (
+        f"{name} changes self.{attribute} between steps. Each node runs its own instance, and nodes restart and skip"
+        " steps, so signals that depend on it will differ between nodes and from a backtest. Compute the value from"
+        " `market` (history, positions, entry_prices, bars_held), or set it once in start()"
+    )
+
+
+class _Checksum:
+    """A file for `pickle` that keeps only a checksum of the first bytes."""
+
+    def __init__(self) -> None:
+        self.value = self._size = 0
+
+    def write(self, data: Any) -> None:
+        raw = pickle.PickleBuffer(data).raw()
+        self.value = zlib.crc32(raw[: _BYTES_MAX - self._size], self.value)
+        self._size += len(raw)
+        if self._size >= _BYTES_MAX:
+            raise OverflowError
+
+
+def _checksum(value: Any) -> tuple[int, int]:
+    checksum = _Checksum()
+    pickler = pickle.Pickler(checksum, protocol=5)
+    pickler.fast = True  # without the memo, equal values give equal bytes
+    with contextlib.suppress(Exception):  # too large, cyclic or not picklable: compare what was written until then
+        pickler.dump(value)
+    return checksum.value, len(value) if isinstance(value, (list, dict, set)) else 0
