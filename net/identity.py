@@ -369,7 +369,9 @@ def _entry_from_table(table: Any) -> RosterEntry:
         raise IdentityError(f"roster: public_key of member {label!r} is not hexadecimal") from error
     expires = table.get("expires")
     if expires is not None and expires.tzinfo is None:
-        raise IdentityError(f"roster: expires of member {label!r} needs an offset, such as 2030-01-01T00:00:00Z")
+        raise IdentityError(
+            f"roster: expires of member {label!r} needs an offset from UTC, such as 2030-01-01T00:00:00Z"
+        )
     return RosterEntry(
         id=table["id"],
         name=table["name"],

@@ -93,10 +93,10 @@ def _theme(name: str, values: dict[str, Any]) -> Theme:
     """What `values` leave out is as in the monitor's own dark theme, or in the light one. Raises ValueError."""
     dark = values.pop("dark", True)
     if dark not in (True, False):
-        raise ValueError(f"dark = {dark!r} must be true or false")
+        raise ValueError(f"the theme's setting dark = {dark!r} must be true or false")
     for colour, value in values.items():
         if colour not in COLOURS:
-            raise ValueError(f"unknown colour {colour!r}; expected {', '.join(COLOURS)} or dark")
+            raise ValueError(f"unknown colour {colour!r} in the theme; expected {', '.join(COLOURS)} or dark")
         try:
             Color.parse(str(value))
         except ColorParseError:

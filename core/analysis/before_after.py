@@ -98,9 +98,14 @@ def effect(
 def _checked(values: Sequence[float] | NDArray[np.float64], side: str) -> NDArray[np.float64]:
     array = np.asarray(values, dtype=np.float64)
     if array.ndim != 1 or len(array) < 2:
-        raise ValueError(f"effect: {side} needs at least 2 cycle times in one dimension, has shape {array.shape}")
+        raise ValueError(
+            f"cannot compare cycle times: the sample {side} needs at least 2 cycle times in one dimension, has shape "
+            f"{array.shape}"
+        )
     if not np.all(np.isfinite(array) & (array > 0.0)):
-        raise ValueError(f"effect: {side} has cycle times that are not finite and positive")
+        raise ValueError(
+            f"cannot compare cycle times: the sample {side} has cycle times that are not finite and positive"
+        )
     return array
 
 

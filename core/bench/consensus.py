@@ -144,7 +144,11 @@ async def bench_consensus(
     rows = [row for case, runs in measured.items() for row in _rows(case, runs, theirs)]
     rows += _rows_between_our_own(measured)
     console.print(_table(results))
-    console.print(table_of("comparisons with other consensus libraries and between our own modes", rows))
+    console.print(
+        table_of(
+            "consensus benchmark: tradetui compared with other consensus libraries, and its modes with each other", rows
+        )
+    )
     for mode, times in outages.items():
         console.print(
             f"{mode.lower()}: after the leader is killed, it takes {statistics.median(times):.3f} s"

@@ -103,7 +103,9 @@ class Side:
                 total, moved_s = now, time.monotonic()
             elif time.monotonic() - moved_s > SILENCE_MAX_S:
                 last = [event.text for event in self.client.snapshot().events[-3:]]
-                raise SessionError("; ".join([f"the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last]))
+                raise SessionError(
+                    "; ".join([f"the benchmark stopped: the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last])
+                )
             await asyncio.sleep(POLL_S)
         return time.monotonic() - began_s
 

@@ -269,7 +269,8 @@ async def reconnects(folder: Path, rounds: int, console: Console) -> list[Row]:
                 continue  # the first life has no ticket
             if reply["resumed"] != resumes:
                 raise ClusterError(
-                    f"restart {number}: expected session resumption to be {resumes}, but it was {reply['resumed']}"
+                    f"after node restart {number}, expected QUIC session resumption to be {resumes}, but it was "
+                    f"{reply['resumed']}"
                 )
             found[resumes].append(reply["first_message_ms"])
     finally:

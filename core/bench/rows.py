@@ -63,7 +63,7 @@ def row_of_pairs(
             f"same number, at least {ROUNDS_MIN}"
         )
     if min(*ours, *theirs) <= 0.0:
-        raise ValueError(f"{name}: cannot compute a ratio from a value of 0 or less")
+        raise ValueError(f"benchmark {name}: cannot compute a ratio from a value of 0 or less")
     ratios = [a / b if higher_is_better else b / a for a, b in zip(ours, theirs, strict=True)]
     low, high = median_interval(ratios)
     middle = statistics.median

@@ -137,7 +137,7 @@ async def cycles_from_now(client: SwarmClient, count: int, ran_so: Callable[[Cyc
         if fresh:
             deadline = time.monotonic() + SILENCE_MAX_S
         elif time.monotonic() > deadline:
-            raise SessionError("no cycle ran with the requested setting; the leader may have changed")
+            raise SessionError("no cycle ran with the requested toggles; the leader may have changed")
         found += fresh
         last = client.cycles[-1].cycle
         await asyncio.sleep(0.02)

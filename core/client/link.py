@@ -343,7 +343,10 @@ class SwarmLink:
             except ValueError as error:
                 unknown = str(error)
             if unknown:
-                self.add_event(Severity.WARNING, f"node {node} uses settings from a different release: {unknown}")
+                self.add_event(
+                    Severity.WARNING,
+                    f"node {node} runs a different release, with settings that this release does not know: {unknown}",
+                )
 
     def _on_message(self, sender: int, message: Message) -> None:
         if not isinstance(message, Application):

@@ -39,7 +39,9 @@ async def keep_market(session: Session) -> None:
             except OSError as error:
                 if problem != (problem := explained(error)):
                     session.add_event(
-                        Severity.WARNING, "recorder", f"{NAME} could not be written and will be retried: {problem}"
+                        Severity.WARNING,
+                        "recorder",
+                        f"the live price history {NAME} could not be written and will be retried: {problem}",
                     )
             await asyncio.sleep(WRITE_EVERY_S)
     finally:

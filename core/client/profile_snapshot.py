@@ -88,7 +88,7 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
                 "while the swarm trades"
             )
         if "profile.folded" not in side.files:
-            raise ValueError("the leader sent no stacks for the profile")
+            raise ValueError("profiling failed: the leader sent no stacks (samples of the call stack)")
         costs.append({name: us / side.decisions for name, us in self_times_us(side.files["profile.folded"]).items()})
     names = costs[0].keys() | costs[1].keys()
     functions = [FunctionCost(name, costs[0].get(name, 0.0), costs[1].get(name, 0.0)) for name in names]

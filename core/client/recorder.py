@@ -130,7 +130,9 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
             recorder.take(snapshot)
             recorder.write()
     except duckdb.Error as error:
-        raise RecordingError(f"{recording.path} is missing cycles and cannot be written: {error}") from error
+        raise RecordingError(
+            f"the recording {recording.path} is missing cycles and cannot be written: {error}"
+        ) from error
     finally:
         recording.close()
 

@@ -137,7 +137,9 @@ class SessionRecording:
         views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
         if any(name in (*TABLES, "dropped") for (name,) in views):
             self._db.close()
-            raise RecordingError(f"{self.path} is not a recording: it holds a stored query in place of a table")
+            raise RecordingError(
+                f"{self.path} is not a recording: the database holds a stored query in place of a table"
+            )
 
     def _make_tables(self) -> None:
         columns = ", ".join(f"{sql.identifier(column)} {_type(column)}" for column in _cycle_columns())

@@ -61,7 +61,7 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
         "address",
         nargs="?",
         metavar="SESSION|HOST:PORT",
-        help="a session on this machine, or the address of a node on another machine",
+        help="what to attach to: a session on this machine, or the address of a node on another machine",
     )
     attach.add_argument(
         "--roster",

@@ -252,7 +252,10 @@ def add_bench_all(subjects: Any) -> None:
     table = subjects.add_parser("table", help="print the results of `tradetui bench all` as Markdown")
     table.add_argument("json", type=Path, metavar="FILE", help="the JSON file that `tradetui bench all` wrote")
     table.add_argument(
-        "--md", type=Path, metavar="FILE", help="write the table to this file instead of standard output"
+        "--md",
+        type=Path,
+        metavar="FILE",
+        help="write the Markdown table of results to this file instead of standard output",
     )
     table.add_argument(
         "--readme",
@@ -320,7 +323,7 @@ def add_transport_benches(subjects: Any) -> None:
         type=float,
         default=0.0,
         metavar="S",
-        help="after the selected cases, run a soak test at full message rate for this many seconds",
+        help="after the selected benchmark cases, run a soak test at full message rate for this many seconds",
     )
     quic.add_argument(
         "--rounds", type=int, default=11, help="number of interleaved measurement rounds; their medians are shown"
@@ -393,7 +396,9 @@ def _timers(arguments: argparse.Namespace, console: Console) -> int:
     from core.tracing.sampling import SECONDS_MAX
 
     if min(arguments.replicates, arguments.block) < 1 or not 0 < arguments.seconds <= SECONDS_MAX:
-        raise ConfigError(f"bench timers needs --replicates and --block of 1 or more, --seconds up to {SECONDS_MAX:g}")
+        raise ConfigError(
+            f"bench timers needs --replicates and --block of 1 or more, and --seconds up to {SECONDS_MAX:g}"
+        )
     settings = load_settings(toggles=arguments.toggles)
     work = bench_timers(settings, arguments.replicates, arguments.block, arguments.seconds, arguments.json, console)
     asyncio.run(work)
@@ -406,11 +411,28 @@ def add_bench_cycles(subjects: Any) -> None:
         "cycles", help="measure wall time and CPU time per cycle, by size of market, swarm and pattern library"
     )
     cycles.add_argument(
-        "--instruments", nargs="+", type=int, default=[20, 100], metavar="N", help="numbers of instruments to measure"
+        "--instruments",
+        nargs="+",
+        type=int,
+        default=[20, 100],
+        metavar="N",
+        help="numbers of instruments with which to benchmark the cycle",
     )
-    cycles.add_argument("--nodes", nargs="+", type=int, default=[4], metavar="N", help="numbers of nodes to measure")
     cycles.add_argument(
-        "--patterns", nargs="+", type=int, default=[1_000], metavar="N", help="pattern library sizes to measure"
+        "--nodes",
+        nargs="+",
+        type=int,
+        default=[4],
+        metavar="N",
+        help="numbers of nodes with which to benchmark the cycle",
+    )
+    cycles.add_argument(
+        "--patterns",
+        nargs="+",
+        type=int,
+        default=[1_000],
+        metavar="N",
+        help="pattern library sizes with which to benchmark the cycle",
     )
     others = cycles.add_mutually_exclusive_group()
     others.add_argument(

@@ -69,7 +69,7 @@ def _links(settings: Settings) -> str:
     trouble = qh3_trouble()
     if settings.quic == "qh3":
         if trouble:
-            raise DoctorError(f"quic is set to qh3, but {trouble}")
+            raise DoctorError(f"the setting quic is set to qh3, but {trouble}")
         return f"run on qh3 {metadata.version('qh3')}, selected by the setting quic"
     return f"run on {settings.quic}; qh3 would take less CPU time: {trouble or 'set quic to qh3'}"
 
@@ -128,7 +128,7 @@ def _clock(_: Settings) -> str:
     wall, monotonic = time.time(), time.monotonic()
     ticks = {time.perf_counter_ns() for _ in range(1000)}
     if len(ticks) < 100:
-        raise DoctorError("the performance counter ticks too coarsely to time a span")
+        raise DoctorError("this machine's performance counter ticks too coarsely to time the stages of a cycle")
     drift_ms = abs((time.time() - wall) - (time.monotonic() - monotonic)) * 1e3
     if drift_ms > 50:
         raise DoctorError(
@@ -189,7 +189,7 @@ def _gpu(settings: Settings) -> str:
     rows = np.random.default_rng(1).standard_normal((64, 32)).cumsum(axis=1).astype(np.float32)
     expected = library_distances_batch(rows[:4], pack_patterns(rows), len(rows), 3)
     if not np.allclose(library_distances_gpu(rows[:4], rows, 3), expected, rtol=1e-5):
-        raise DoctorError("the CUDA device computes wrong distances; check its driver (nvidia-smi)")
+        raise DoctorError("the CUDA device computes wrong distances in pattern matching; check its driver (nvidia-smi)")
     use = "batch DTW runs on it" if settings.gpu else "unused; set gpu to run batch DTW on it"
     return f"a CUDA device computes the same distances as the CPU; {use}"
 

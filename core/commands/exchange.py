@@ -44,9 +44,15 @@ def add_exchange_command(commands: Any) -> None:
         metavar="DATA",
         help="market data to serve: the name of a bundled data set, or the path of your own recording",
     )
-    exchange.add_argument("--port", type=int, default=0, help="TCP port on loopback; 0 picks a free port")
     exchange.add_argument(
-        "--speed", type=float, default=1.0, metavar="X", help="playback speed, as a multiple of real time"
+        "--port", type=int, default=0, help="TCP port on which the exchange listens, on loopback; 0 picks a free port"
+    )
+    exchange.add_argument(
+        "--speed",
+        type=float,
+        default=1.0,
+        metavar="X",
+        help="playback speed of the recorded prices, as a multiple of real time",
     )
     exchange.add_argument(
         "--from",
@@ -72,7 +78,8 @@ def add_exchange_command(commands: Any) -> None:
         action="append",
         default=[],
         metavar="ASSET=AMOUNT",
-        help="initial balance of the account; may be repeated; default: a million of the quote currency",
+        help="initial balance of the exchange account, as ASSET=AMOUNT; may be repeated; default: a million of the "
+        "quote currency",
     )
     exchange.add_argument(
         "--older-trades",
@@ -90,7 +97,9 @@ def add_exchange_command(commands: Any) -> None:
         default="received",
         help="asset in which commissions are charged",
     )
-    exchange.add_argument("--ed25519", action="store_true", help="the API key is an Ed25519 key, not a shared secret")
+    exchange.add_argument(
+        "--ed25519", action="store_true", help="make the exchange's API key an Ed25519 key instead of a shared secret"
+    )
     _add_limits(exchange)
     _add_faults(exchange)
 

@@ -32,7 +32,11 @@ def _risk_flags(commands: Any) -> None:
     _data_flags(risk)
     risk.add_argument("--level", type=float, default=0.99, help="confidence level of the value at risk, above 0.5")
     risk.add_argument("--steps", type=int, default=250, help="number of market steps in the backtest")
-    risk.add_argument("--gpu", action="store_true", help="run the Monte Carlo draws on a CUDA device, if there is one")
+    risk.add_argument(
+        "--gpu",
+        action="store_true",
+        help="run the Monte Carlo simulation of value at risk on a CUDA device, if there is one",
+    )
     add_json_flag(risk)
     risk.set_defaults(run=run_risk)
 
@@ -48,7 +52,7 @@ def _data_flags(parser: argparse.ArgumentParser) -> None:
         "--data-reading",
         default="",
         metavar="CHOICES",
-        help="options for reading the data, as in the setting data_reading",
+        help="options for reading the market data, as in the setting data_reading",
     )
 
 
@@ -79,7 +83,9 @@ def market_of(session: Session) -> tuple[str, str]:
 
 
 def _mine_flags(commands: Any) -> None:
-    mine = commands.add_parser("mine", help="build a pattern library from history and test it out of sample")
+    mine = commands.add_parser(
+        "mine", help="build a library of price patterns from market history, and test it out of sample"
+    )
     _data_flags(mine)
     mine.add_argument(
         "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="file to write the pattern library to"
@@ -87,10 +93,20 @@ def _mine_flags(commands: Any) -> None:
     mine.add_argument("--window", type=int, default=64, help="length of each pattern, in market steps")
     mine.add_argument("--k", type=int, default=1_000, help="number of patterns in the library")
     mine.add_argument(
-        "--horizon", type=int, default=1, help="market steps over which the return after a pattern is measured"
+        "--horizon",
+        type=int,
+        default=1,
+        help="number of market steps over which the return after a pattern is measured",
     )
-    mine.add_argument("--stride", type=int, default=1, help="market steps between the starts of candidate patterns")
-    mine.add_argument("--iterations", type=int, default=5, help="maximum number of clustering iterations")
+    mine.add_argument(
+        "--stride", type=int, default=1, help="number of market steps between the starts of candidate patterns"
+    )
+    mine.add_argument(
+        "--iterations",
+        type=int,
+        default=5,
+        help="maximum number of iterations when clustering price windows into patterns",
+    )
     mine.add_argument("--seed", type=int, default=1, help="random seed for shuffling returns in the significance test")
     mine.add_argument(
         "--processes", type=int, default=os.cpu_count() or 1, help="number of processes that mine patterns in parallel"

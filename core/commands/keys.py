@@ -23,7 +23,9 @@ ROLES = ("node", "gateway", "operator", "observer")
 
 def add_keys_command(commands: Any) -> None:
     """Add `keys` with `new`, `show` and `roster`; it sets `run`."""
-    keys = commands.add_parser("keys", help="create and show keys; show and change the roster of a swarm")
+    keys = commands.add_parser(
+        "keys", help="create and show identity keys; show and change a swarm's roster, the file that lists its members"
+    )
     actions = keys.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, text in (
         ("new", "create an Ed25519 key in a file of mode 0600"),
@@ -59,7 +61,7 @@ def add_keys_command(commands: Any) -> None:
     roster.add_argument(
         "--expires", metavar="TIME", help="with --add: when the member's key expires, such as 2030-01-01T00:00:00Z"
     )
-    roster.add_argument("--remove", type=int, metavar="N", help="remove the member with this id")
+    roster.add_argument("--remove", type=int, metavar="N", help="remove the member with this id from the roster")
     roster.set_defaults(run=_roster)
 
 
@@ -99,7 +101,7 @@ def _roster(arguments: argparse.Namespace, console: Console) -> int:
         entries = list(Roster.load(path)) if path.exists() or arguments.add is None else []
         if arguments.remove is not None:
             if arguments.remove not in {entry.id for entry in entries}:
-                raise ConfigError(f"{path}: there is no member {arguments.remove}")
+                raise ConfigError(f"{path}: there is no member {arguments.remove} in this roster")
             entries = [entry for entry in entries if entry.id != arguments.remove]
             if not entries:
                 raise ConfigError(
@@ -139,7 +141,7 @@ def _expires_s(text: str | None) -> float | None:
     except ValueError:
         raise ConfigError(f"--expires {text!r} is not a time; write 2030-01-01T00:00:00Z") from None
     if moment.tzinfo is None:
-        raise ConfigError(f"--expires {text!r} needs an offset, such as 2030-01-01T00:00:00Z")
+        raise ConfigError(f"--expires {text!r} needs an offset from UTC, such as 2030-01-01T00:00:00Z")
     return moment.timestamp()
 
 

@@ -27,7 +27,7 @@ def parse_changes(words: list[str]) -> dict[str, float]:
         try:
             number = float(value.replace(",", "").replace("_", ""))
         except ValueError:
-            raise SessionError(f"{word!r}: {value!r} is not a number") from None
+            raise SessionError(f"invalid limit {word!r}: {value!r} is not a number") from None
         if not isfinite(number):
             raise SessionError(f"invalid limit {word!r}: must be a finite number")
         if number < 0:

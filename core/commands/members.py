@@ -62,7 +62,9 @@ async def add_node(session: Session, console: Console) -> int:
         node = next(chain(without_vote, free), None)
         entry = session.roster().get(node) if node is not None else None
         if node is None or entry is None or entry.address is None:
-            raise SessionError(f"this session has keys for {NODES_MAX} nodes, and all are members; remove one first")
+            raise SessionError(
+                f"cannot add a node: this session has keys for {NODES_MAX} nodes, and all are members; remove one first"
+            )
         _want(session, tuple(dict.fromkeys((*session.wanted_nodes(), node))))
         console.print(f"node {node}: starting")
         await _until(lambda: _runs(session, node), f"waiting for node {node} to start")
@@ -112,11 +114,12 @@ async def begin_rules(session: Session, console: Console) -> None:
         rules = (await running_epoch(client)).rules
         if rules >= NEWEST_RULES:
             console.print(
-                f"rules version {rules} is already in use; this release supports no newer version", highlight=False
+                f"nothing to upgrade: rules version {rules} is already in use; this release supports no newer version",
+                highlight=False,
             )
             return
         await change_members(client, lambda members: members, NEWEST_RULES)
-        console.print(f"upgraded from rules version {rules} to {NEWEST_RULES}", highlight=False)
+        console.print(f"the swarm was upgraded from rules version {rules} to {NEWEST_RULES}", highlight=False)
 
 
 async def _until(condition: Callable[[], bool], what: str) -> None:

@@ -22,7 +22,7 @@ def add_otlp_command(commands: Any) -> None:
         "--endpoint",
         default="http://127.0.0.1:4318",
         metavar="URL",
-        help="OpenTelemetry collector that accepts OTLP over HTTP",
+        help="URL of an OpenTelemetry collector that accepts OTLP over HTTP",
     )
     otlp.add_argument(
         "--seconds", type=float, default=0.0, metavar="S", help="stop exporting after this many seconds; 0: never"

@@ -25,7 +25,10 @@ def add_parameters_command(commands: Any) -> None:
         "parameters", help="show the parameters of your own strategy; change them while it trades"
     )
     parameters.add_argument(
-        "changes", nargs="*", metavar="SESSION|NAME=VALUE", help="the session, followed by any parameters to change"
+        "changes",
+        nargs="*",
+        metavar="SESSION|NAME=VALUE",
+        help="the session, followed by any strategy parameters to change, as NAME=VALUE",
     )
     add_session_argument(parameters, word=False)
     parameters.set_defaults(run=_parameters)

@@ -13,7 +13,7 @@ from core.commands.session_argument import add_session_argument, running_session
 def add_process_commands(commands: Any) -> None:
     """Add the sub-commands to an argparse sub-parser collection."""
     node = commands.add_parser("node", help="run one node of a session as its own process")
-    node.add_argument("--id", type=int, required=True, metavar="N", help="number of the node, from 0")
+    node.add_argument("--id", type=int, required=True, metavar="N", help="number of the node to run, counted from 0")
     add_session_argument(node)
     _add_listen_flag(node)
     gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
@@ -34,7 +34,11 @@ def add_live_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--listen", metavar="HOST:PORT", help="address to listen on; default: loopback only")
+    parser.add_argument(
+        "--listen",
+        metavar="HOST:PORT",
+        help="address on which this process accepts connections from the swarm; default: loopback only",
+    )
 
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:

@@ -107,8 +107,8 @@ def show_risk(
     if returns.shape[1] + 1 > DIMENSIONS_MAX:
         del methods[SOBOL]
         console.print(
-            f"skipping the Sobol method: Sobol points support {DIMENSIONS_MAX} dimensions, and the method"
-            " needs one per instrument plus one"
+            f"skipping the Sobol method for value at risk: Sobol points support {DIMENSIONS_MAX} dimensions, and the "
+            "method needs one per instrument plus one"
         )
     rows = [
         _row(name, method, returns, weights, level, steps)
@@ -140,7 +140,7 @@ def show_risk(
         )
     most = sorted(zip(parts, names, strict=True), reverse=True)[:3]
     console.print(
-        "largest contributions to the normal VaR: "
+        "instruments with the largest contributions to the normal VaR: "
         + ", ".join(f"{name} {part / parts.sum():.1%}" for part, name in most)
     )
     if json_file is not None:

@@ -93,7 +93,9 @@ def _show(violation: Violation, events: int, console: Console) -> None:
     console.print(f"  shortened to {len(violation.steps)} simulation steps that still cause the violation:")
     for step in violation.steps:
         console.print(f"  {step}", highlight=False)
-    console.print(f'  replay: tradetui sim --replay {violation.seed} --kind "{violation.kind}" --events {events}')
+    console.print(
+        f'  to replay this failure: tradetui sim --replay {violation.seed} --kind "{violation.kind}" --events {events}'
+    )
 
 
 def _table(tallies: dict[str, Tally]) -> Table:

@@ -33,7 +33,10 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
     for line in lines:
         console.print(plain(line), highlight=False, markup=False, soft_wrap=True)
     if not agreed and not _says_yes(ask or input):
-        raise SessionError(f"nothing was started; `tradetui replay {place}` shows the session without running it")
+        raise SessionError(
+            f"the session was not trusted, so nothing was started; `tradetui replay {place}` shows the session "
+            "without running it"
+        )
     try:
         remember_consent(session, actions)
     except OSError as error:

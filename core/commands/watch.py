@@ -35,7 +35,8 @@ def add_watch_command(commands: Any) -> None:
         type=int,
         default=0,
         metavar="N",
-        help="stop after N comparisons (0: never); exit code 1 if the swarm is then slower",
+        help="stop after comparing the cycle time with its initial value N times (0: never); exit code 1 if the "
+        "swarm is then slower",
     )
     watch.set_defaults(run=_watch)
 

@@ -182,7 +182,9 @@ class OrderGuard:
         except PayloadBatchError as error:
             raise GuardError(str(error)) from error
         if not 0 <= part < len(payloads):
-            raise GuardError(f"entry {committed.entry.index} has no payload {part}, it holds {len(payloads)}")
+            raise GuardError(
+                f"entry {committed.entry.index} has no payload {part}; the entry holds only {len(payloads)} payloads"
+            )
         return payloads[part]
 
     def requests_at(self, committed: Committed, positions: list[int], part: int = 0) -> list[OrderRequest]:

@@ -79,7 +79,10 @@ class TradingGate:
             raise ValueError(f"entry {committed.entry.index}: {error}") from error
         changes = [value for value in values if isinstance(value, TradingChange)]
         if not changes:
-            raise ValueError(f"entry {committed.entry.index} holds no change of the trading state")
+            raise ValueError(
+                f"the gateway cannot change the trading state: log entry {committed.entry.index} holds no change of "
+                "the trading state"
+            )
         return self._decided(changes)
 
     def agreed(self, change: TradingChange) -> bool:
@@ -143,7 +146,9 @@ class LimitsGate:
             try:
                 change = decode_limits(file.read_bytes())
             except ValueError as error:
-                raise ValueError(f"{file} is damaged ({error}); remove it and set the limits again") from error
+                raise ValueError(
+                    f"{file} is damaged ({error}); remove it and set the limits again with `tradetui limits`"
+                ) from error
             self.limits, self._signed_ns = change.limits, change.signed_ns
 
     def committed(self, change: LimitsChange) -> bool:

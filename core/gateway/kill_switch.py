@@ -99,7 +99,9 @@ class KillSwitch:
             entry = self._proven(proof)
             values = [decode_payload(payload) for payload in payloads_of(entry.entry)]
             if not any(isinstance(value, TradingChange | LimitsChange) for value in values):
-                raise GuardError(f"entry {entry.entry.index} holds no operator command")
+                raise GuardError(
+                    f"the gateway cannot apply the command: log entry {entry.entry.index} holds no operator command"
+                )
         except ValueError as error:
             self._refused(sender, error)
             return
@@ -120,7 +122,7 @@ class KillSwitch:
         try:
             change = decode_payload(payload)
             if not isinstance(change, TradingChange | LimitsChange):
-                raise GuardError("the applied payload is not an operator command")
+                raise GuardError("the gateway cannot apply the log entry: its payload is not an operator command")
             if sender not in self._voters():
                 return
             kind = type(change)
@@ -145,7 +147,7 @@ class KillSwitch:
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)
         if not isinstance(message, CommittedEntries) or len(message.entries) != 1:
-            raise GuardError("invalid operator command: the proof is not one committed entry")
+            raise GuardError("invalid operator command: the proof is not one committed entry of the log")
         entry = message.entries[0]
         self._guard.verify_certificate(entry)
         if entry.certificate.mode is Mode.AUTO and entry.witness is None:

@@ -45,7 +45,7 @@ class OrderHistories(MonitorAnswers):
         try:
             reports = await asyncio.to_thread(read_reports, self._journal_file, name)
         except sqlite3.Error as error:
-            raise ValueError(f"the journal cannot be read: {error}") from error
+            raise ValueError(f"the gateway's order journal cannot be read: {error}") from error
         request = order.request
         behind_ns = clock_now()["behind_unix_ns"]
         times = {each.stage: (each.start_ns + behind_ns, each.end_ns + behind_ns) for each in self._trace.of(name)}

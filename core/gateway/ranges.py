@@ -39,5 +39,8 @@ def checked_account_trade(trade: AccountTrade) -> AccountTrade:
 
 def checked_balances(balances: Balances) -> Balances:
     if any(abs(count) >= INTEGER_BOUND for count in (balances.cash_quanta, *balances.base_lots)):
-        raise ValueError("a balance does not fit 64 bits in this session's ticks and lots; choose larger lot_sizes")
+        raise ValueError(
+            "an account balance does not fit 64 bits when counted in this session's ticks and lots; choose larger "
+            "lot_sizes"
+        )
     return balances

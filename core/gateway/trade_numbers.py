@@ -33,7 +33,10 @@ def number_by_time(name: object, unix_ms: int) -> int:
     """
     ms = unix_ms - _EPOCH_MS
     if not 0 < ms < 1 << 40:
-        raise ValueError(f"trade {name} has a missing or invalid timestamp ({unix_ms}), so it cannot be numbered")
+        raise ValueError(
+            f"trade {name} has a missing or invalid timestamp ({unix_ms}), so the gateway cannot place it in the "
+            "sequence of trades"
+        )
     return _BY_TIME | ms << _HASH_BITS | _hash(name) >> (64 - _HASH_BITS)
 
 

@@ -72,8 +72,8 @@ def parse_choices(text: str) -> Choices:
         else:
             allowed = ", ".join(f"{name}={'|'.join(values)}" for name, values in _CHOICES.items())
             raise ValueError(
-                f"{part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, without=INSTRUMENT, from=2024-01-31, "
-                f"until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
+                f"the data_reading option {part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, "
+                f"without=INSTRUMENT, from=2024-01-31, until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
             )
     return choices
 

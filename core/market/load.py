@@ -191,7 +191,9 @@ def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
     path = Path(source).expanduser()
     if not path.exists():
         problem = "no file, directory or bundled data set has this name"
-        raise MarketDataError(path, problem, f"Give a path, or one of {', '.join(SHIPPED_MARKETS)}")
+        raise MarketDataError(
+            path, problem, f"Give the path of market data, or one of the bundled data sets {', '.join(SHIPPED_MARKETS)}"
+        )
     return path, [path] if path.is_file() else _files_in(path, choices)
 
 
@@ -220,7 +222,7 @@ def verify_checksum(path: Path) -> None:
     sums = path.parent / "SHA256SUMS"
     remedy = "The installation is damaged; install tradetui again"
     if not path.is_file() or not sums.is_file():
-        raise MarketDataError(path, "the file or its SHA256SUMS is missing", remedy)
+        raise MarketDataError(path, "the bundled data file or its SHA256SUMS is missing", remedy)
     expected = {name: digest for digest, name in (line.split() for line in sums.read_text("utf-8").splitlines())}
     if path.name not in expected:
         raise MarketDataError(path, f"{sums.name} has no checksum for this file", remedy)

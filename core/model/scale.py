@@ -44,7 +44,7 @@ class DecimalScale:
         if not (digits + decimals).isascii() or not (digits + "0" + decimals).isdigit() or not digits:
             raise ValueError(f"{text!r} is not a decimal number")
         if len(decimals) > self._places:
-            raise ValueError(f"{text!r} is finer than the step size {self.step}")
+            raise ValueError(f"the price or quantity {text!r} is finer than the step size {self.step}")
         value = int(digits) * self._unit + int((decimals or "0").ljust(self._places, "0") if self._places else 0)
         count, rest = divmod(value, self._multiple)
         if rest:
@@ -126,8 +126,8 @@ class MarketScale:
         worth = {tick.step * lot.step for tick, lot in zip(ticks, lots, strict=True)}
         if len(worth) > 1:
             raise ValueError(
-                f"a lot at one tick is worth {min(worth)} to {max(worth)}; must be the same for each"
-                " instrument (tick size times lot size)"
+                f"tick size times lot size must be the same for each instrument, but ranges from {min(worth)} to "
+                f"{max(worth)}"
             )
         index = {name: i for i, name in enumerate(names)}
         quantum = DecimalScale(worth.pop())

@@ -160,7 +160,7 @@ class Leader:
                         raise RuntimeError(
                             f"{error} than this node's recording: give every node the same file"
                         ) from None
-                    self._event(Severity.WARNING, f"{error} than this node: using theirs")
+                    self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
                     self._prices.adopt(error.bars)
                     self._cycle.forget_last()
                     continue
@@ -332,7 +332,7 @@ class Leader:
             except GatewayAwayError as error:
                 before, self._trouble = self._trouble, str(error) if isinstance(error, GatewayTroubleError) else ""
                 if not self._trouble or self._trouble != before:
-                    self._event(Severity.WARNING, f"orders are still in doubt: {error}")
+                    self._event(Severity.WARNING, f"the status of some orders is still unknown: {error}")
                 if self._trouble:
                     self.activity = self._rest_reason() or self.activity
                     await asyncio.sleep(TROUBLE_AGAIN_S)
@@ -359,7 +359,7 @@ class Leader:
                 async with asyncio.timeout(REPORTS_TIMEOUT_S):
                     await self._orders.reports_arrived.wait()
             except TimeoutError:
-                self._event(Severity.WARNING, "the gateway sent no reports in time; retrying")
+                self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
                 continue
             batch = self._orders.take_reports(self._state.last_report)
             if batch is None:

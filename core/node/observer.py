@@ -112,7 +112,7 @@ class ConsensusObserver:
             if isinstance(part.payload, DecisionBatch):
                 self.denied.applied(part.payload, part.vetoes)
         if applied.problem:
-            self._event(Severity.WARNING, f"entry {entry.entry.index} changed nothing: {applied.problem}")
+            self._event(Severity.WARNING, f"log entry {entry.entry.index} changed nothing: {applied.problem}")
         if applied.accepted and not recovered:
             self._trader.accepted(len(applied.accepted))
         if applied.closed_trades:

@@ -70,7 +70,7 @@ class ControlClaims:
     def claim(self, sender: int, claim: Claim) -> str:
         """Take or give up control; returns what happened, in a sentence. Raises ValueError where it is refused."""
         if sender not in self._names:
-            raise ValueError("an observer has read-only access")
+            raise ValueError("cannot take control: an observer has read-only access")
         if not claim.held:
             if self.holder is None or self.holder.operator != sender:
                 return f"{self._names[sender]} was not in control"
@@ -243,7 +243,7 @@ class OperatorCommands:
 
     def _inject(self, fault: Fault) -> str:
         if fault is Fault.PAUSED:
-            raise ValueError("a process cannot pause itself")
+            raise ValueError("cannot inject the fault: a process cannot pause itself")
         self.faults.fault = fault
         if fault is not Fault.NONE:
             self.event(Severity.WARNING, f"injected fault: {CAPTIONS[fault]}")
@@ -297,7 +297,10 @@ class OperatorCommands:
         if not self.state.may_change(change):
             raise ValueError("the change of parameters is not signed by an operator")
         if self.state.rules < RULES_OF_OWN_UNITS:
-            raise ValueError("the session uses the rules of release 0.1; upgrade them with `tradetui members rules`")
+            raise ValueError(
+                "cannot change strategy parameters: the session uses the rules of release 0.1; upgrade them with "
+                "`tradetui members rules`"
+            )
         if self.leader.leads:
             check_parameters(dict(change.values), [each for own in self.strategies() for each in own.parameters])
         if (refusal := await self._commit(encode_parameters_change(change), "ask again")) is not None:

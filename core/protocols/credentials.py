@@ -73,14 +73,16 @@ def load_credentials(path: Path) -> Credentials:
     except LimitError as error:
         raise CredentialsError(str(error)) from None
     except FileNotFoundError:
-        raise CredentialsError(f"{path} does not exist yet; the venue writes it when it starts") from None
+        raise CredentialsError(
+            f"the API key file {path} does not exist yet; the venue writes it when it starts"
+        ) from None
     if mode & 0o077:
-        raise CredentialsError(f"{path} may be read by others (mode {mode & 0o777:o}); chmod 600 it")
+        raise CredentialsError(f"the API key file {path} may be read by others (mode {mode & 511:o}); chmod 600 it")
     try:
         values = parse_json(data)
         return Credentials(str(values["api_key"]), str(values["secret"]), str(values.get("passphrase", "")))
     except (ValueError, KeyError, TypeError, AttributeError):
-        raise CredentialsError(f"{path} holds no api_key and secret") from None
+        raise CredentialsError(f"the API key file {path} holds no api_key and secret") from None
 
 
 def signature(secret: str, params: Mapping[str, object]) -> str:
@@ -122,7 +124,7 @@ def _private_key(text: str) -> Ed25519PrivateKey:
     try:
         key = load_pem_private_key(text.replace("\\n", "\n").encode(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise CredentialsError("the secret looks like a private key but is damaged or needs a password") from None
+        raise CredentialsError("the API secret looks like a private key but is damaged or needs a password") from None
     if not isinstance(key, Ed25519PrivateKey):
         raise CredentialsError("the private key has an unsupported type; create an Ed25519 key at the exchange")
     return key

@@ -61,7 +61,7 @@ class FixMessage:
         if value is None:
             raise TagError(tag, MISSING, f"required FIX tag {tag} is missing")
         if not value:
-            raise TagError(tag, NO_VALUE, f"tag {tag} has no value")
+            raise TagError(tag, NO_VALUE, f"FIX tag {tag} has no value")
         return value
 
     def integer(self, tag: int, default: int | None = None) -> int:
@@ -70,7 +70,9 @@ class FixMessage:
         if value is None and default is not None:
             return default
         if not value or len(value) > 18 or not value.removeprefix("-").isdecimal():
-            raise TagError(tag, BAD_FORMAT if value else MISSING, f"tag {tag} = {value!r:.40} is not a whole number")
+            raise TagError(
+                tag, BAD_FORMAT if value else MISSING, f"FIX tag {tag} = {value!r:.40} is not a whole number"
+            )
         return int(value)
 
     def time(self, tag: int) -> float:

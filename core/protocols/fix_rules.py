@@ -73,23 +73,23 @@ def check(message: FixMessage, agreed: Set[int] = frozenset()) -> None:
         seen.add(tag)
         if tag in _HEADER:
             if is_body:
-                raise TagError(tag, OUT_OF_ORDER, f"tag {tag} belongs in the header, but appears in the body")
+                raise TagError(tag, OUT_OF_ORDER, f"FIX tag {tag} belongs in the header, but appears in the body")
             continue
         is_body = True
         has_groups = has_groups or (tag in _GROUPS and value != "0")
         if tag not in _ADMINISTRATIVE.get(kind, seen) and tag not in _TRAILER:
-            raise TagError(tag, NOT_OF_THIS_KIND, f"tag {tag} is not defined for MsgType {kind}")
+            raise TagError(tag, NOT_OF_THIS_KIND, f"FIX tag {tag} is not defined for MsgType {kind}")
     for count in _GROUPS.keys() & seen:
         if message.integer(count) != sum(tag == _GROUPS[count] for tag, _ in message.pairs):
             raise TagError(
-                count, WRONG_COUNT, f"tag {count} does not match the number of entries in its repeating group"
+                count, WRONG_COUNT, f"FIX tag {count} does not match the number of entries in its repeating group"
             )
 
 
 def _check_value(tag: int, value: str) -> None:
     if not value:
-        raise TagError(tag, NO_VALUE, f"tag {tag} has no value")
+        raise TagError(tag, NO_VALUE, f"FIX tag {tag} has no value")
     if tag in _FORMATS and not _FORMATS[tag].fullmatch(value):
-        raise TagError(tag, BAD_FORMAT, f"tag {tag} = {value:.40} is badly formed")
+        raise TagError(tag, BAD_FORMAT, f"FIX tag {tag} = {value:.40} is badly formed")
     if tag in _VALUES and not _VALUES[tag].fullmatch(value):
-        raise TagError(tag, BAD_VALUE, f"tag {tag} = {value:.40} is not an allowed value for this tag")
+        raise TagError(tag, BAD_VALUE, f"FIX tag {tag} = {value:.40} is not an allowed value for this tag")

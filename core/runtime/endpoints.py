@@ -50,7 +50,8 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
     if listen is None:
         if not _is_loopback(entry.address[0]):
             raise SessionError(
-                f"{entry.name}: the roster lists {listed}, which is not loopback; to allow that, add --listen {listed}"
+                f"{entry.name}: the roster lists {listed}, which is not loopback; to accept connections from other "
+                f"machines, add --listen {listed}"
             )
         return entry.address
     try:

@@ -101,7 +101,7 @@ def remove_session(stored: StoredSession) -> None:
                 remedy = "close its monitors and end the processes that were started by hand"
                 if stored.state == "running":
                     remedy = f"`tradetui stop {directory.name}` stops it"
-                raise SessionError(f"{directory.name} is in use; {remedy}")
+                raise SessionError(f"session {directory.name} is in use; {remedy}")
             shutil.rmtree(directory)
     except OSError as error:
         raise SessionError(f"{directory} could not be removed completely: {error}") from None

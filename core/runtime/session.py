@@ -351,9 +351,9 @@ def _read_json(path: Path, shape: type[Stored]) -> Stored | None:
     except FileNotFoundError:
         return None
     except LimitError as error:
-        raise SessionError(f"{error}; remove it, or start a new session") from None
+        raise SessionError(f"{error}; remove the file, or start a new session") from None
     except (ValueError, msgspec.ValidationError):
-        raise SessionError(f"{path} is damaged; remove it, or start a new session") from None
+        raise SessionError(f"{path} is damaged; remove the file, or start a new session") from None
 
 
 def _line(severity: Severity, source: str, text: str) -> bytes:

@@ -255,7 +255,7 @@ class Settings(BaseSettings):
     @classmethod
     def _fee_is_no_rebate(cls, value: float) -> float:
         if -1 < value < 0:
-            raise ValueError("expected 0 to 1,000 basis points, or -1 for the default fee")
+            raise ValueError("expected a fee of 0 to 1,000 basis points, or -1 for the default fee")
         return value
 
     @model_validator(mode="after")
@@ -576,7 +576,7 @@ def parse_alert_target(text: str) -> str:
         scheme, _, rest = text.partition(":")
         text = f"{scheme.lower()}:{rest}"
         if not _is_webhook(text):
-            raise ValueError("expected a command, or https://HOST/PATH")
+            raise ValueError("expected a command, or https://HOST/PATH, to send alerts to")
         return text
     words = shlex.split(text)
     if any(re.match(r"\d?>|<|\|\|?$|&&$|;$", word) for word in shlex.split(text, posix=False)):

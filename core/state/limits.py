@@ -66,7 +66,9 @@ class Limits:
         for name in ("order_notional_max", "position_notional_max", "gross_exposure_max", "critical_notional"):
             value = getattr(self, name)
             if not 0 < value < _VALUE_MAX:
-                raise ValueError(f"limits: {name} = {value} quanta; expected a positive number below 2**52")
+                raise ValueError(
+                    f"limits: {name} = {value} quanta (smallest units of cash); expected a positive number below 2**52"
+                )
         if not 0 < self.gross_exposure_soft <= self.gross_exposure_max:
             raise ValueError(
                 f"limits: gross_exposure_soft = {self.gross_exposure_soft} must be above 0 and not above"

@@ -301,7 +301,9 @@ class SwarmState:
             order = change.switch
             try:
                 if order is None:
-                    raise SwitchError("the change of consensus mode includes no signed switch order")
+                    raise SwitchError(
+                        "the change of consensus mode includes no signed switch order (an operator's request to switch)"
+                    )
                 voters = len(self.membership.voters)
                 check_switch(order, committed.certificate.context, MODE_OF[running], voters, self.operator_keys)
             except SwitchError as error:

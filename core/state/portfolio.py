@@ -138,9 +138,11 @@ class Portfolio:
         """
         self._refuse_bad(instrument, side, quantity, price)
         if client_order_id in self._reservations:
-            raise ValueError(f"portfolio: order {client_order_id} is already reserved")
+            raise ValueError(f"portfolio: order {client_order_id} is already reserved against the limits")
         if len(self._reservations) >= ORDERS_IN_FLIGHT_MAX:
-            raise OverflowError(f"portfolio: more than {ORDERS_IN_FLIGHT_MAX} orders in flight; confirm some first")
+            raise OverflowError(
+                f"portfolio: more than {ORDERS_IN_FLIGHT_MAX} orders in flight; wait for the venue to report on some"
+            )
         self._reservations[client_order_id] = _Reservation(instrument, side, quantity, price)
         (self.reserved_buy if side > 0 else self.reserved_sell)[instrument] += quantity
 

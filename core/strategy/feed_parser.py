@@ -56,7 +56,7 @@ def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
     if child.returncode == -signal.SIGXCPU:
         raise ValueError(f"parsing the news feed takes more than {CPU_MAX_S} s of CPU time")
     if child.returncode:
-        raise OSError(f"the feed parser ended with code {child.returncode}")
+        raise OSError(f"the news feed's parser ended with code {child.returncode}")
     entries, reason = json.loads(child.stdout)
     if reason:
         raise ValueError(reason)
@@ -74,7 +74,7 @@ def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
         io.BytesIO(document), response_headers=headers, resolve_relative_uris=False, sanitize_html=False
     )
     if not parsed.entries and (parsed.bozo or not parsed.version):
-        raise ValueError(f"not an RSS or Atom feed ({parsed.get('bozo_exception', 'no entries')})")
+        raise ValueError(f"the news document is not an RSS or Atom feed ({parsed.get('bozo_exception', 'no entries')})")
     entries = [FeedEntry(_title(entry), _date(entry)) for entry in reversed(parsed.entries)]
     return [entry for entry in entries if entry.title]
 

@@ -46,7 +46,9 @@ def load_strategy(source: StrategySource) -> type[Strategy]:
     except OSError as error:
         raise StrategyError(f"{source.file}: {error.strerror}") from None
     except LimitError as error:
-        raise StrategyError(f"{error}; load data from another file in start()") from None
+        raise StrategyError(
+            f"{error}; keep large data in a separate file and load it in the strategy's start()"
+        ) from None
     except BaseException as error:
         raise StrategyError(told(source, error)) from None
     return _class_in(module, source)

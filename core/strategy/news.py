@@ -278,7 +278,7 @@ async def _download(address: str, timeout_s: float, more: Mapping[str, str]) -> 
     except aiohttp.TooManyRedirects:
         raise OSError("too many redirects") from None
     except aiohttp.InvalidURL:
-        raise ValueError("invalid URL; percent-encode special characters in a password") from None
+        raise ValueError("invalid URL of the news feed; percent-encode special characters in a password") from None
 
 
 def _patterns(instruments: Sequence[str], aliases: Mapping[str, Sequence[str]]) -> list[tuple[str, re.Pattern[str]]]:

@@ -73,9 +73,9 @@ def build_library(
     rows = data.layout.library_rows
     if rows < length + horizon:
         raise ValueError(
-            f"no pattern fits: the library is built from the first 40 % of the recording, {rows} rows, and"
-            f" a window of {length} with the return over the next {horizon} needs {length + horizon}. Make"
-            " the window or the horizon shorter, or give a longer recording"
+            f"no pattern fits into the market data: the library is built from the first 40 % of the recording, {rows} "
+            f"rows, and a window of {length} with the return over the next {horizon} needs {length + horizon}. Make "
+            "the window or the horizon shorter, or give a longer recording"
         )
     closes = data.closes(0, rows)
     instrument, end_row = _choose(count, len(closes), first=length - 1, stop=rows - horizon, seed=seed)

@@ -186,7 +186,7 @@ class OrderArchive:
         """One trade by its place. Raises KeyError where it is not here."""
         found = self._one("SELECT row FROM trades WHERE instrument = ? AND place = ?", instrument, place)
         if found is None:
-            raise KeyError(f"{self.path}: the archive has no trade {place} of instrument {instrument}")
+            raise KeyError(f"{self.path}: the archive has no trade at index {place} for instrument {instrument}")
         return _trade(found[0])
 
     def trades(self, owner: int, instrument: int, from_id: int, limit: int) -> list[Traded]:

@@ -346,7 +346,8 @@ class Exchange(ExchangeState):
     def _refuse_executed(order: VenueOrder, quantity_lots: int) -> None:
         if quantity_lots <= order.executed_lots:
             raise rejects.amend_rejected(
-                f"{order.executed_lots} lots are executed already; the new quantity must be larger than that"
+                f"cannot amend the order: {order.executed_lots} lots are executed already; the new quantity must be "
+                "larger than that"
             )
 
     def _refuse_replacement(self, order: VenueOrder, price: int, leaves: int) -> None:

@@ -157,7 +157,8 @@ class OrderBook:
         """
         if quantity < 1 or order_id in self._orders:
             raise ValueError(
-                f"order {order_id} of {quantity} lots: the id is already in the book, or the quantity is not positive"
+                f"cannot add order {order_id} of {quantity} lots: the id is already in the book, or the quantity is "
+                "not positive"
             )
         opposite = self._sides[-side]
         crosses = bool(opposite.prices) and (price is None or (opposite.prices[opposite.best_at] - price) * side <= 0)

@@ -304,7 +304,8 @@ def check_log_stays(running: Epoch, following: Membership) -> None:
     strangers = [node for node in voters if running.membership.member(node) is None]
     if len(voters) - len(strangers) < quorum:
         raise MembershipError(
-            f"nodes {', '.join(map(str, strangers))} do not hold the log yet: admit them first, then remove others"
+            f"nodes {', '.join(map(str, strangers))} do not hold the log yet: admit them first, then remove other "
+            "members"
         )
 
 

@@ -25,7 +25,9 @@ class PayloadBatchError(ValueError):
 def encode_payloads(payloads: Sequence[bytes]) -> bytes:
     """The payload of a BATCH entry. Raises PayloadBatchError for none, or more than `PAYLOADS_MAX`."""
     if not 0 < len(payloads) <= PAYLOADS_MAX:
-        raise PayloadBatchError(f"cannot batch {len(payloads)} payloads; a batch holds 1 to {PAYLOADS_MAX}")
+        raise PayloadBatchError(
+            f"cannot batch {len(payloads)} payloads into one log entry; a batch holds 1 to {PAYLOADS_MAX}"
+        )
     return b"".join((struct.pack(f"<{len(payloads) + 1}I", len(payloads), *map(len, payloads)), *payloads))
 
 

@@ -50,7 +50,8 @@ class Submissions:
         fresh = list(contents)
         if self._count + len(fresh) > self._limit:
             raise TooManySubmissions(
-                f"{self._count} payloads wait to be committed, the limit is {self._limit}; submit more later"
+                f"the consensus queue is full: {self._count} payloads wait to be committed, the limit is "
+                f"{self._limit}; submit more later"
             )
         for content in fresh:
             self._counts[content] = self._counts.get(content, 0) + 1

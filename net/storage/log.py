@@ -131,7 +131,7 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
         return
     if not _has_hole(rest[: _HEADER.size + length], offset):
         part = "header" if header is None else "body"
-        raise LogDamaged(path, offset, f"the {part} of a record fails its checksum")
+        raise LogDamaged(path, offset, f"the {part} of a log record fails its checksum")
     batches.update(record.batch for record in _found_in(written))
     if len(batches) > 1:
         raise LogDamaged(

@@ -253,7 +253,7 @@ def decode_witness(payload: bytes) -> tuple[Certificate, EntryKind, bytes]:
         fields, kind, inner = msgpack.unpackb(payload, use_list=False, max_array_len=_SIGNERS_MAX)
         witness = _certificate(fields)
         if not isinstance(inner, bytes):
-            raise RecordError("invalid witnessed log entry: the payload is missing")
+            raise RecordError("invalid log entry with a witness certificate: the payload is missing")
         return witness, EntryKind(kind), inner
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise RecordError(f"cannot decode a log entry with its witness certificate: {error}") from error

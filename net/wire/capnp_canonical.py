@@ -77,7 +77,10 @@ class StructPlan:
         for target, field in enumerate(fields):
             if _is_pointer(field):
                 if slots[camel_case(field.name)].offset != len(self.pointers):
-                    raise TypeError(f"schema.capnp: {kind.__name__}.{field.name} is out of order")
+                    raise TypeError(
+                        f"schema.capnp: {kind.__name__}.{field.name} is out of order; the schema must list the "
+                        "fields as net/messages.py does"
+                    )
                 self.pointers.append((field.name, _writer(field)))
                 self.readers.append((target, _reader(field)))
 

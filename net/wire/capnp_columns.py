@@ -36,7 +36,7 @@ def encode(message: Any) -> bytes:
         try:
             message = to_columns(message)
         except (struct.error, TypeError) as error:
-            raise WireError(f"AppendEntries: a value does not fit its field: {error}") from error
+            raise WireError(f"cannot encode AppendEntries: a value does not fit its field: {error}") from error
     return capnp_canonical.encode(message)
 
 
@@ -136,14 +136,14 @@ _Head = tuple[int, int, int, int, int, int, int]
 _head: Final[Callable[[Any], _Head]] = attrgetter(*_NAMES[:-2])
 
 if [field.name for field in fields(AppendEntries)] != _NAMES[:-1] or len(fields(Entry)) != 4:
-    raise TypeError("net/wire/capnp_columns.py must follow the fields of AppendEntries and Entry")
+    raise TypeError("net/wire/capnp_columns.py must be updated to match the fields of AppendEntries and Entry")
 
 
 def to_columns(message: AppendEntries) -> AppendEntriesColumns:
     """Raises struct.error for a number that does not fit, WireError for too many entries."""
     entries = message.entries
     if len(entries) > COUNT_MAX:
-        raise WireError(f"AppendEntries: {len(entries)} entries; at most {COUNT_MAX} are allowed")
+        raise WireError(f"cannot encode AppendEntries: {len(entries)} entries; at most {COUNT_MAX} are allowed")
     return AppendEntriesColumns(
         *_head(message),
         b"".join([_ROW.pack(entry.index, entry.term, entry.kind, len(entry.payload)) for entry in entries]),

@@ -47,7 +47,7 @@ def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
     if known is not None and known != dtype:
         raise ValueError(f"record layout {layout} is already registered for another dtype")
     if _LAYOUT_OF.get(dtype, layout) != layout:
-        raise ValueError(f"the dtype of layout {layout} is already registered as layout {_LAYOUT_OF[dtype]}")
+        raise ValueError(f"the dtype of record layout {layout} is already registered as layout {_LAYOUT_OF[dtype]}")
     _DTYPE_OF[layout] = dtype
     _LAYOUT_OF[dtype] = layout
 
@@ -84,7 +84,7 @@ def check_records(layout: int, size_bytes: int) -> None:
             raise WireError("the message carries records without a layout id, so they cannot be decoded")
         return
     if size_bytes % layout_dtype(layout).itemsize:
-        raise WireError(f"{size_bytes} bytes are not a whole number of rows of layout {layout}")
+        raise WireError(f"invalid record array: {size_bytes} bytes are not a whole number of rows of layout {layout}")
 
 
 def rows_as_maps(layout: int, records: bytes) -> list[dict[str, Any]]:
@@ -110,12 +110,14 @@ def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
     try:
         values = [tuple([row[name] for name in names]) for row in rows if len(row) == width]
         if len(values) != len(rows):
-            raise WireError(f"a row of layout {layout} has missing or extra fields compared with the layout's dtype")
+            raise WireError(
+                f"a row of record layout {layout} has missing or extra fields compared with the layout's dtype"
+            )
         _check_columns(layout, dtype, values)
         with np.errstate(over="raise"):
             array: NDArray[np.void] = np.array(values, dtype)
     except (KeyError, TypeError, OverflowError, FloatingPointError) as error:
-        raise WireError(f"rows of layout {layout} are malformed: {type(error).__name__} {error}") from error
+        raise WireError(f"rows of record layout {layout} are malformed: {type(error).__name__} {error}") from error
     return array
 
 
@@ -125,10 +127,11 @@ def _check_columns(layout: int, dtype: np.dtype[np.void], values: list[tuple[Any
         part = dtype[name]
         if set(map(type, column)) != {_PYTHON_TYPE[part.kind]}:
             raise WireError(
-                f"field {name} of layout {layout} holds a value that is not of type {_PYTHON_TYPE[part.kind].__name__}"
+                f"field {name} of record layout {layout} holds a value that is not of type "
+                f"{_PYTHON_TYPE[part.kind].__name__}"
             )
         if part.kind == "S" and max(map(len, column)) > part.itemsize:
-            raise WireError(f"field {name} of layout {layout} holds more than {part.itemsize} bytes")
+            raise WireError(f"field {name} of record layout {layout} holds more than {part.itemsize} bytes")
 
 
 def maps_as_records(layout: int, rows: Any) -> bytes:
@@ -150,7 +153,7 @@ def encode_records(array: NDArray[np.void], kind: CodecKind) -> bytes:
     if layout is None or array.ndim != 1:
         raise WireError("expected a one-dimensional record array of a registered dtype")
     if array.nbytes > MESSAGE_BYTES_MAX or (kind is CodecKind.MSGPACK and len(array) > COUNT_MAX):
-        raise WireError(f"{len(array)} rows of layout {layout} are too many for one message")
+        raise WireError(f"{len(array)} rows of record layout {layout} are too many for one message")
     header = _HEADER.pack(_MAGIC, kind, layout)
     size = array.nbytes
     if kind is CodecKind.MSGPACK:
@@ -174,7 +177,7 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
     if magic != _MAGIC or codec not in _CODECS:
         raise WireError("the data is not a record array of a known version and codec")
     if written != layout:
-        raise WireError(f"expected records of layout {layout}, got layout {written}")
+        raise WireError(f"expected records of layout {layout} in the message, got layout {written}")
     dtype = layout_dtype(layout)
     if codec == CodecKind.MSGPACK:
         array = maps_as_array(layout, unpack(data[_HEADER.size :]))
@@ -182,7 +185,7 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
         return array
     start, size = _columns_of(codec, data)
     if size % dtype.itemsize:
-        raise WireError(f"{size} bytes are not a whole number of rows of layout {layout}")
+        raise WireError(f"invalid record array: {size} bytes are not a whole number of rows of layout {layout}")
     return np.frombuffer(data, dtype, size // dtype.itemsize, start)
 
 

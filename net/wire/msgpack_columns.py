@@ -60,7 +60,7 @@ def _from_list(kind: type) -> Check:
                 values[at] = step(values[at])
             return kind(*values)
         if type(values) is not list or len(values) != len(decoders):
-            raise WireError(f"{kind.__name__}: expected a list of {len(decoders)} fields")
+            raise WireError(f"cannot decode {kind.__name__}: expected a list of {len(decoders)} fields")
         return kind(*[decode_one(value) for decode_one, value in zip(decoders, values, strict=True)])
 
     return convert

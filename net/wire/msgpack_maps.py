@@ -32,11 +32,11 @@ def _from_map(kind: type) -> Check:
 
     def convert(values: Any) -> Any:
         if type(values) is not dict or len(values) != len(steps):
-            raise WireError(f"{kind.__name__}: expected a map of {len(steps)} fields")
+            raise WireError(f"cannot decode {kind.__name__}: expected a map of {len(steps)} fields")
         try:
             return kind(*[step(values[name]) for name, step in steps])
         except KeyError as error:
-            raise WireError(f"{kind.__name__}: field {error} is missing") from error
+            raise WireError(f"cannot decode {kind.__name__}: field {error} is missing") from error
 
     return convert
 

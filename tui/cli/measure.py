@@ -31,7 +31,7 @@ from tui.cli.settings_flags import add_settings_flags, settings_of
 
 def add_bench_command(commands: Commands) -> None:
     """Add `tradetui bench`."""
-    bench = commands.add_parser("bench", help="measure parts of tradetui on this machine")
+    bench = commands.add_parser("bench", help="benchmark parts of tradetui on this machine")
     subjects = bench.add_subparsers(dest="subject", metavar="SUBJECT", required=True)
     add_bench_all(subjects)
     add_bench_timers(subjects)
@@ -92,7 +92,10 @@ def _bench_monitor(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_experiment_command(commands: Commands) -> None:
     """Add `tradetui experiment`."""
-    experiment = commands.add_parser("experiment", help="run interleaved A/B experiments without the monitor")
+    experiment = commands.add_parser(
+        "experiment",
+        help="measure the effect of toggles on cycle time in interleaved A/B experiments, without the monitor",
+    )
     experiment.add_argument(
         "keys",
         nargs="+",
@@ -150,7 +153,12 @@ def add_sim_command(commands: Commands) -> None:
     )
     sim.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "all")
-    sim.add_argument("--family", choices=families, default="all", help="kinds of cluster to simulate")
+    sim.add_argument(
+        "--family",
+        choices=families,
+        default="all",
+        help="kinds of cluster to simulate, by consensus mode and type of fault",
+    )
     sim.add_argument(
         "--events", type=int, default=2_000, metavar="N", help="minimum number of events to simulate in each cluster"
     )

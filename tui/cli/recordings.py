@@ -20,7 +20,13 @@ def add_replay_command(commands: Commands) -> None:
     """Add `tradetui replay`."""
     replay = commands.add_parser("replay", help="open the monitor on the recording of a session")
     add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
-    replay.add_argument("--speed", type=float, default=1.0, metavar="X", help="playback speed; 0 starts paused")
+    replay.add_argument(
+        "--speed",
+        type=float,
+        default=1.0,
+        metavar="X",
+        help="playback speed of the recording, as a multiple of real time; 0 starts paused",
+    )
     replay.add_argument("--cycle", type=int, metavar="N", help="start the replay at the end of this cycle")
     replay.add_argument(
         "--csv",

@@ -30,7 +30,7 @@ def add_run_command(commands: Commands) -> None:
         "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
     )
     add_json_flag(run)
-    run.add_argument("--session", type=Path, metavar="DIR", help="keep the session in this new directory")
+    run.add_argument("--session", type=Path, metavar="DIR", help="store the new session's files in this directory")
     add_live_flag(run)
     add_settings_flags(run)
     run.set_defaults(run=_run)
@@ -84,8 +84,8 @@ def add_limits_command(commands: Commands) -> None:
         "changes",
         nargs="*",
         metavar="SESSION|NAME=VALUE",
-        help="the session, followed by any limits to change; amounts are in the quote currency,"
-        " price_band_bps in basis points",
+        help="the session, followed by any trading limits to change, as NAME=VALUE; amounts are in the quote "
+        "currency, price_band_bps in basis points",
     )
     add_session_argument(limits, word=False)
     limits.set_defaults(run=_limits)
@@ -108,7 +108,7 @@ def add_members_command(commands: Commands) -> None:
     actions = members.add_subparsers(dest="action", metavar="ACTION")
     for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):
         add_session_argument(actions.add_parser(name, help=text))
-    remove = actions.add_parser("remove", help="remove a node and end its process")
+    remove = actions.add_parser("remove", help="remove a node from the swarm and end its process")
     remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
     add_session_argument(remove)
     add_session_argument(

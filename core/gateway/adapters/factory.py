@@ -56,7 +56,9 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
 def look_at(settings: Settings, symbols: Sequence[str]) -> ExchangeLook | CcxtLook:
     """What asks the exchange of `settings` about itself. Raises ConfigError where they name none that tells."""
     if settings.gateway_protocol == "fix":
-        raise ConfigError("a FIX venue cannot be checked in advance; this needs gateway_protocol binance or ccxt")
+        raise ConfigError(
+            "a FIX venue cannot be checked in advance; `tradetui doctor --venue` needs gateway_protocol binance or ccxt"
+        )
     return (CcxtLook if settings.gateway_protocol == "ccxt" else ExchangeLook)(settings, symbols)
 
 

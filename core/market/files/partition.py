@@ -142,13 +142,15 @@ class _Panel:
 
 def _write(panel: _Panel, folder: Path) -> None:
     if not panel.symbols:
-        raise MarketDataError(panel.path, "there are no rows", "Give a recording with data")
+        raise MarketDataError(panel.path, "there are no rows", "Give a market data file that has rows")
     ranges: list[PriceRange] = []
     times, complete = np.empty(0, np.int64), True
     for name, t, closes in panel.each():
         twice = first_true(t[1:] == t[:-1])
         if twice is not None:
-            raise MarketDataError(panel.path, f"{name} has two rows at {t[twice]}", "Remove one of the duplicate rows")
+            raise MarketDataError(
+                panel.path, f"instrument {name} has two rows at {t[twice]}", "Remove one of the duplicate rows"
+            )
         complete &= not ranges or np.array_equal(t, times)
         times = t
         ranges.append(PriceRange.of(closes))

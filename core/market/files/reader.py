@@ -224,7 +224,9 @@ class _Reader:
             has_span = self._choices.start or self._choices.stop
             problem = "; ".join(["there are no rows", *self._said])
             raise MarketDataError(
-                self._sheet.label, problem, "Choose another span" if has_span else "Give a recording with data"
+                self._sheet.label,
+                problem,
+                "Choose another span" if has_span else "Give a market data file that has rows",
             )
 
     def _check_lengths(self) -> None:
@@ -594,7 +596,8 @@ class _Reader:
             return bool(commas > points)
         raise MarketDataError(
             self._sheet.label,
-            f"{doubtful[4]!r} has a decimal mark or a thousands separator, and no number in the file settles which",
+            f"{doubtful[4]!r} could contain a decimal mark or a thousands separator, and no number in the file "
+            "settles which",
             "Set data_reading to decimal=comma or decimal=point",
             column=self._sheet.names[doubtful[0]],
         )

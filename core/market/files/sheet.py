@@ -265,7 +265,7 @@ def _check_nesting(text: str) -> None:
     for token in _JSON_BRACKET.findall(text):
         depth += (token in "[{") - (token in "]}")
         if depth > NESTING_MAX:
-            raise Unrecognised(f"its JSON is nested deeper than the limit of {NESTING_MAX} levels", _JSON_REMEDY)
+            raise Unrecognised(f"the file's JSON is nested deeper than the limit of {NESTING_MAX} levels", _JSON_REMEDY)
 
 
 def _json_lines(

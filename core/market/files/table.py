@@ -163,7 +163,7 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
     )
     table = Table(str(path), dict(source.query(f"SELECT {selected} FROM {{}}").fetchnumpy()))
     if not len(table):
-        raise MarketDataError(path, "the file has no rows", "Give a recording with data")
+        raise MarketDataError(path, "the file has no rows", "Give a market data file that has rows")
     if source.beyond is not None:
         _check_no_value_beyond(source, source.beyond)
     for name, kind in kinds.items():

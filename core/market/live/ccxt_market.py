@@ -116,7 +116,7 @@ class CcxtMarket:
             self._pause.begin(wait_s)
             raise SourceError(f"{self._name} refuses requests for {wait_s:.0f} s: {_said(error)}", wait_s) from None
         except TimeoutError:
-            raise SourceError(f"{self._name} sent nothing for {timeout_s:g} s") from None
+            raise SourceError(f"the exchange {self._name} sent nothing for {timeout_s:g} s") from None
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
@@ -247,7 +247,7 @@ class CcxtMarket:
                 answered_ms = newest_ms
                 self._alive(heard)
             if time.monotonic() - self._heard_s > SILENCE_S:
-                raise SourceError(f"{self._name} sent nothing for {SILENCE_S:g} s")
+                raise SourceError(f"the exchange {self._name} sent nothing for {SILENCE_S:g} s")
             if time.monotonic() - self._clock_s > CLOCK_EVERY_S:
                 self._clock_s = time.monotonic()
                 with contextlib.suppress(SourceError):  # the clock is as it was

@@ -112,7 +112,9 @@ class LiveMarket:
         try:
             return cls(traded=traded, **parse_json(read_bytes(path, _MARKET_BYTES_MAX)))
         except (ValueError, TypeError):
-            raise MarketDataError(path, "the file is damaged or too large", "Start a new session") from None
+            raise MarketDataError(
+                path, "the session's stored market file is damaged or too large", "Start a new session"
+            ) from None
 
     @property
     def spec(self) -> MarketSpec:
@@ -147,7 +149,9 @@ class LiveMarket:
         except (ValueError, OverflowError):
             mapped = None
         if mapped is None or not mapped.ndim or mapped.nbytes > _HISTORY_BYTES_MAX:
-            raise MarketDataError(folder / _HISTORY, "the file is damaged or too large", "Start a new session")
+            raise MarketDataError(
+                folder / _HISTORY, "the session's stored market file is damaged or too large", "Start a new session"
+            )
         history = np.array(mapped)
         rows = history if since is None else np.concatenate([history, since])
         ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms

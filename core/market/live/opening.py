@@ -128,7 +128,9 @@ async def _history(source: MarketSource, market: LiveMarket, instrument: int) ->
             break
     known = sorted(step for step in told if step < 0)
     if not known or -known[0] < HISTORY_LEAST:
-        raise ValueError(f"{symbol} has too short a history: {HISTORY_LEAST} steps of {market.step} are needed")
+        raise ValueError(
+            f"{symbol} has too short a history at the exchange: {HISTORY_LEAST} steps of {market.step} are needed"
+        )
     bars: list[Bar] = []
     for step in range(known[0], 0):
         close = bars[-1][3] if bars else 0

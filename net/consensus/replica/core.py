@@ -139,9 +139,12 @@ class Replica:
         if node not in roster and not joining:
             raise ValueError(f"node {node} is not in the roster {sorted(roster)}")
         if mode is not Mode.RAFT and byzantine_faults(len(roster)) < 1:
-            raise ValueError(f"mode {mode.name} needs at least 4 nodes, the roster has {len(roster)}")
+            raise ValueError(f"consensus mode {mode.name} needs at least 4 nodes, the roster has {len(roster)}")
         if settings is not None and settings.fast_path and not fast_path_possible(len(roster)):
-            raise ValueError(f"the fast path needs 4 or 5 nodes, the roster has {len(roster)}: turn fast_path off")
+            raise ValueError(
+                f"the fast path of Byzantine consensus needs 4 or 5 nodes, the roster has {len(roster)}: turn "
+                "fast_path off"
+            )
         settings = settings or ConsensusSettings()
         self._settings = settings
         self.log = ReplicaLog(

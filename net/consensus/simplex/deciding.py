@@ -95,7 +95,10 @@ class BftDeciding:
             if block is None:
                 break
             if block.parent != state.committed_digest:
-                raise SafetyViolation(f"the block finalized at height {block.entry.index} does not extend the log")
+                raise SafetyViolation(
+                    f"Byzantine safety violation: the block finalized at height {block.entry.index} does not extend "
+                    "the log"
+                )
             if certificate.parent != block.parent:
                 certificate = replace(certificate, parent=block.parent)
             if not block.persisted:

@@ -207,7 +207,7 @@ def decode_contradiction(data: bytes) -> Contradiction:
     except EvidenceError:
         raise
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise EvidenceError(f"invalid evidence ({len(data)} bytes): {error}") from error
+        raise EvidenceError(f"invalid evidence of double voting ({len(data)} bytes): {error}") from error
 
 
 def _contradict(first: Vote, second: Vote) -> bool:

@@ -177,5 +177,5 @@ def test_a_stopped_session_whose_recording_is_gone_is_not_started(
         with pytest.raises(SystemExit) as ended:
             tui.cli.commands.main()
         assert ended.value.code == 2
-        assert "/none/mine.csv: there is neither a file" in capsys.readouterr().err
+        assert "/none/mine.csv: no file, directory or bundled data set" in capsys.readouterr().err
     assert shown.started == []

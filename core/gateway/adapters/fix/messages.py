@@ -156,7 +156,7 @@ class FixMessages:
                 try:
                     found.setdefault(name, {})[tag] = decimal_of(value).normalize()
                 except ValueError:
-                    raise FixError(f"tag {tag} = {value!r} of {name} is not a valid tick or lot size") from None
+                    raise FixError(f"FIX tag {tag} = {value!r} of {name} is not a valid tick or lot size") from None
         return {
             name: (steps[PRICE_STEP], steps[LOT_STEP])
             for name, steps in found.items()

@@ -64,7 +64,7 @@ def test_the_gateway_tells_each_change_of_an_order_with_its_time(tmp_path: Path)
             refused = await asked(desk, tmp_path / JOURNAL_NAME, other)
             assert refused == {"text": "no history: the gateway does not know this order", "refused": True}
         refused = await asked(desk, tmp_path / "gone", name)
-        assert "the journal cannot be read" in refused["text"]
+        assert "the gateway's order journal cannot be read" in refused["text"]
 
     run(tmp_path, work)
 

@@ -154,7 +154,7 @@ def test_files_that_the_machine_s_end_cut_short_are_no_tracebacks(
     assert session.read_swarm() is None
     assert running_sessions() == []
     session.faults_file.write_text("", encoding="utf-8")
-    with pytest.raises(SessionError, match=r"faults\.json is damaged; remove it"):
+    with pytest.raises(SessionError, match=r"faults\.json is damaged; remove the file"):
         session.read_faults()
     session.roster_file.write_text("[[member]", encoding="utf-8")
     with pytest.raises(SessionError, match=r"roster\.toml.*; start a new session"):

@@ -154,6 +154,6 @@ def test_a_command_cannot_hide_itself_from_the_list(user, received):
 def test_a_damaged_file_of_a_session_is_refused_with_a_sentence(tmp_path, text):
     (tmp_path / "instruments.json").write_text(text, encoding="utf-8")
     (tmp_path / "swarm.json").write_text(text, encoding="utf-8")
-    with pytest.raises(SessionError, match=r"instruments\.json .*; remove it"):
+    with pytest.raises(SessionError, match=r"instruments\.json .*; remove the file"):
         Session(tmp_path).instruments()
     assert Session(tmp_path).running() is None

@@ -148,7 +148,7 @@ def test_two_of_one_name_and_more_switches_than_keys_are_refused(tmp_path: Path)
     with pytest.raises(ConfigError, match=r"a.py: agents must be a tuple, such as \('trend',\)"):
         check_strategies(written(tmp_path, a="agents = ('trend')"))
     check_strategies(written(tmp_path, a="weight = parameter(5)"))
-    with pytest.raises(ConfigError, match=r"a\.weight is the strategy's share of the capital"):
+    with pytest.raises(ConfigError, match=r"a\.weight is reserved for the strategy's share of the capital"):
         check_strategies(written(tmp_path, a="weight = parameter(5)", b="pass"))
 
 

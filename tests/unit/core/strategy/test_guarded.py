@@ -197,7 +197,10 @@ def test_what_cannot_be_loaded_is_refused_with_file_and_line(tmp_path: Path) -> 
             "from tradetui import parameter\nx = parameter(1, low=2)\n",
             "line 2: ValueError: default = 1: must be a whole",
         ),
-        (HEAD + "    pass\n\n\nclass Other(Strategy):\n    pass\n", "add one of Mine, Other as mine.py:CLASS"),
+        (
+            HEAD + "    pass\n\n\nclass Other(Strategy):\n    pass\n",
+            "choose one of Mine, Other by writing mine.py:CLASS",
+        ),
     ):
         file = strategy_file(tmp_path, "", head)
         with pytest.raises(ConfigError, match="--strategy") as refusal:

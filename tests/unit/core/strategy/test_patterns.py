@@ -118,5 +118,7 @@ def test_the_look_ahead_test_sees_a_window_shifted_by_one(stocks: MarketData, mo
 def test_bad_arguments_are_named(stocks: MarketData) -> None:
     with pytest.raises(ValueError, match="count 0"):
         build_library(stocks, count=0)
-    with pytest.raises(ValueError, match=r"no pattern fits: .* 3326 rows, and a window of 3326 .* needs 3327"):
+    with pytest.raises(
+        ValueError, match=r"no pattern fits into the market data: .* 3326 rows, and a window of 3326 .* needs 3327"
+    ):
         build_library(stocks, length=3_326)

@@ -27,7 +27,7 @@ def test_a_description_for_all_and_for_one_pair() -> None:
         ("loss=0.5", "percentage"),
         ("speed=4ms", "unknown"),
         ("delay=1ms,delay=2ms", "twice"),
-        ("delay=1ms;delay=2ms", "two models"),
+        ("delay=1ms;delay=2ms", "two fault specifications"),
         ("0-0:delay=1ms", "not a pair"),
         ("0-1:delay=1ms;1-0:delay=1ms", "named twice"),
         ("jitter=1ms", "exceed"),

@@ -194,7 +194,9 @@ def test_days_and_months_that_the_file_leaves_open_are_refused(tmp_path: Path) -
 
 def test_a_mark_that_may_be_decimal_or_between_thousands_is_refused(tmp_path: Path) -> None:
     path = write(tmp_path / "mine.csv", "date;close", [f"{day:%Y-%m-%d};1.{100 + k}" for k, day in enumerate(DAYS)])
-    with pytest.raises(MarketDataError, match=r"'1\.100' has a decimal mark or a thousands separator") as caught:
+    with pytest.raises(
+        MarketDataError, match=r"'1\.100' could contain a decimal mark or a thousands separator"
+    ) as caught:
         load_market(path)
     assert caught.value.column == "close"
     assert load_market(path, reading="decimal=comma").closes(0, 1)[0, 0] == 1100

@@ -135,7 +135,7 @@ def test_the_setting_is_refused_where_the_membership_does_not_allow_it(n: int, p
     if possible:
         assert Replica(0, roster_of(n), signer(0), Random(0), mode=Mode.BFT, settings=settings)
     else:
-        with pytest.raises(ValueError, match="the fast path needs 4 or 5 nodes"):
+        with pytest.raises(ValueError, match="the fast path of Byzantine consensus needs 4 or 5 nodes"):
             Replica(0, roster_of(n), signer(0), Random(0), settings=settings)
 
 

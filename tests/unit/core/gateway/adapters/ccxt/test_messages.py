@@ -179,7 +179,7 @@ def test_trade_numbers_rise_with_time_and_above_all_that_are_numbers() -> None:
     assert trade_number(named(0, 1_700_000_000_000)) == first != trade_number(named(5, 1_700_000_000_000))
     assert trade_number(named(5, 1_700_000_000_000)) >= first_number_after(first)
     assert (first_number_after(9), first_number_after(second) > first) == (10, True)
-    with pytest.raises(ValueError, match="cannot be numbered"):
+    with pytest.raises(ValueError, match="cannot place it in the sequence of trades"):
         trade_number({"id": "TX-0"})
 
 
