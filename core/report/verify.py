@@ -50,7 +50,7 @@ STATE_OF: Final = {
     OrderStatus.EXPIRED: S.EXPIRED,
     OrderStatus.EXPIRED_IN_MATCH: S.EXPIRED,
 }
-NEVER_COMMITTED: Final = "the order was prepared, but never committed at this log index"
+NEVER_COMMITTED: Final = "prepared, and never committed in this place"  # stored in journals: do not reword
 """Why journals of earlier versions deny orders that were prepared before their decision; now nothing is journalled."""
 REPORTS: Final = "reports"
 """The folder of the journal's second copy."""
