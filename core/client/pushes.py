@@ -276,7 +276,7 @@ class SwarmNews:
         # A member that is gone or was heard is forgotten: should it come again, it is awaited anew.
         self._awaited = {node: self._awaited.get(node, now) for node in silent}
         return tuple(
-            NodeStatus(node, 0, False, 0, 0, "never heard", None, (), "")
+            NodeStatus(node, 0, False, 0, 0, "no contact", None, (), "")
             for node in silent
             if now - self._awaited[node] >= self._stale_after_s
         )

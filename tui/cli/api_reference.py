@@ -13,7 +13,7 @@ from core.strategy import tradetui
 
 INTRODUCTION = """# The `tradetui` package
 
-Everything that a strategy can import from `tradetui`. [Your own strategy](strategy.md) shows how to use it. In array
+This page lists what a strategy can import from `tradetui`; [Your own strategy](strategy.md) shows examples. In array
 shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
 
 `make docs` generates this page from `core/strategy/tradetui.py`."""

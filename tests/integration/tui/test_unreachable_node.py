@@ -55,7 +55,7 @@ def test_an_unreachable_node_is_shown_within_two_seconds_and_comes_back_by_itsel
                     with Terminal([*attach, "--read-only"], 120, 40, HERE) as late:
                         unheard = shows(f"node {victim} is unreachable", late)
                         await until(unheard, 30, "who attaches now is told of a node that it never heard")
-                        await until(shows("never heard", late), 5, "and in its row, too")
+                        await until(shows("no contact", late), 5, "and in its row, too")
                 finally:
                     os.kill(pid, signal.SIGCONT)
                 began = time.monotonic()

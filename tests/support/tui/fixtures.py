@@ -254,7 +254,7 @@ class FakeSession:
 
     def _node(self, node: int) -> NodeStatus:
         if node in self.unheard:
-            return NodeStatus(node, 0, False, 0, 0, "never heard", None, (), "")
+            return NodeStatus(node, 0, False, 0, 0, "no contact", None, (), "")
         modes = {Consensus.BFT: Mode.BFT, Consensus.RAFT: Mode.RAFT, Consensus.AUTO: Mode.AUTO}
         leads = node == self.leader
         lag = 0 if leads else (node + self.cycle) % 3
