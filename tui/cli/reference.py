@@ -33,7 +33,7 @@ def reference() -> str:
         lines += ["", f"## {parser.prog}", ""]
         description = parser.description or _help_of(parser)
         if description:
-            lines += [f"{_sentence(description)}", ""]
+            lines += [f"`{parser.prog}`: {_sentence(description)}", ""]
         lines += _arguments(parser)
     flags = argparse.ArgumentParser(add_help=False)
     add_settings_flags(flags)
