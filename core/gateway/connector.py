@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import time
 from asyncio import Future
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -23,6 +24,17 @@ from net.frozen import dataclass
 
 SKEW_MS_MAX: Final = 500
 """Largest clock skew to the venue; beyond it orders would fail at random (Binance allows 1,000 ms ahead)."""
+PROCESSING_MS_MAX: Final = 10_000
+"""How long an exchange may work on a request that it received in time; Binance documents this bound."""
+HISTORY_LAG_MS_MAX: Final = 5_000
+"""How long an order may exist before lookups find it: their results come from caches and databases."""
+DEADLINE_PASSED: Final = "its deadline passed before it could be sent; the setting order_lifetime_s allows more time"
+
+_INCONCLUSIVE: Final = re.compile(
+    r"time[ds]?[ -]?out|status (is )?unknown|unknown error|internal (\w+ )?error|system error|may or may not"
+    r"|for processing|duplicat|repeated|already (exists|in use)",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +88,7 @@ class VenueUpdate:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The venue refused a request; it changed nothing."""
+    """The venue refused a request in a documented way that proves it had no effect. Anything less is `NoAnswer`."""
 
     code: int
     message: str
@@ -89,6 +101,8 @@ class NoAnswer:
     reason: str
     link_lost: bool = False
     """`lost` was told, or is about to be; asking on this link is of no use."""
+    unsent: bool = False
+    """No byte of the order left this process, so it is not in doubt."""
 
 
 Answer = VenueUpdate | Refusal | NoAnswer
@@ -176,7 +190,7 @@ class Connector(Protocol):
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
         """Send now, pipelined. `answered` is called exactly once, never from within this call unless there is no link.
 
-        An order signed too long ago is signed anew.
+        An order signed too long ago is signed again, but never to be valid beyond its deadline.
         """
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
@@ -217,6 +231,18 @@ class BookSource(Protocol):
 
 
 @runtime_checkable
+class VenueClock(Protocol):
+    """A connector that can say when an order's deadline has passed at the venue (`core.gateway.doubt.watch`)."""
+
+    @property
+    def enforces_deadlines(self) -> bool:
+        """Whether the venue refuses an order that arrives after `OrderRequest.deadline_ms`, whoever sent it."""
+
+    async def venue_time_ms(self) -> int:
+        """Ask the venue for its Unix time. Raises ConnectorError."""
+
+
+@runtime_checkable
 class RenamesOrders(Protocol):
     """A connector whose venue cannot call our orders as we do."""
 
@@ -230,6 +256,20 @@ class AccountHistory(Protocol):
 
     async def newest_trade_id(self, instrument: int) -> int:
         """That of the account's last trade of an instrument; 0 where it never traded. Raises ConnectorError."""
+
+
+def window_until_ms(deadline_ms: int, timestamp_ms: int, window_ms: int) -> int:
+    """Return a receive window of at most `window_ms` that ends by the deadline, or 0 if it has passed.
+
+    The venue refuses a request once its own clock exceeds timestamp + window. No pause and no wrong clock on this side
+    can therefore make the request valid after the deadline.
+    """
+    return max(0, min(window_ms, deadline_ms - timestamp_ms)) if deadline_ms else window_ms
+
+
+def is_inconclusive(text: str) -> bool:
+    """Return whether a venue's error text speaks of a timeout, an internal failure or an order that it already has."""
+    return _INCONCLUSIVE.search(text) is not None
 
 
 def fee_quanta(scale: MarketScale, cost: Decimal, asset: str | None, pair: tuple[str, str], price: Decimal) -> int:

@@ -89,6 +89,7 @@ class Gateway(Generic[CertificateT]):
             on_difference=on_difference,
             on_error=on_error,
             on_answer=on_answer,
+            reconcile_soon=lambda: self._link.reconcile_soon(),
         )
         reconciler = Reconciler(
             connector,
@@ -98,8 +99,10 @@ class Gateway(Generic[CertificateT]):
             on_difference,
             self._placement.commit,
             lambda: time.time_ns() // 1_000_000,
+            self._placement.doubts,
         )
-        self._placement.reconciler = reconciler
+        self._placement.reconciler = self.reconciler = reconciler
+        self.doubts = self._placement.doubts
         self._link = VenueLink(settings, connector, self._placement, reconciler, on_venue_state, on_error)
         self._halted = ""
         self._is_stopping = False

@@ -12,7 +12,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from core.gateway.connector import Answer, Connector, ConnectorError, EncodedOrder, NoAnswer, Refusal, VenueUpdate, fail
+from core.gateway.connector import (
+    DEADLINE_PASSED,
+    Answer,
+    Connector,
+    ConnectorError,
+    EncodedOrder,
+    NoAnswer,
+    Refusal,
+    VenueUpdate,
+    fail,
+)
+from core.gateway.doubt.watch import DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import NEVER_REACHED, Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
@@ -42,6 +53,7 @@ class Placement:
         on_difference: Callable[[Difference], None],
         on_error: Callable[[str], None],
         on_answer: Callable[[OrderRequest, int, Answer], None],
+        reconcile_soon: Callable[[], None] = lambda: None,
     ) -> None:
         """`give_up_link` closes a link on which a question stayed without answer: connecting anew asks after all.
         `on_answer` hears of each order when it went out (perf_counter_ns) and what came back."""
@@ -55,6 +67,16 @@ class Placement:
         self._on_answer = on_answer
         self.reconciler: Reconciler | None = None
         """Who is asked after an order; set once, before the first order."""
+        self.doubts = DoubtWatch(
+            connector,
+            ledger,
+            is_connected=is_connected,
+            is_own=lambda name: name in self._waiters,
+            look_up=lambda order: self._reconciler.look_up(order),
+            expire=lambda order: self._reconciler.expire(order),
+            on_end=reconcile_soon,
+            on_error=on_error,
+        )
         self.orders_sent = 0
         """Orders written to the wire since this process started."""
         self.cancels_sent = 0
@@ -66,6 +88,11 @@ class Placement:
         self._settled: list[str] = []
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def _reconciler(self) -> Reconciler:
+        assert self.reconciler is not None
+        return self.reconciler
 
     # Orders out
 
@@ -143,6 +170,7 @@ class Placement:
 
     async def stop(self) -> None:
         """Ask after nothing more."""
+        await self.doubts.stop()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -164,8 +192,29 @@ class Placement:
         return Outcome(name, order.state, order.cumulative_quantity, duplicate, order.reason)
 
     def _send(self, order: EncodedOrder) -> None:
+        request = self.known(order.request.client_order_id).request
+        if reason := self._reason_to_withhold(request):
+            self._expire([order], reason)
+            # Not from within the outbox, which is calling us.
+            asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
+            return
+        if order.request.deadline_ms != request.deadline_ms:
+            # It was prepared without a certificate, and only the certified deadline counts.
+            order = self._connector.encode(request)
         self.orders_sent += 1
         self._connector.place(order, partial(self._place_answered, order.request, time.perf_counter_ns()))
+
+    def _reason_to_withhold(self, request: OrderRequest) -> str:
+        if request.deadline_ms and time.time_ns() // 1_000_000 >= request.deadline_ms:
+            return DEADLINE_PASSED
+        return "an earlier order of this instrument is in doubt" if self.doubts.blocks(request.instrument) else ""
+
+    def _withheld(self, name: str) -> None:
+        self._outbox.answered(name)
+        try:
+            self.commit()
+        except Exception as error:
+            self._on_error(f"the expiry of order {name} could not be journalled: {error!r}")
 
     def _expire(self, unsent: list[EncodedOrder], reason: str) -> None:
         for encoded in unsent:
@@ -186,6 +235,11 @@ class Placement:
             order = self.known(name)
             if order.state in BEING_ANSWERED:
                 self._ledger.mark(order, OrderState.REJECTED, f"{answer.code} {answer.message}")
+            self._settle(name)
+        elif answer.unsent:
+            if (order := self.known(name)).state in BEING_ANSWERED:
+                detail = f": {DEADLINE_PASSED}" if answer.reason == DEADLINE_PASSED else ""
+                self._ledger.mark(order, OrderState.EXPIRED, NEVER_REACHED + detail)
             self._settle(name)
         else:
             self._unanswered(self.known(name), answer)
@@ -211,9 +265,8 @@ class Placement:
         task.add_done_callback(self._tasks.discard)
 
     async def _resolve(self, order: Order) -> None:
-        assert self.reconciler is not None
         try:
-            await self.reconciler.resolve(order, time.time_ns() // 1_000_000)
+            await self._reconciler.resolve(order, time.time_ns() // 1_000_000)
             self._settle(order.request.client_order_id)
             self.commit()
         except ConnectorError as error:
@@ -232,6 +285,8 @@ class Placement:
     def settle_known(self) -> None:
         """After a reconciliation: whoever still waits for an answer of the old link gets what is known now."""
         self._settled += [name for name in self._waiters if self.known(name).state not in BEING_ANSWERED]
+        self._settled += [order.request.client_order_id for order in self.doubts.orders()]
+        self.doubts.wake()
         self.commit()
 
     def updated(self, update: VenueUpdate) -> None:

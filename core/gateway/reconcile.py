@@ -4,7 +4,8 @@ and on a timer.
 Each difference is shown and resolved by one of these rules:
 
 - For orders and trades the venue is right, and its answer becomes a report.
-- An order that the venue does not know, and that can no longer arrive, has expired. It is never sent again.
+- An order that the venue does not know, and that can no longer arrive, has expired. It is never sent again. While it
+  can still arrive, it is in doubt (`core.gateway.doubt.watch`), and balances are not compared.
 - If the venue had acknowledged an order and no longer knows it, the order has expired with the fills it had. A trade
   of it that turns up later still counts.
 - An open order with our prefix that is missing in the journal (because the journal was lost) is cancelled. Other
@@ -36,13 +37,14 @@ from core.gateway.connector import (
     VenueTrade,
     VenueUpdate,
 )
+from core.gateway.doubt.watch import DoubtWatch
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.model.orders import FINAL, OPEN, PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, TimeInForce
 from core.model.records import OrderState as S
 
 NEVER_REACHED: Final = "never reached the venue"
-FORGOTTEN: Final = "the venue accepted the order but no longer knows it"
+FORGOTTEN: Final = "the venue took it and does not know it any more"  # stored in journals and compared: do not reword
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
 """Only what the venue acknowledged is asked to be cancelled."""
 _BALANCE_TRIES: Final = 3
@@ -86,6 +88,7 @@ class Reconciler:
         tell: Callable[[Difference], None],
         commit: Callable[[], None],
         clock_ms: Callable[[], int],
+        doubts: DoubtWatch | None = None,
     ) -> None:
         """`tell` hears each difference; `commit` writes and tells staged reports."""
         self._connector = connector
@@ -95,6 +98,8 @@ class Reconciler:
         self._tell = tell
         self._commit = commit
         self._clock_ms = clock_ms
+        self._doubts = doubts
+        self._is_baseline_outdated = False
         self._lags = isinstance(connector, AccountHistory) and not connector.replays
         """It is an exchange: it may tell late what the account holds, and the account may have traded before us."""
         self._suspected: Balances | None = None
@@ -115,6 +120,7 @@ class Reconciler:
         if isinstance(self._connector, RenamesOrders):
             self._connector.expect(names)
         at_venue = {update.client_order_id: update for update in await self._connector.open_orders()}
+        waiting |= {order.request.client_order_id for order in self._watched()}
         current = [self._ledger.get(name) for name in names if name not in waiting]
         doubtful = [order for order in current if order is not None and not self._stands(order, at_venue)]
         for first in range(0, len(doubtful), _AT_ONCE):
@@ -122,8 +128,10 @@ class Reconciler:
             await asyncio.gather(*(self.resolve(order, signed_until_ms) for order in part))
         await self._foreign_orders(list(at_venue.values()))
         self._commit()
-        if self._journal.baseline() is None and self._lags:
-            await self._balances(under_way)  # the account's trades were looked at a moment ago
+        if self._watched():
+            return  # a fill that lookups do not show yet would be taken for a transfer, and then counted twice
+        if not self._has_baseline():
+            await self._take_baseline(known, under_way)
         elif not await self._is_balanced():
             await self._missed_trades(known, under_way)
             self._commit()
@@ -138,42 +146,81 @@ class Reconciler:
         ours = (order.state, order.cumulative_quantity)
         return update is not None and ours == (update.state, update.cumulative_quantity)
 
-    async def resolve(self, order: Order, signed_until_ms: int) -> None:
-        """Ask the venue how one order stands and take its word; commits. Raises ConnectorError.
+    def _watched(self) -> list[Order]:
+        return [] if self._doubts is None else self._doubts.orders()
 
-        `signed_until_ms`: nothing of this order was signed later (gateway's clock).
+    def _watch(self, order: Order) -> bool:
+        """Leave an order to the background watch if its doubt cannot be settled by a short wait."""
+        if self._doubts is None or not self._doubts.adopt(self._current(order)):
+            return False
+        self._commit()
+        return True
+
+    def _current(self, order: Order) -> Order:
+        """Return the order as it stands now: the stream may have reported on it during a request."""
+        return self._ledger.get(order.request.client_order_id) or order
+
+    async def resolve(self, order: Order, signed_until_ms: int) -> None:
+        """Look an order up and apply the result, or leave it in doubt; commits. Raises ConnectorError.
+
+        `signed_until_ms`: this process signed nothing of the order later (gateway's clock).
         """
+        try:
+            if await self.look_up(order) or self._watch(order):
+                return
+        except ConnectorError:
+            self._watch(order)
+            raise
+        await self._connector.cannot_arrive(signed_until_ms)
+        if not await self.look_up(order):
+            self.expire(self._current(order))
+
+    async def look_up(self, order: Order) -> bool:
+        """Book an order's state and fills; return False if the venue does not know it. Raises ConnectorError."""
         request = order.request
         for lag_s in (*_LAGS_S, None):
             update = await self._connector.query(request)
             if update is None:
-                await self._connector.cannot_arrive(signed_until_ms)
-                update = await self._connector.query(request)
-            # While we asked, the stream may have told as much, or more.
-            current = self._ledger.get(request.client_order_id) or order
-            if update is None:
-                self._expire(current)
-                self._commit()
-                return
-            missing = self._take(current, update)
+                return False
+            missing = self._take(self._current(order), update)
             self._commit()
             if missing is None:
-                return
+                break
             if lag_s is None:
                 raise ConnectorError(
                     f"the venue reports that {update.cumulative_quantity} lots of {request.client_order_id} are "
                     f"filled but its trades add up to {missing.cumulative_quantity}"
                 )
             await asyncio.sleep(lag_s)
+        return True
 
-    def _expire(self, order: Order) -> None:
-        """The venue does not know it, asked twice, and no request of it can still arrive."""
+    def expire(self, order: Order) -> None:
+        """End an order that the venue does not know and that can no longer arrive; commits."""
         if order.state not in OPEN:
             return
         was_there = order.venue_order_id or order.cumulative_quantity or order.state in _ACKNOWLEDGED
         reason = FORGOTTEN if was_there else NEVER_REACHED
         self._tell(_difference(order, "does not know it", f"expired: {reason}"))
         self._ledger.mark(order, S.EXPIRED, reason)
+        self._commit()
+
+    def close_by_hand(self, order: Order, reason: str, lots: int = 0, cash_quanta: int = 0) -> None:
+        """End an order in doubt on an operator's authority; `lots` and `cash_quanta` are what it did to the account.
+
+        They are reported as a transfer. An invented trade id could hide later trades of the venue. Commits.
+        """
+        if lots or cash_quanta:
+            self._ledger.transfer(order.request.instrument, lots, cash_quanta)
+            self.forget_baseline()
+        self._ledger.mark(order, S.EXPIRED, reason)
+        self._commit()
+
+    def forget_baseline(self) -> None:
+        """Take the venue's next balances as they are, without reporting a difference to the journal as a transfer."""
+        self._is_baseline_outdated = True
+
+    def _has_baseline(self) -> bool:
+        return not self._is_baseline_outdated and self._journal.baseline() is not None
 
     def _take(self, order: Order, update: VenueUpdate) -> Order | None:
         """Returns the order where the venue has not told all its trades yet."""
@@ -217,9 +264,13 @@ class Reconciler:
         count, seen = len(self._instruments), self._journal.seen_trades()
         known = [max(self._journal.last_trade_id(i), seen.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
-        if fresh and self._lags and isinstance(self._connector, AccountHistory):
-            for instrument in fresh:
-                known[instrument] = await self._connector.newest_trade_id(instrument)
+        if fresh and (self._lags or not self._has_baseline()) and isinstance(self._connector, AccountHistory):
+            at_once = 1 if self._lags else _AT_ONCE
+            for first in range(0, len(fresh), at_once):
+                part = fresh[first : first + at_once]
+                newest = await asyncio.gather(*map(self._connector.newest_trade_id, part))
+                for instrument, trade_id in zip(part, newest, strict=True):
+                    known[instrument] = trade_id
             self._journal.write(seen_trades=seen | {i: known[i] for i in fresh})
         return known
 
@@ -235,6 +286,8 @@ class Reconciler:
 
     async def _missed_trade(self, found: AccountTrade, may_be_under_way: bool) -> None:
         order = self._journal.order_of_venue_id(found.venue_order_id)
+        if order is None and not self._has_baseline():
+            return  # made before this journal began, perhaps by an earlier gateway
         if order is None and may_be_under_way:
             return  # of an order whose answer is still to come, perhaps; if not, the balances say so
         if order is None:
@@ -262,8 +315,6 @@ class Reconciler:
 
     async def _is_balanced(self) -> bool:
         """Whether the account holds what it must by the journal: then no trade was missed, and none is asked for."""
-        if self._journal.baseline() is None:
-            return False
         before = self._journal.last_sequence()
         venue = await self._connector.balances()
         self._commit()
@@ -271,16 +322,31 @@ class Reconciler:
             return False
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
 
-    async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
-        if self._journal.baseline() is None:
-            nothing = Balances(0, (0,) * len(self._instruments))
-            first = await self._connector.balances()
+    async def _take_baseline(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
+        """Record the balances that later ones are compared with. Beside trading this needs a moment without fills."""
+        count = len(self._instruments)
+        if not isinstance(self._connector, AccountHistory):
+            await self._missed_trades(known, under_way)
+        for _ in range(_BALANCE_TRIES):
+            was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
+            venue = await self._connector.balances()
             self._commit()
-            if first is None:
-                self._journal.write(baseline=nothing)
-            else:
-                self._ledger.adopt(first)
+            if venue is None:
+                self._journal.write(baseline=Balances(0, (0,) * count))
+                break
+            if was_busy or (under_way and under_way()) or self._watched() or self._journal.last_sequence() != before:
+                continue
+            start = _minus(venue, self._journal.traded(count))
+            if under_way is not None and self._lags and start != self._suspected:
+                self._suspected = start  # an exchange's balances may lag behind the last fill
+                return
+            self._ledger.adopt(venue)
+            break
+        else:
             return
+        self._suspected, self._is_baseline_outdated = None, False
+
+    async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
             before = self._journal.last_sequence()
@@ -296,7 +362,9 @@ class Reconciler:
                 return
             quiet = quiet and not reports and not (under_way and under_way())
             await asyncio.sleep(0)
-        if (under_way is None and not self._lags) or (quiet and gap == self._suspected):
+        if self._watched() or not self._has_baseline():
+            self._suspected = None
+        elif (under_way is None and not self._lags) or (quiet and gap == self._suspected):
             self._suspected = None
             self._adopt(venue)
         else:

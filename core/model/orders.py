@@ -6,6 +6,7 @@ import base64
 import hashlib
 import re
 import struct
+from dataclasses import field
 from enum import StrEnum
 from typing import Final
 
@@ -45,6 +46,8 @@ class OrderRequest:
     """Log index of the decision's entry."""
     position: int
     """Row of the decision within its entry."""
+    deadline_ms: int = field(default=0, compare=False)
+    """Unix time after which the order must not reach the venue; 0 for none. The log keeps it, the journal does not."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -357,7 +357,7 @@ class FixSession:
             # Answered out of order, else two sides that both miss something would wait for each other.
             effects += self._resend(message, now)
         if kind == LOGOUT:
-            return [self._admin(LOGOUT, [], now), *self._end("the other side logged out")]
+            return [self._admin(LOGOUT, [], now), *self._end(_logged_out(message))]
         is_small = len(message.pairs) <= EARLY_FIELDS_MAX and sum(len(v) for _, v in message.pairs) <= EARLY_BYTES_MAX
         if is_small and len(self._early) < EARLY_MAX:
             self._early[sequence] = message
@@ -392,8 +392,7 @@ class FixSession:
         elif kind == LOGOUT:
             if self._logout_s is None:
                 effects.append(self._admin(LOGOUT, [], now))
-            said = f": {message.get(58)}" if message.get(58) else ""
-            effects += self._end(f"the other side logged out{said}")
+            effects += self._end(_logged_out(message))
         self._store.received(following)
         return effects
 
@@ -466,6 +465,10 @@ class FixSession:
         self._is_linked = self.is_logged_on = False
         self._resending = None
         return [Disconnect(reason)]
+
+
+def _logged_out(logout: FixMessage) -> str:
+    return "the other side logged out" + (f": {logout.get(58)}" if logout.get(58) else "")
 
 
 COMP_ID: Final = "TRADETUI"

@@ -208,7 +208,7 @@ class BinanceClient:
             raise ConnectorError("cannot sign the request: no credentials yet, because the venue was never reached")
         params["apiKey"] = self._credentials.api_key
         params["timestamp"] = timestamp_ms
-        params["recvWindow"] = self._settings.recv_window_ms
+        params.setdefault("recvWindow", self._settings.recv_window_ms)
         params["signature"] = signature(self._credentials.secret, params)
         return params
 

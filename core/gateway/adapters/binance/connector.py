@@ -18,7 +18,9 @@ from core.gateway.adapters.binance.connection import MISSED_HEARTBEATS_MAX as MI
 from core.gateway.adapters.binance.connection import PENDING_MAX as PENDING_MAX
 from core.gateway.adapters.binance.connection import TOO_MANY_ORDERS, UNREADABLE, BinanceWire, Reply, now_ms
 from core.gateway.adapters.binance.messages import BinanceMessages
+from core.gateway.adapters.binance.refusals import is_definite
 from core.gateway.connector import (
+    DEADLINE_PASSED,
     SKEW_MS_MAX,
     AccountTrade,
     Answer,
@@ -31,7 +33,10 @@ from core.gateway.connector import (
     VenueUpdate,
     fail,
     receive_window_over,
+    window_until_ms,
 )
+from core.gateway.connector import HISTORY_LAG_MS_MAX as HISTORY_LAG_MS_MAX
+from core.gateway.connector import PROCESSING_MS_MAX as PROCESSING_MS_MAX
 from core.gateway.settings import GatewaySettings
 from core.market.live.request_budget import Counted
 from core.market.live.responses import decimal_of, integer_of, symbol_rules_of, time_ms_of
@@ -45,25 +50,20 @@ from core.protocols.websocket import PATH, WebSocketConnection
 from net.bounded import shorten
 
 TRADES_PAGE: Final = 1_000
-PROCESSING_MS_MAX: Final = 10_000
-"""How long the exchange may work on a request that it took in time; beyond it, it says itself that it does not know."""
-HISTORY_LAG_MS_MAX: Final = 5_000
-"""How long an order may be there before questions find it: their answers come from caches and databases."""
 PRICES_EVERY_S: Final = 60.0
-_STATUS_UNKNOWN: Final = (-1006, -1007)
-"""Binance: the request was passed on, and what became of it is not known."""
 _FILTER_FAILURE: Final = -1013
 _NO_SUCH_ORDER: Final = -2013
 _ARCHIVED: Final = -2026
 """Ended without a fill over 90 days ago; the exchange tells no more of it."""
 _NO_SUCH_SYMBOL: Final = -1121
-_DUPLICATE: Final = "Duplicate order sent."
 _FEE_ASSET: Final = "BNB"
 """What commissions may be paid in beside the assets of a trade."""
 
 
 class BinanceConnector:
-    """Implements `core.gateway.connector.Connector`, `BookSource` and `AccountHistory`."""
+    """Implements `core.gateway.connector.Connector`, `BookSource`, `AccountHistory` and `VenueClock`."""
+
+    enforces_deadlines = True
 
     def __init__(
         self,
@@ -222,10 +222,13 @@ class BinanceConnector:
     # Orders
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
-        """See `Connector.encode`."""
+        """See `Connector.encode`. After the order's deadline nothing is signed, and the body is empty."""
         signed_ms = now_ms()
-        body = self._client.body("order.place", self._messages.place_params(request), timestamp_ms=signed_ms)
-        return EncodedOrder(request, signed_ms, body)
+        window_ms = window_until_ms(request.deadline_ms, signed_ms, self._settings.recv_window_ms)
+        if not window_ms:
+            return EncodedOrder(request, signed_ms, b"")
+        params = self._messages.place_params(request) | {"recvWindow": window_ms}
+        return EncodedOrder(request, signed_ms, self._client.body("order.place", params, timestamp_ms=signed_ms))
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
         """See `Connector.place`."""
@@ -236,6 +239,9 @@ class BinanceConnector:
         age_ms = now_ms() - order.signed_ms
         if not 0 <= age_ms <= self._settings.recv_window_ms // 2:  # below 0 where the clock was set back
             order = self.encode(order.request)
+        if not order.body:
+            asyncio.get_running_loop().call_soon(self._refuse, answered, NoAnswer(DEADLINE_PASSED, unsent=True))
+            return
         self._client.budget.spend(Counted.ORDERS, 1, clock_ms)
         self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
 
@@ -253,7 +259,7 @@ class BinanceConnector:
         broken = self._rules[request.instrument].refusal(request.side, quantity, price, average)
         return Refusal(_FILTER_FAILURE, f"not sent: {broken}") if broken else None
 
-    def _refuse(self, answered: Callable[[Answer], None], refusal: Refusal) -> None:
+    def _refuse(self, answered: Callable[[Answer], None], refusal: Refusal | NoAnswer) -> None:
         answered(refusal)
         self.drained()
 
@@ -377,14 +383,14 @@ class BinanceConnector:
         """See `Connector.cannot_arrive`: the venue's own clock must have passed the receive window, and the time that a
         request may take from there to where questions find it.
         """
-
-        async def venue_ms() -> int:
-            result = await self._client.ask("time", None)
-            with reading("time"):
-                return time_ms_of(result["serverTime"])
-
         later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
-        await receive_window_over(venue_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
+        await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
+
+    async def venue_time_ms(self) -> int:
+        """See `VenueClock.venue_time_ms`."""
+        result = await self._client.ask("time", None)
+        with reading("time"):
+            return time_ms_of(result["serverTime"])
 
     def _order_answer(self, reply: Reply, request: OrderRequest) -> Answer:
         if isinstance(reply, NoAnswer):
@@ -396,12 +402,10 @@ class BinanceConnector:
                 return NoAnswer(f"the venue's response is not a valid order for this market: {shorten(repr(odd))}")
         error = reply.get("error") or {}
         code, message = error.get("code", 0), shorten(error.get("msg", ""), 300)
-        # Only a client error with a code says that the order does not exist.
-        if not (400 <= reply.get("status", 0) < 500 and 0 < abs(code) < 1 << 31):
+        status = reply.get("status", 0)
+        if not 400 <= status < 500 or status in (408, 409):
             return NoAnswer(f"{shorten(code)} {message} (status {shorten(reply.get('status'))})")
-        if code in _STATUS_UNKNOWN or message == _DUPLICATE:
-            return NoAnswer(f"{code} {message}")
-        return Refusal(code, message)
+        return Refusal(code, message) if is_definite(code, message) else NoAnswer(f"{shorten(code)} {message}")
 
     # ClientOwner
 

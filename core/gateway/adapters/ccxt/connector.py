@@ -14,6 +14,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
+from core.gateway.adapters.ccxt.deadlines import expiring_at, sign_within_deadlines
 from core.gateway.adapters.ccxt.exchange import (
     CcxtRequests,
     CcxtVenue,
@@ -27,6 +28,8 @@ from core.gateway.adapters.ccxt.exchange import (
 from core.gateway.adapters.ccxt.messages import CcxtMessages, rules_of
 from core.gateway.adapters.ccxt.order_ids import WAYS, Ways, id_there
 from core.gateway.connector import (
+    HISTORY_LAG_MS_MAX,
+    PROCESSING_MS_MAX,
     SKEW_MS_MAX,
     AccountTrade,
     Answer,
@@ -58,7 +61,7 @@ MARKETS_AGE_S_MAX: Final = 3_600.0
 
 
 class CcxtConnector:
-    """Implements `core.gateway.connector.Connector`."""
+    """Implements `core.gateway.connector.Connector` and `VenueClock`."""
 
     def __init__(
         self,
@@ -76,7 +79,7 @@ class CcxtConnector:
         self._messages = CcxtMessages(scale, ())
         self._exchange: Any = None
         self._handler: LinkHandler | None = None
-        self._requests = CcxtRequests(settings.answer_timeout_ms, self._drained)
+        self._requests = CcxtRequests(settings.answer_timeout_ms, self._drained, venue.exchange)
         self._placing: set[str] = set()
         self._markets: tuple[float, list[dict[str, Any]], dict[str, Any]] | None = None
         """When they were read, and what `read_markets` found."""
@@ -89,6 +92,7 @@ class CcxtConnector:
         """The venue's last change of the market step."""
         self.captions: tuple[str, ...] = ()
         self.replays = venue.local is not None
+        self.enforces_deadlines = self._ways.enforces_deadlines
 
     # Connecting
 
@@ -99,6 +103,7 @@ class CcxtConnector:
         try:
             await self._set_markets(exchange)
             watch_wire(exchange)
+            sign_within_deadlines(exchange, self._settings.recv_window_ms if self.enforces_deadlines else None)
             async with asyncio.timeout(self._settings.answer_timeout_ms / 1e3 + (0 if self.replays else GREETING_S)):
                 await self._check_clock(exchange)
                 symbols = self._messages.symbols if self._ways.each_symbol else (None,)
@@ -215,7 +220,8 @@ class CcxtConnector:
                     return Refusal(0, f"{self._venue.exchange} has no {request.time_in_force} orders")
                 params = {key: value for key, value in params.items() if key not in ("timeInForce", "postOnly")}
                 params |= words
-            placed = await exchange.create_order(symbol, kind, side, amount, price, params)
+            with expiring_at(request.deadline_ms):
+                placed = await exchange.create_order(symbol, kind, side, amount, price, params)
             if placed.get("status") is not None:
                 return self._messages.update(placed, request.client_order_id)
             try:
@@ -383,8 +389,13 @@ class CcxtConnector:
         ]
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """See `Connector.cannot_arrive`: the venue's own clock must have passed the receive window."""
-        await receive_window_over(lambda: self._ask(self._now_ms), signed_until_ms, self._settings.recv_window_ms)
+        """See `Connector.cannot_arrive`. Without `enforces_deadlines` this only gives lookups time to catch up."""
+        later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
+        await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
+
+    async def venue_time_ms(self) -> int:
+        """See `VenueClock.venue_time_ms`."""
+        return int(await self._ask(self._now_ms))
 
     @staticmethod
     async def _now_ms(exchange: Any) -> int:

@@ -14,16 +14,17 @@ from typing import Any, Final
 
 import aiohttp
 
+from core.gateway.adapters.ccxt.deadlines import DeadlinePassed
 from core.gateway.adapters.ccxt.order_ids import ways_of
-from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
+from core.gateway.adapters.ccxt.refusals import code_of as code_of
+from core.gateway.adapters.ccxt.refusals import is_definite
+from core.gateway.connector import DEADLINE_PASSED, Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
 from core.market.live.source import SourceError
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
-
-_CODE: Final = re.compile(r'"code":\s*"?(-?\d{1,18})')
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,12 +120,6 @@ def said(error: BaseException | str) -> str:
     return re.sub(r"\?\S*", "", str(error))[:200] or type(error).__name__
 
 
-def code_of(error: BaseException) -> int:
-    """The venue's own code within an error's text; 0 where there is none."""
-    found = _CODE.search(str(error))
-    return int(found[1]) if found else 0
-
-
 # Which order requests have left this process, and one answer for each.
 #
 # ccxt holds a request back while it throttles or connects, so a request may leave long after it was made. The kill
@@ -132,8 +127,6 @@ def code_of(error: BaseException) -> int:
 # written.
 
 PENDING_MAX: Final = 4_096
-
-_DUPLICATE: Final = "Duplicate order"
 
 
 @dataclass(slots=True, eq=False)
@@ -159,8 +152,9 @@ class _Recalled(Exception):
 class CcxtRequests:
     """Runs order requests as tasks. Each is answered exactly once, whatever it raises."""
 
-    def __init__(self, timeout_ms: float, drained: Callable[[], None]) -> None:
-        """`drained` is called after each answer."""
+    def __init__(self, timeout_ms: float, drained: Callable[[], None], exchange: str = "") -> None:
+        """`drained` is called after each answer. `exchange` is the exchange's id in ccxt."""
+        self._exchange = exchange
         self._timeout_ms = timeout_ms
         self._drained = drained
         self._pending: dict[asyncio.Task[None], _Request] = {}
@@ -189,7 +183,7 @@ class CcxtRequests:
             if not request.is_on_wire:
                 del self._pending[task]
                 task.cancel()
-                request.answered(NoAnswer(reason))
+                request.answered(NoAnswer(reason, unsent=True))
 
     def fail(self, reason: str) -> None:
         """The link is gone: nothing that waits will be answered."""
@@ -200,35 +194,28 @@ class CcxtRequests:
 
     async def _run(self, request: _Request, work: Callable[[], Coroutine[Any, Any, Answer]]) -> None:
         _CURRENT.set(request)
-        answer = await self._answer_of(work)
+        answer = await self._answer_of(request, work)
         current = asyncio.current_task()
         if current is not None and self._pending.pop(current, None) is not None:
             request.answered(answer)
             self._drained()
 
-    async def _answer_of(self, work: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
+    async def _answer_of(self, request: _Request, work: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
         errors = ccxt_pro()
         try:
             async with answered_within(self._timeout_ms):
                 return await work()
         except TimeoutError:
             return NoAnswer(f"no answer within {self._timeout_ms:g} ms")
-        except errors.OperationFailed as error:
-            return NoAnswer(said(error))
+        except DeadlinePassed:
+            return NoAnswer(DEADLINE_PASSED, unsent=True)
         except errors.BaseError as error:
-            return Refusal(code_of(error), said(error)) if _is_rejection(error) else NoAnswer(said(error))
+            if is_definite(self._exchange, error, request.status):
+                return Refusal(code_of(error), said(error))
+            return NoAnswer(said(error))
         except Exception as error:
             # ccxt and an exchange's odd answers raise anything at all: the order may be there, so it is asked after.
             return NoAnswer(f"the response is invalid: {said(repr(error))}")
-
-
-def _is_rejection(error: Exception) -> bool:
-    """Return whether a ccxt error shows that the exchange did not take the current request."""
-    request = _CURRENT.get()
-    if _DUPLICATE in str(error) or (request is not None and request.status >= 500):
-        return False
-    # ccxt raises the bare class for a truncated response too, and for any other that it cannot interpret.
-    return type(error).__name__ != "ExchangeError" or (error.__cause__ is None and code_of(error) != 0)
 
 
 _ANSWERED_WITHIN: ContextVar[tuple[asyncio.Timeout | None, float]] = ContextVar("answered_within", default=(None, 0.0))

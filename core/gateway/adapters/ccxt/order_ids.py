@@ -50,10 +50,12 @@ class Ways:
     in_force: Mapping[TimeInForce, Mapping[str, object] | None] = field(default_factory=dict)
     """What says how long an order stands, where ccxt does not translate it; None: the exchange has no such order."""
     options: Mapping[str, object] = field(default_factory=dict)
+    enforces_deadlines: bool = False
+    """The gateway can set an order's `timestamp` and `recvWindow`, and the exchange refuses the order after them."""
 
 
 WAYS: Final[dict[str, Ways]] = {
-    "binance": Ways(sandbox=True),
+    "binance": Ways(sandbox=True, enforces_deadlines=True),
     "bitget": Ways(sandbox=True),
     "bitstamp": Ways(
         cancel="",

@@ -17,6 +17,8 @@ from typing import Final
 
 from core.gateway.adapters.fix.messages import CORRECTION, PENDING, FixMessages, Pairs
 from core.gateway.adapters.fix.pending import Placed, Question, Refused
+from core.gateway.adapters.fix.refusals import BUSINESS_REJECT as BUSINESS_REJECT
+from core.gateway.adapters.fix.refusals import is_definite
 from core.gateway.connector import (
     AccountTrade,
     Answer,
@@ -56,17 +58,14 @@ from core.protocols.fix_store import MessageStore
 from net.bounded import shorten
 
 PENDING_MAX: Final = 4_096
-_DUPLICATE: Final = "Duplicate order"
-
-BUSINESS_REJECT: Final = "j"
 _UNKNOWN_ID: Final = "1"
 """A BusinessRejectReason (380)."""
-_UNKNOWN_ORDER, _DUPLICATE_ORDER = "5", "6"
-"""Values of OrdRejReason (103)."""
+_UNKNOWN_ORDER: Final = "5"
+"""A value of OrdRejReason (103)."""
 
 
 class FixConnector:
-    """Implements `core.gateway.connector.Connector`."""
+    """Implements `core.gateway.connector.Connector` and `VenueClock`."""
 
     def __init__(
         self,
@@ -93,18 +92,10 @@ class FixConnector:
         self._settings = settings
         self._messages = FixMessages(scale, TRADES in counterparty.questions)
         self._store = MessageStore(settings.directory / "fix.sqlite")
-        self._session = FixSession(
-            SessionIdentity(
-                counterparty.sender,
-                counterparty.target,
-                initiates=True,
-                heartbeat_s=counterparty.heartbeat_s or max(1, round(settings.heartbeat_ms / 1e3)),
-                reset_on_logon=counterparty.resets,
-                resends=False,
-            ),
-            self._store,
-            self._logon_fields,
-        )
+        self._is_new_store = self._store.next_out == 1
+        self._must_reset = False
+        """The stored sequence numbers were lost or are outdated, so the next Logon resets them."""
+        self._session = self._new_session()
         self._connection: FixConnection | None = None
         self._handler: LinkHandler | None = None
         self._opened: Future[None] | None = None
@@ -114,6 +105,21 @@ class FixConnector:
         self._next_id = time.time_ns() // 1_000
         self.captions: tuple[str, ...] = ()
         self.replays = replays and credentials is not None
+        self.enforces_deadlines = self.replays
+        """FIX has no field that bounds a request's life. The embedded venue needs none: it allows one connection, and
+        handles each message as it arrives."""
+
+    def _new_session(self) -> FixSession:
+        party = self._party
+        identity = SessionIdentity(
+            party.sender,
+            party.target,
+            initiates=True,
+            heartbeat_s=party.heartbeat_s or max(1, round(self._settings.heartbeat_ms / 1e3)),
+            reset_on_logon=party.resets or self._must_reset,
+            resends=False,
+        )
+        return FixSession(identity, self._store, self._logon_fields)
 
     def _logon_fields(self, sequence: int, sent: str) -> Pairs:
         if self._credentials is None or self._party.logon == "none":
@@ -133,6 +139,7 @@ class FixConnector:
         await self._dialer.open(self._new_connection, self._greet, self.close)
 
     def _new_connection(self, host: str, port: int) -> FixConnection:
+        self._session = self._new_session()
         self._connection = FixConnection(self, self._session)
         return self._connection
 
@@ -300,6 +307,13 @@ class FixConnector:
         """See `Connector.cannot_arrive`: a session keeps its order, so what was sent before this question is there."""
         await self.open_orders()
 
+    async def venue_time_ms(self) -> int:
+        """See `VenueClock.venue_time_ms`: the SendingTime of the venue's response to a status request."""
+        request_id = str(self._take_id())
+        first, *_ = await self._ask(request_id, "AF", [(584, request_id), (585, 7)], lambda m: m.get(912, "Y") == "Y")
+        with reading("OrderMassStatusRequest"):
+            return int(first.time(52) * 1e3)
+
     # The wire
 
     def _is_open(self, answered: Callable[[Answer], None]) -> bool:
@@ -369,6 +383,7 @@ class FixConnector:
 
     def logged_on(self, connection: FixConnection) -> None:
         """The venue has answered our Logon."""
+        self._is_new_store = self._must_reset = False
         if self._opened is not None and not self._opened.done():
             self._opened.set_result(None)
 
@@ -406,14 +421,11 @@ class FixConnector:
             raise FixError(
                 f"the venue corrected or cancelled trade {message.get(19)} of order {name}; reconciling balances"
             )
-        text = message.get(58) or "refused"
-        is_duplicate = kind == "8" and (_DUPLICATE in text or message.get(103) == _DUPLICATE_ORDER)
         if placed is not None and kind == "8":
             del self._orders[name]
-            # A rejection whose OrdStatus says otherwise, or that reports a fill, leaves the order in doubt.
-            is_in_doubt = is_duplicate or message.get(39) != "8" or bool((message.get(14) or "").strip("0."))
-            placed.answer(NoAnswer(text) if is_in_doubt else Refusal(*_code(text)))
-        if (placed is not None and kind == "8") or is_duplicate:
+            placed.answer(_rejection(message, message.get(58) or "refused"))
+            return
+        if kind == "8" and not is_definite(message):
             return
         update = self._messages.update(message)
         if placed is not None and placed.ends_at_once and update.state not in FINAL:
@@ -446,7 +458,7 @@ class FixConnector:
             return  # the session ends, and what became of its orders is asked
         for pending in (self._orders, self._cancels):
             for name in [name for name, placed in pending.items() if placed.number == number]:
-                pending.pop(name).answer(Refusal(*_code(text)))
+                pending.pop(name).answer(_rejection(message, text))
         is_unknown = message.kind == BUSINESS_REJECT and message.get(380) == _UNKNOWN_ID
         for question in list(self._questions.values()):
             if question.number == number or not number:
@@ -463,17 +475,32 @@ class FixConnector:
             return
         self._connection = None
         if self._opened is not None and not self._opened.done():
-            way_out = (
-                "; set fix_reset = true to restart sequence numbers at each Logon"
-                if "MsgSeqNum too low" in reason
-                else ""
+            self._opened.set_exception(
+                ConnectorError(f"venue closed the link: {reason}{self._after_failed_logon(reason)}")
             )
-            self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}{way_out}"))
             self._handler = None
         self._fail_pending(f"link lost: {reason}")
         handler, self._handler = self._handler, None
         if handler is not None:
             handler.lost(reason)
+
+    def _after_failed_logon(self, reason: str) -> str:
+        """Decide whether the next Logon resets the sequence numbers, and return a hint for the user.
+
+        A reset drops the reports that the venue kept for us. Nothing is lost, as every open order is looked up.
+        """
+        is_too_low = "too low" in reason.lower()
+        if self._party.resets:
+            return ""
+        # Many counterparties hang up without a reason, so with a new store every second attempt resets.
+        self._must_reset = not self._must_reset and (self._is_new_store or (is_too_low and "logged out" in reason))
+        if self._must_reset:
+            return "; this gateway's sequence numbers may be lost or outdated, so the next Logon resets them"
+        return "; set fix_reset = true to restart sequence numbers at each Logon" if is_too_low else ""
+
+
+def _rejection(message: FixMessage, text: str) -> Refusal | NoAnswer:
+    return Refusal(*_code(text)) if is_definite(message) else NoAnswer(text)
 
 
 def _is_last_trade(message: FixMessage) -> bool:

@@ -1,0 +1,50 @@
+"""Which of ccxt's errors prove that an exchange did not take an order.
+
+ccxt sorts each exchange's documented error codes into classes. Some classes name a cause that rules the order out.
+`InvalidOrder` and `BadRequest` do not: they also hold timeouts, such as bybit's 170146 and kucoin's 408000, so they
+count only if the exchange names the term of the order that it objects to. Everything else leaves the order in doubt,
+including `ExchangeError`, which ccxt raises for every code that it does not know.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from core.gateway.adapters.binance.refusals import is_definite as is_definite_at_binance
+from core.gateway.connector import is_inconclusive
+
+_DEFINITE: Final = frozenset(
+    {
+        *("AuthenticationError", "PermissionDenied", "AccountNotEnabled", "AccountSuspended", "RestrictedLocation"),
+        *("InsufficientFunds", "BadSymbol", "MarketClosed", "OrderImmediatelyFillable", "OrderNotFillable"),
+        *("ArgumentsRequired", "NotSupported"),
+    }
+)
+_MIXED: Final = frozenset({"InvalidOrder", "BadRequest"})
+_ORDER_TERM: Final = re.compile(
+    r"price|amount|quantity|qty|size|volume|notional|precision|decimal|minimum|maximum|order value|balance|funds|param",
+    re.IGNORECASE,
+)
+_CODE: Final = re.compile(r'"code":\s*"?(-?\d{1,18})')
+_TOO_MANY_REQUESTS: Final = 429
+
+
+def code_of(error: BaseException) -> int:
+    """Return the exchange's own code in an error's text, or 0 if there is none."""
+    found = _CODE.search(str(error))
+    return int(found[1]) if found else 0
+
+
+def is_definite(exchange: str, error: Exception, status: int) -> bool:
+    """Return whether an error ends an order. `status` is that of the HTTP response, 0 if none arrived."""
+    kind, text = type(error).__name__, str(error)
+    if status >= 500 or status in (408, 409):
+        return False
+    if exchange == "binance" and code_of(error):
+        return is_definite_at_binance(code_of(error), text)
+    if status == _TOO_MANY_REQUESTS:
+        return True
+    if is_inconclusive(text):
+        return False
+    return kind in _DEFINITE or (kind in _MIXED and _ORDER_TERM.search(text) is not None)

@@ -1,0 +1,151 @@
+"""Looks up orders in doubt in the background, while other instruments trade.
+
+A doubt ends when the venue reports the order. It also ends when the venue's own clock is `SETTLE_MS` past the order's
+deadline and a lookup made after that finds nothing, but only where the venue enforces the deadline. Otherwise an
+operator has to end it (`core.gateway.doubt.resolution`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from core.gateway.connector import HISTORY_LAG_MS_MAX, PROCESSING_MS_MAX, Connector, ConnectorError, VenueClock
+from core.gateway.ledger import OrderLedger
+from core.model.orders import Order, OrderRequest
+from core.model.records import OrderState
+
+SETTLE_MS: Final = PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
+"""Time for a request that arrived just before its deadline to become visible to lookups."""
+FIRST_PAUSE_S: Final = 0.25
+PAUSE_S_MAX: Final = 30.0
+"""The pause between two lookups of an order doubles up to this, because lookups count against rate limits."""
+LOOKUPS_AT_ONCE: Final = 64
+
+
+class DoubtWatch:
+    """The orders in doubt of one gateway, each with a task that looks it up."""
+
+    def __init__(
+        self,
+        connector: Connector,
+        ledger: OrderLedger,
+        *,
+        is_connected: Callable[[], bool],
+        is_own: Callable[[str], bool],
+        look_up: Callable[[Order], Awaitable[bool]],
+        expire: Callable[[Order], None],
+        on_end: Callable[[], None],
+        on_error: Callable[[str], None],
+    ) -> None:
+        """`look_up` books what the venue reports and returns whether it knows the order; it raises ConnectorError.
+        `is_own` says whether this process released an order. `on_end` is called when the last doubt has ended.
+        """
+        self._clock = connector if isinstance(connector, VenueClock) else None
+        self._is_embedded = connector.replays
+        self._ledger = ledger
+        self._is_connected = is_connected
+        self._is_own = is_own
+        self._look_up = look_up
+        self._expire = expire
+        self._on_end = on_end
+        self._on_error = on_error
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._wake = asyncio.Event()
+        self._turns = asyncio.Semaphore(LOOKUPS_AT_ONCE)
+
+    @property
+    def venue_enforces_deadlines(self) -> bool:
+        return self._clock is not None and self._clock.enforces_deadlines
+
+    def orders(self) -> list[Order]:
+        """Return the orders in doubt, oldest first."""
+        return [order for name in self._tasks if (order := self._in_doubt(name)) is not None]
+
+    def blocks(self, instrument: int) -> bool:
+        """Return whether an order of this instrument is in doubt."""
+        return bool(self._tasks) and any(order.request.instrument == instrument for order in self.orders())
+
+    def gives_up_at_ms(self, request: OrderRequest) -> int | None:
+        """Return the venue's time after which an order that is not found has expired; None if there is no such time."""
+        if not request.deadline_ms or not self.venue_enforces_deadlines:
+            return None
+        # The embedded venue handles a request at once or never, and its lookups do not lag.
+        return request.deadline_ms + (0 if self._is_embedded else SETTLE_MS)
+
+    def adopt(self, order: Order) -> bool:
+        """Watch an unacknowledged order. Return False where `Connector.cannot_arrive` settles it instead: for this
+        process's own order at the embedded venue, or without a deadline at a venue with a receive window.
+        """
+        name = order.request.client_order_id
+        if order.state not in (OrderState.SUBMITTED, OrderState.UNKNOWN):
+            return False
+        if not self._outlasts_wait(order.request):
+            return False
+        if order.state is OrderState.SUBMITTED:
+            self._ledger.mark(order, OrderState.UNKNOWN, "the venue has not acknowledged the order")
+        if name not in self._tasks:
+            self._tasks[name] = asyncio.create_task(self._watch(name))
+        return True
+
+    def _outlasts_wait(self, request: OrderRequest) -> bool:
+        if request.deadline_ms and not self._is_own(request.client_order_id):
+            return True  # the gateway that may send it can still be running
+        if self._clock is None or self._is_embedded:
+            return False
+        return bool(request.deadline_ms) or not self._clock.enforces_deadlines
+
+    def wake(self) -> None:
+        """Look every order up now, as after a reconnect."""
+        woken, self._wake = self._wake, asyncio.Event()
+        woken.set()
+
+    async def stop(self) -> None:
+        tasks = list(self._tasks.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _in_doubt(self, name: str) -> Order | None:
+        order = self._ledger.get(name)
+        return order if order is not None and order.state is OrderState.UNKNOWN else None
+
+    async def _watch(self, name: str) -> None:
+        pause_s, failure = FIRST_PAUSE_S, ""
+        while self._in_doubt(name) is not None:
+            wake, left_s = self._wake, PAUSE_S_MAX
+            try:
+                async with self._turns:
+                    left_s = await self._check(name)
+            except Exception as error:
+                text = str(error) if isinstance(error, ConnectorError) else repr(error)
+                if text != failure and self._is_connected():
+                    self._on_error(f"order {name} stays in doubt, because looking it up at the venue failed: {text}")
+                failure = text
+            if self._in_doubt(name) is not None:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(pause_s, left_s)):
+                        await wake.wait()
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+        del self._tasks[name]
+        if not self._tasks:
+            self._on_end()
+
+    async def _check(self, name: str) -> float:
+        """Look the order up once, and expire it if it is due. Return the seconds until it is due."""
+        order = self._in_doubt(name)
+        if order is None or not self._is_connected():
+            return PAUSE_S_MAX
+        due_ms = self.gives_up_at_ms(order.request)
+        if due_ms is None or self._clock is None:
+            await self._look_up(order)
+            return PAUSE_S_MAX
+        # The clock is read first: only a lookup that began after the due time proves anything.
+        left_ms = due_ms - await self._clock.venue_time_ms()
+        if await self._look_up(order):
+            return PAUSE_S_MAX
+        if left_ms < 0 and (order := self._in_doubt(name)) is not None:
+            self._expire(order)
+        return max(left_ms + 1, 50) / 1e3
