@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from core.analysis.drift import Look
-from core.model.records import MarketStatus, Severity, SwarmSnapshot, VenueState, strategy_faults
+from core.model.records import MarketStatus, Severity, SwarmSnapshot, VenueState, strategy_faults, strategy_warnings
 from core.model.toggles import Consensus
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.plain_text import age, plain
@@ -91,6 +91,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         )
     if drift is not None and drift.slower:
         found.append(Alert(Severity.WARNING, f"drift: {drift.text}", "drift"))
+    found += [Alert(Severity.WARNING, plain(text)) for text in strategy_warnings(snapshot.nodes)]
     return tuple(found)
 
 

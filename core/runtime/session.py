@@ -28,6 +28,7 @@ from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
 from core.runtime.settings import Settings, read_settings, write_settings
+from core.runtime.strategy_files import copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry
@@ -420,7 +421,7 @@ def create_session(
     if directory is None:
         directory = sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
     session = Session(directory.resolve())
-    strategies = _strategy_code(settings)
+    strategies, beside = _strategy_code(settings)
     was_there = os.path.lexists(directory)
     try:
         if session.settings_file.exists():
@@ -429,6 +430,7 @@ def create_session(
         _fill(session, settings, traded or _market_of(settings))
         for file, code in strategies.items():
             session.keep_strategy(file, code)
+        copy_files(beside, session.directory / "strategy")
     except OSError as error:
         if not was_there:  # half a session would be in the way of a whole one
             shutil.rmtree(directory, ignore_errors=True)
@@ -442,11 +444,11 @@ def create_session(
     return session
 
 
-def _strategy_code(settings: Settings) -> dict[Path, bytes]:
-    """The files of the user's own strategies, and what is in them. Raises SessionError where one cannot be read."""
+def _strategy_code(settings: Settings) -> tuple[dict[Path, bytes], dict[Path, Path]]:
+    """Return the code of each strategy file, and the other files that they use. Raises SessionError."""
     files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
     try:
-        return {file: file.read_bytes() for file in files}
+        return {file: file.read_bytes() for file in files}, files_beside(files)
     except OSError as error:
         raise SessionError(f"--strategy {error.filename}: {error.strerror}") from None
 

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
 
+from core.runtime.strategy_files import modules_beside
+
 FORMS = "a file such as my_strategy.py (or my_strategy.py:CLASS), or MODULE:CLASS of an installed module"
 
 
@@ -47,11 +49,12 @@ class StrategySource:
         return re.sub(r"\W", "_", self.span_name)
 
     def digest(self) -> bytes:
-        """32 bytes over the code: of the file, or of every Python file of the package that the module is in.
-
-        Raises OSError where it cannot be read.
+        """Return the SHA-256 of the code: the file and the modules that it imports from its folder, or every Python
+        file of the module's package. Raises OSError if the code cannot be read.
         """
         if self.file is not None:
+            if modules := modules_beside(self.file):
+                return _digest_of([self.file, *modules], self.file.parent)
             return hashlib.sha256(self.file.read_bytes()).digest()
         spec = importlib.util.find_spec(self.module.partition(".")[0])
         if spec is None or spec.origin is None:
@@ -60,10 +63,14 @@ class StrategySource:
             )
         origin = Path(spec.origin)
         files = sorted(origin.parent.rglob("*.py")) if spec.submodule_search_locations else [origin]
-        whole = hashlib.sha256()
-        for file in files:
-            whole.update(str(file.relative_to(origin.parent)).encode() + hashlib.sha256(file.read_bytes()).digest())
-        return whole.digest()
+        return _digest_of(files, origin.parent)
+
+
+def _digest_of(files: list[Path], folder: Path) -> bytes:
+    whole = hashlib.sha256()
+    for file in files:
+        whole.update(str(file.relative_to(folder)).encode() + hashlib.sha256(file.read_bytes()).digest())
+    return whole.digest()
 
 
 def absolute_path(text: str) -> Path:

@@ -20,6 +20,8 @@ from core.runtime.session import Session
 from core.runtime.session_market import live_market
 from core.runtime.settings import Settings
 
+_NAMES_SHOWN = 10
+
 
 @dataclass(frozen=True, slots=True)
 class Action:
@@ -58,11 +60,38 @@ def _code(session: Session, settings: Settings) -> Iterator[Action]:
             yield Action(f"import and run the strategy {source.name}", source.text)
         else:
             yield Action(f"run the strategy file {source.file}", _digest(source.file))
+    yield from _files_of_strategies(session)
     if settings.on_alert.startswith(("http:", "https:")):
         yield Action(f"post alerts to {mask_url(settings.on_alert, whole_path=True)}", settings.on_alert)
     elif settings.on_alert:
         # Not masked: the user must see the whole command to judge it.
         yield Action(f"run this command for each alert: {settings.on_alert}", settings.on_alert)
+
+
+def _files_of_strategies(session: Session) -> Iterator[Action]:
+    """A strategy can import or unpickle anything in its folder, so consent covers all of it."""
+    strategies = {source.file for source in session.strategies() if source.file is not None}
+    for folder in {file.parent for file in strategies}:
+        if others := sorted(set(_files_in(folder, session.directory)) - strategies):
+            names = [str(path.relative_to(folder)) for path in others]
+            shown = ", ".join(names[:_NAMES_SHOWN])
+            more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+            identity = ascii([(name, _digest(path)) for name, path in zip(names, others, strict=True)])
+            yield Action(f"let the strategy import or read the other files in {folder}: {shown}{more}", identity)
+
+
+def _files_in(folder: Path, directory: Path) -> Iterator[Path]:
+    """Follow links to folders within the session's `directory`, each once. `_links` lists those that leave it."""
+    seen: set[Path] = set()
+    for parent, folders, files in os.walk(folder, followlinks=True):
+        real = Path(os.path.realpath(parent))
+        if real in seen or not real.is_relative_to(directory):
+            folders.clear()
+            yield Path(parent)
+        else:
+            seen.add(real)
+            folders.sort()
+            yield from (Path(parent, name) for name in files)
 
 
 def _digest(file: Path) -> str:

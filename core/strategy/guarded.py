@@ -47,6 +47,7 @@ from core.strategy.tradetui import Market, Parameter, Strategy, Switch
 from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.state_watch import StateWatch, state_warning
+from core.tracing.sampling import sampled_thread
 
 START_MAX_S: Final = 120.0
 """For the import of the file, and again for `Strategy.start`; nodes wait for both before they trade."""
@@ -130,7 +131,7 @@ class _Thread(threading.Thread):
     def _run(self, call: _Call) -> None:
         self.is_busy = True
         try:
-            with contextlib.redirect_stdout(self.printed):
+            with contextlib.redirect_stdout(self.printed), sampled_thread():
                 answer, error = call.work(), None
         except BaseException as raised:
             answer, error = None, raised

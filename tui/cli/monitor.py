@@ -19,6 +19,7 @@ from core.commands.processes import add_live_flag
 from core.commands.session_argument import running_session, session_directory
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_sources
 from tui.cli.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 
@@ -105,7 +106,12 @@ class WatchedStrategy:
 
         # A file beyond the limit need not be read whole: the check refuses it.
         with contextlib.ExitStack() as stack:
-            return [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
+            code = [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
+        with contextlib.suppress(OSError):  # the check reports it
+            for path in files_beside(self._files).values():
+                status = path.stat()
+                code.append(f"{status.st_size} {status.st_mtime_ns}".encode())
+        return code
 
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
         """Call `end` once the file has changed; `refuse` with a sentence while it cannot be loaded."""
@@ -257,7 +263,7 @@ async def _show(
     """Run the monitor; True when the swarm is to be stopped, as it is when `watched` has changed. `notice` stands in
     its event log; `leaving` is told how the swarm stands once the screen is closed."""
     from core.client.client import SwarmClient
-    from core.model.records import Severity, strategy_faults
+    from core.model.records import Severity, strategy_faults, strategy_warnings
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, sessions_root
     from tui.app import MonitorApp
@@ -310,5 +316,7 @@ async def _show(
             console.print("waiting until the experiment has restored the toggles", style="dim")
         for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
             print_error(sentence, console)
+        for sentence in strategy_warnings(client.snapshot().nodes):
+            console.print(sentence, style="yellow", highlight=False, markup=False)
         leaving(client.snapshot())
         await client.close()

@@ -29,15 +29,16 @@ class BarFeed:
         bars: LiveBars,
         event: Callable[[str], None],
         wanted: Callable[[], int] | None = None,
+        history: int = HISTORY,
     ) -> None:
         """`event` is told when the link goes, and when it is back. `wanted()` is the first step that must not be
-        missing; by default as many steps back as the history has.
+        missing; by default it lies `history` steps back.
         """
         self._market = market
         self._source = source
         self._bars = bars
         self._event = event
-        self._wanted = wanted or (lambda: self.newest_closed() - HISTORY)
+        self._wanted = wanted or (lambda: self.newest_closed() - history)
         self._heard_s = 0.0
         self._changed = asyncio.Event()
         self._next = 0

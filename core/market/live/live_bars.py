@@ -10,8 +10,8 @@ from numpy.typing import NDArray
 from core.market.depth import DepthEvents
 from core.market.events import Bars
 
-ROWS_KEPT: Final = 1_024
-"""Behind the history: four times what strategies look back on."""
+ROWS_KEPT: Final = 2_048
+"""Rows kept after the initial history: twice the most that a strategy can ask for on a live market."""
 
 Bar: TypeAlias = tuple[int, int, int, int, int]
 """Open, high, low and close in ticks, volume in lots."""
