@@ -64,8 +64,9 @@ class Gateway(Generic[CertificateT]):
         on_difference: Callable[[Difference], None],
         on_error: Callable[[str], None] = _print_error,
         on_answer: Callable[[OrderRequest, int, Answer], None] = lambda request, sent_ns, answer: None,
+        journal: OrderJournal | None = None,
     ) -> None:
-        """Opens the journal. Raises GatewayJournalError.
+        """Opens the journal, unless `journal` is given. Raises GatewayJournalError.
 
         `verify(certificate, payload)` raises where the certificate does not hold; that error goes to the caller of
         `release`. The other callables hear reports (journalled, in sequence), the venue's state with its reason in
@@ -76,7 +77,7 @@ class Gateway(Generic[CertificateT]):
         self._scale = scale
         self._connector = connector
         self._verify = verify
-        self._journal = OrderJournal(settings.directory, settings.synchronous)
+        self._journal = journal or OrderJournal(settings.directory, settings.synchronous)
         self._ledger = OrderLedger(self._journal, on_taken=lambda *taken: on_difference(repeated_trade(*taken)))
         self._latest_asked = self._fence = self._journal.fence()
         self._placement = Placement(
@@ -140,6 +141,10 @@ class Gateway(Generic[CertificateT]):
         self._placement.commit()
         self._journal.close()
         self._placement.forget_waiters()
+
+    @property
+    def ledger(self) -> OrderLedger:
+        return self._ledger
 
     @property
     def state(self) -> VenueState:
@@ -229,6 +234,10 @@ class Gateway(Generic[CertificateT]):
             raise ValueError(
                 f"in_flight = {in_flight}; must be 1 to {IN_FLIGHT_ASKED_MAX} orders awaiting the venue's response"
             )
+
+    def inherit(self, orders: Sequence[Order]) -> None:
+        """Before `start`: take over orders that an earlier gateway may have sent; see `Placement.inherit`."""
+        self._placement.inherit(orders)
 
     def deny(self, requests: Sequence[OrderRequest], reason: str) -> None:
         """Journal orders that must not be sent as DENIED; those that are known beyond INITIALISED stay as they are.

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -93,6 +93,20 @@ class Placement:
     def _reconciler(self) -> Reconciler:
         assert self.reconciler is not None
         return self.reconciler
+
+    def inherit(self, orders: Sequence[Order]) -> None:
+        """Take over orders that an earlier gateway may have sent. They are looked up, and never sent.
+
+        An order that the journal holds keeps its state and fills, and gains its deadline. Raises sqlite3.Error.
+        """
+        for order in orders:
+            known = self._ledger.get(order.request.client_order_id)
+            if known is None:
+                sent = replace(order, state=OrderState.SUBMITTED)
+                self._ledger.mark(sent, OrderState.UNKNOWN, "an earlier gateway may have sent it")
+            elif known.state not in FINAL:
+                self._ledger.stage(replace(known, request=order.request))
+        self.commit()
 
     # Orders out
 
