@@ -135,16 +135,25 @@ def _checking(settings: Settings) -> Generator[None, None, None]:
 
 
 def _check(importing: Callable[[int], None], strategies: str, parameters: str, market: str) -> None:
-    known: dict[str, Parameter[Any]] = {}
-    switches = agents = 0
-    for index, (source, prefix) in enumerate(with_prefixes(strategy_sources(strategies))):
+    sources, classes = strategy_sources(strategies), []
+    for index, source in enumerate(sources):
         importing(index)
         try:
-            strategy = load_strategy(source)
+            classes.append(load_strategy(source))
         except StrategyError as error:
             raise ConfigError(f"--strategy: {error}") from None
+    check_classes(sources, classes, parameters, live=bool(market))
+
+
+def check_classes(
+    sources: Sequence[StrategySource], classes: Sequence[type[Strategy]], parameters: str, *, live: bool = False
+) -> dict[str, Parameter[Any]]:
+    """Check the loaded classes and the setting `strategy_parameters`; return all parameters. Raises ConfigError."""
+    known: dict[str, Parameter[Any]] = {}
+    switches = agents = 0
+    for (source, prefix), strategy in zip(with_prefixes(sources), classes, strict=True):
         try:
-            history_of(strategy, live=bool(market))
+            history_of(strategy, live=live)
         except ValueError as error:
             raise ConfigError(f"--strategy: {source.name}: {error}") from None
         own = parameters_of(strategy, prefix)
@@ -182,6 +191,7 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str, m
             known[name].checked(value)
         except ValueError as error:
             raise ConfigError(f"strategy_parameters: {error}") from None
+    return known
 
 
 def check_parameters(values: Mapping[str, float], known: Sequence[OwnParameter]) -> None:

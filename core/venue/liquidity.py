@@ -18,13 +18,15 @@ class LiquiditySettings:
     """The modelled book around the recorded close. It is made anew at every market step, not within one."""
 
     spread_bps: float = 2.0
-    """Distance between best bid and best ask, at least one tick."""
+    """Distance between best bid and best ask; both are rounded outward to ticks."""
     levels: int = 5
     """Price levels on each side."""
     level_spacing_bps: float = 1.0
     """Distance from one level to the next, at least one tick."""
     depth_per_level: float = 250_000.0
     """Notional of each level in quote currency, at least one lot."""
+    spread_ticks_min: int = 1
+    """With 0 and a `spread_bps` of 0, orders fill exactly at the close."""
 
     def __post_init__(self) -> None:
         """Raises ValueError that names the bad setting."""
@@ -47,7 +49,7 @@ def ladder(close_ticks: int, quantum_value: float, settings: LiquiditySettings) 
     """
     half = close_ticks * settings.spread_bps / BPS / 2
     best_bid = int(close_ticks - half)
-    best_ask = max(-int(-(close_ticks + half) // 1), best_bid + 1)
+    best_ask = max(-int(-(close_ticks + half) // 1), best_bid + settings.spread_ticks_min)
     spacing = max(1, round(close_ticks * settings.level_spacing_bps / BPS))
     bids = [(best_bid - i * spacing, 0) for i in range(settings.levels) if best_bid - i * spacing >= 1]
     asks = [(best_ask + i * spacing, 0) for i in range(settings.levels)]

@@ -19,6 +19,7 @@ from core.market.live.opening import source_for
 from core.market.live.pause import Pause
 from core.model.orders import TimeInForce
 from core.model.records import Severity
+from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.model.scale import MarketScale, scale_of
 from core.protocols.credentials import load_or_create_credentials
 from core.runtime.session import Session
@@ -294,7 +295,9 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
     return ExchangeSettings(
         fees=_fees(settings, FeeSchedule()),
         liquidity=LiquiditySettings(
-            spread_bps=settings.venue_spread_bps, depth_per_level=settings.venue_depth_notional
+            spread_bps=settings.venue_spread_bps,
+            depth_per_level=settings.venue_depth_notional,
+            spread_ticks_min=0 if settings.rules >= RULES_OF_STRATEGY_STATE else 1,
         ),
         halts=tuple(halts),
     )

@@ -223,8 +223,7 @@ class ExchangeState:
         order = order.after_trade(lots, price, event.fee_quanta, place, event.time_ms)
         rows.append((order.owner, event))
         account = self.accounts[order.owner]
-        account.base[order.instrument] += order.side * lots
-        account.cash -= order.side * lots * price + event.fee_quanta
+        account.book_trade(order.instrument, order.side * lots, price, event.fee_quanta)
         if event.commission_e8:
             self._credit(order.owner, event.commission_asset, -event.commission_e8)
         self._next_trade_id = max(self._next_trade_id, event.trade_id + 1)

@@ -13,6 +13,7 @@ TRADING_FLAGS = (
     "starting_cash",
     "venue_fee_bps",
     "venue_spread_bps",
+    "venue_depth_notional",
     "order_notional_max",
     "position_notional_max",
     "gross_exposure_max",
