@@ -116,7 +116,7 @@ def test_space_freezes_the_view_while_data_flows_on(size):
         await pilot.press("space")
         before = await settle(app, pilot)
         assert "FROZEN at " in before
-        assert "go on" in before
+        assert "keep trading" in before
         client.session.advance(200)
         after = await settle(app, pilot)
         assert ("FROZEN at " if size == SIZES[0] else ", 11 s ago") in after
@@ -350,7 +350,7 @@ def test_trouble_is_unmissable_and_vanishes(size):
         session.venue, session.gateway_connected = VenueState.CONNECTED, False
         assert "gateway is unreachable" in await settle(app, pilot)
         session.gateway_connected, session.unreachable = True, {1}
-        assert "node 1 is unreachable: 3 of 4 go on (3 needed to agree)" in await settle(app, pilot)
+        assert "node 1 is unreachable: 3 of 4 keep trading (3 needed to agree)" in await settle(app, pilot)
         session.unreachable = {1, 3}
         assert "too few to agree" in await settle(app, pilot)
         session.unreachable, session.leader = set(), None

@@ -163,7 +163,7 @@ def test_one_task_can_be_run_alone_and_another_form_is_not_mixed_in(tmp_path):
     assert done == ["three"]
     with pytest.raises(SessionError, match="different options, packages or hardware"):
         asyncio.run(bench_all(False, path, "", QUIET, works(done, set())))
-    with pytest.raises(SessionError, match="there are one, two, three"):
+    with pytest.raises(SessionError, match="the tasks are one, two, three"):
         asyncio.run(bench_all(True, path, "four", QUIET, works(done, set())))
 
 

@@ -188,7 +188,7 @@ def test_a_node_that_was_removed_is_not_missed(heard: tuple[SwarmNews, Clock]) -
     replica = replace(status.replica, voters=(0, 1, 2, 3))
     news.hear(0, Telemetry.STATUS, report(0, status=replace(status, replica=replace(replica, epoch=9))))
     assert [node.node for node in news.snapshot().nodes] == [0, 1, 2, 3]
-    assert any("3 of 4 go on" in alert.text for alert in alerts(news.snapshot(), news.snapshot().taken_ns))
+    assert any("3 of 4 keep trading" in alert.text for alert in alerts(news.snapshot(), news.snapshot().taken_ns))
 
 
 def test_every_order_that_changes_is_taken_once_also_beyond_what_a_snapshot_has_room_for() -> None:

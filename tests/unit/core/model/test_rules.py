@@ -160,7 +160,7 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     restore_snapshot(restored, snapshot)
     assert (restored.rules, restored.state_hash()) == (4, state.state_hash())
     monkeypatch.undo()
-    with pytest.raises(ValueError, match=r"^rules 4 need a newer release"):
+    with pytest.raises(ValueError, match=r"^the session's rules 4 need a newer release"):
         restore_snapshot(make_state(), snapshot)
 
 
@@ -191,7 +191,7 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     monkeypatch.setenv("TRADETUI_RULES", "4")
     assert read_settings(file).rules == 1, "whatever the environment of today says"
     monkeypatch.undo()
-    with pytest.raises(ConfigError, match="rules = 4: rules 4 need a newer release"):
+    with pytest.raises(ConfigError, match="rules = 4: the session's rules 4 need a newer release"):
         load_settings(rules=4)
 
 
@@ -208,7 +208,7 @@ def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(
     guard.set_members(voters, members.modes, members.rules)
     guard.verify(bought)
     for epoch, error, words in (
-        (2, GuardError, "entry 1: rules 4 need a newer release"),
+        (2, GuardError, "entry 1: the session's rules 4 need a newer release"),
         (3, UnknownEpochError, "epoch 3: too few nodes have reported it yet"),
     ):
         with pytest.raises(error, match=words):

@@ -322,7 +322,7 @@ def test_the_export_ends_with_the_swarm_and_does_not_wait_for_one_that_does_not_
     monkeypatch.setattr(core.client.otlp_export, "INTERVAL_S", 0.0)
     session = session_that_runs(tmp_path / "session", monkeypatch, looks=3)
     console = Console(record=True, file=io.StringIO(), width=120)
-    for said in (r"\d+ cycles sent\n", ""):
+    for said in (r"traces of \d+ cycles sent\n", ""):
         with pytest.raises(SessionError, match=r"^the swarm of session session is not running"):
             asyncio.run(export(session, "http://collector", 0.0, console))
         assert re.fullmatch(said, console.export_text())
