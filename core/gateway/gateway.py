@@ -175,7 +175,10 @@ class Gateway(Generic[CertificateT]):
         """
         self._refuse_unavailable()
         if len(requests) > self.settings.prepared_max:
-            raise GatewayFull(f"{len(requests)} orders to prepare at once; the limit is {self.settings.prepared_max}")
+            raise GatewayFull(
+                f"the gateway was given {len(requests)} orders to prepare at once; the limit is "
+                f"{self.settings.prepared_max}"
+            )
         encoded: list[EncodedOrder] = []
         prepared = []
         for order in self._orders(requests):

@@ -198,7 +198,7 @@ class Placement:
         """Raises UnknownOrder."""
         order = self._ledger.get(client_order_id)
         if order is None:
-            raise UnknownOrder(f"order {client_order_id} was never prepared; prepare it first")
+            raise UnknownOrder(f"cannot send the order: order {client_order_id} was never prepared; prepare it first")
         return order
 
     def _outcome(self, name: str, duplicate: bool) -> Outcome:

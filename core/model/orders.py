@@ -179,13 +179,26 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
     if new not in TRANSITIONS[old]:
         raise RefusedTransition(order.request.client_order_id, old, new)
     if new is S.FILLED:
-        raise RefusedTransition(order.request.client_order_id, old, new, "only a fill report can fill an order")
+        raise RefusedTransition(
+            order.request.client_order_id,
+            old,
+            new,
+            "invalid change of order state: only a fill report can fill an order",
+        )
     if new is S.PARTIALLY_FILLED and not order.cumulative_quantity:
         raise RefusedTransition(
-            order.request.client_order_id, old, new, "the order has no fills, so it cannot be partially filled"
+            order.request.client_order_id,
+            old,
+            new,
+            "invalid change of order state: the order has no fills, so it cannot be partially filled",
         )
     if new is S.ACCEPTED and order.cumulative_quantity:
-        raise RefusedTransition(order.request.client_order_id, old, new, "the order is already partially filled")
+        raise RefusedTransition(
+            order.request.client_order_id,
+            old,
+            new,
+            "invalid change of order state: the order is already partially filled",
+        )
     filled = (order.cumulative_quantity, order.value_quanta, order.fee_quanta, order.trade_ids)
     return Order(order.request, new, *filled, venue_order_id or order.venue_order_id, reason)
 

@@ -136,7 +136,8 @@ class BinanceConnector:
         reply = await self._symbols(self._scale.instruments, wire)
         if error_code(reply) == _NO_SUCH_SYMBOL:
             raise ConnectorError(
-                f"venue does not trade {await self._missing(wire)}; check that it is this session's venue"
+                f"venue does not trade {await self._missing(wire)}; check that venue_address names the venue that "
+                "this session was created for"
             )
         info = result_of("exchangeInfo", reply)
         with reading("exchangeInfo"):
@@ -162,7 +163,10 @@ class BinanceConnector:
         rules = []
         for instrument, name in enumerate(self._scale.instruments):
             if name not in symbols:
-                raise ConnectorError(f"venue does not trade {name}; check that it is this session's venue")
+                raise ConnectorError(
+                    f"venue does not trade {name}; check that venue_address names the venue that this session was "
+                    "created for"
+                )
             told = symbol_rules_of(symbols[name])
             self._refuse_other_units(instrument, told)
             rules.append(told.in_orders_of(self._scale.order_step(instrument)))

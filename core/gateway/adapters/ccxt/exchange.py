@@ -108,7 +108,9 @@ async def _read_markets(
             await exchange.load_markets()
         return [spot_market(exchange, name, scale.quote_asset) for name in scale.instruments], exchange.options
     except SourceError as error:
-        raise ConnectorError(f"{error}; check that it is this session's venue") from None
+        raise ConnectorError(
+            f"{error}; check that venue_address names the venue that this session was created for"
+        ) from None
     except TimeoutError:
         raise ConnectorError(f"{venue.exchange} does not list its markets within {MARKETS_TIMEOUT_S:g} s") from None
     finally:

@@ -130,7 +130,7 @@ def ways_of(exchange: str, sandbox: bool = False) -> Ways:
         raise ValueError(f"tradetui cannot trade at {exchange} through ccxt: {why}; choose one of {', '.join(WAYS)}")
     if sandbox and not WAYS[exchange].sandbox:
         those = ", ".join(name for name, ways in WAYS.items() if ways.sandbox)
-        raise ValueError(f"{exchange} has no sandbox in ccxt; these have one: {those}")
+        raise ValueError(f"{exchange} has no sandbox in ccxt; these exchanges have a sandbox: {those}")
     return WAYS[exchange]
 
 

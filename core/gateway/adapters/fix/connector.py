@@ -158,7 +158,10 @@ class FixConnector:
         traded = {value for tag, value in body_of(listed) if tag == 55}
         for instrument, name in enumerate(self._scale.instruments):
             if name not in traded:
-                raise ConnectorError(f"venue does not trade {name}; check that it is this session's venue")
+                raise ConnectorError(
+                    f"venue does not trade {name}; check that venue_address names the venue that this session was "
+                    "created for"
+                )
             ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
             tick, lot = steps.get(name, ours)
             if (tick, lot) != ours:

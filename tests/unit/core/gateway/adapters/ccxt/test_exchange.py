@@ -141,7 +141,7 @@ def test_an_id_keeps_to_the_exchanges_form_and_stays_the_same(name: str) -> None
         ("upbit", "ccxt cannot look up its orders by client order id"),
         ("binanceus", "ccxt opens its order stream at another exchange"),
         ("somewhere", "has not been verified"),
-        ("kraken:sandbox", "kraken has no sandbox in ccxt; these have one: binance"),
+        ("kraken:sandbox", "kraken has no sandbox in ccxt; these exchanges have a sandbox: binance"),
     ],
 )
 def test_what_is_not_supported_is_refused_by_name_and_reason(address: str, why: str) -> None:
