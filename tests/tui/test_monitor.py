@@ -116,7 +116,7 @@ def test_space_freezes_the_view_while_data_flows_on(size):
         await pilot.press("space")
         before = await settle(app, pilot)
         assert "FROZEN at " in before
-        assert "keep trading" in before
+        assert "go on" in before
         client.session.advance(200)
         after = await settle(app, pilot)
         assert ("FROZEN at " if size == SIZES[0] else ", 11 s ago") in after
