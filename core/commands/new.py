@@ -14,29 +14,36 @@ from core.runtime.settings import ConfigError
 STRATEGY: Final = '''\
 """What this strategy does, in a sentence.
 
-Trade with it: tradetui --strategy {module}.py
+See its result:  tradetui backtest --strategy {module}.py
+Trade with it:   tradetui --strategy {module}.py
 """
 
 import numpy as np
 from numpy.typing import NDArray
 
-from tradetui import Market, Strategy
+from tradetui import Market, Strategy, parameter
 
 
 class {name}(Strategy):
+    steps = parameter(20, low=2, high=60)  # `tradetui backtest --grid steps=10:60:10` tries several values
+    # history = 500  # if `signals` needs more bars than the default: 252, or fewer from a short file
+
     def start(self, market: Market) -> None:
         """Called once, with all prices before the first step. Fit a model here, or delete this method."""
 
     def signals(self, market: Market) -> NDArray[np.float64]:
-        """For each instrument a number from -1 (short) to +1 (long); 0 holds nothing."""
-        closes = market.closes  # a row for each instrument; the last column is the present step
-        with self.span("mean"):  # the time of these lines, in every table
-            mean = closes[:, -20:].mean(axis=1)
+        """Return a number from -1 (short) to +1 (long) for each instrument; 0 holds nothing.
+
+        For sizes and exits, return `Targets(signals, sizes=0.05, stop_loss=0.02)`. Do not change `self` here.
+        """
+        closes = market.closes  # one row per instrument; the last column is the current step
+        with self.span("mean"):  # times these lines in the monitor and in reports
+            mean = closes[:, -self.steps :].mean(axis=1)
         return np.where(closes[:, -1] > mean, 1.0, -1.0)
 '''
 
 TEST: Final = '''\
-"""{name} on prices that are made up: pytest test_{module}.py"""
+"""{name} on made-up prices: pytest test_{module}.py"""
 
 import numpy as np
 from tradetui import Market
@@ -69,13 +76,14 @@ def add_new_command(commands: Any) -> None:
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     files = new_strategy(arguments.name, Path())
     console.print(
-        f"wrote {files[0]} and {files[1]}; run the strategy with `tradetui --strategy {files[0]}`", highlight=False
+        f"wrote {files[0]} and {files[1]}; see the strategy's result with `tradetui backtest --strategy {files[0]}`",
+        highlight=False,
     )
     return 0
 
 
 def new_strategy(name: str, folder: Path) -> tuple[Path, Path]:
-    """Write the strategy and its test. Raises ConfigError for what is no name of a module, or is there already."""
+    """Write the strategy and its test. Raises ConfigError if `name` is not a module name or a file exists."""
     module = name.removesuffix(".py")
     if not module.isidentifier() or keyword.iskeyword(module) or module == "tradetui":
         raise ConfigError(f"NAME {name!r}: must be a name for a Python module, such as my_idea")

@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import importlib
 import sys
+import tempfile
 import time
 import traceback
 import types
 from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import replace
 from numbers import Integral, Real
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -19,15 +21,16 @@ from core.model.records import OwnParameter
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.plain_text import without_controls
 from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.strategy import tradetui
 from core.strategy.tradetui import Parameter, Strategy, Switch
 from core.strategy.trial import POLL_S, run_trial, serve_trial
-from core.strategy.user.answers import AnswerError
 from core.strategy.user.history import HistoryError
-from net.bounded import MIB, LimitError, read_bytes
+from core.strategy.user.imports import imports_beside, is_beside
+from net.bounded import LimitError, read_bytes
 
-FILE_BYTES_MAX: Final = 4 * MIB
+FILE_BYTES_MAX: Final = CODE_BYTES_MAX
 FAULT_CHARACTERS_MAX: Final = 300
 AHEAD: Final = "; the last column is the current step, future prices are not available"
 
@@ -44,7 +47,8 @@ def load_strategy(source: StrategySource) -> type[Strategy]:
     try:
         module = importlib.import_module(source.module) if source.file is None else _module_of(source.file)
     except OSError as error:
-        raise StrategyError(f"{source.file}: {error.strerror}") from None
+        is_unreadable = source.file is not None and str(error.filename) == str(source.file)
+        raise StrategyError(f"{source.file}: {error.strerror}" if is_unreadable else told(source, error)) from None
     except LimitError as error:
         raise StrategyError(
             f"{error}; keep large data in a separate file and load it in the strategy's start()"
@@ -108,7 +112,9 @@ def _module_of(file: Path) -> types.ModuleType:
     module = types.ModuleType(f"tradetui_strategy_{file.stem}")
     module.__file__ = str(file)
     sys.modules[module.__name__] = module
-    exec(compile(read_bytes(file, FILE_BYTES_MAX, "a strategy file"), str(file), "exec"), module.__dict__)
+    code = compile(read_bytes(file, FILE_BYTES_MAX, "a strategy file"), str(file), "exec")
+    with imports_beside(file):
+        exec(code, module.__dict__)
     return module
 
 
@@ -127,11 +133,25 @@ async def check_strategies_async(settings: Settings) -> None:
 
 
 def _checking(settings: Settings) -> Generator[None, None, None]:
-    arguments = (settings.strategy, settings.strategy_parameters, settings.market)
-    if sources := strategy_sources(settings.strategy):
-        yield from run_trial(__name__, arguments, sources)
-    else:
-        _check(lambda _: None, *arguments)
+    arguments = (settings.strategy_parameters, settings.market)
+    if not (sources := strategy_sources(settings.strategy)):
+        _check(lambda _: None, "", *arguments)
+        return
+    with tempfile.TemporaryDirectory(prefix="tradetui-strategy-") as folder:
+        copies = _copied(sources, Path(folder))
+        yield from run_trial(__name__, (",".join(copy.text for copy in copies), *arguments), sources)
+
+
+def _copied(sources: Sequence[StrategySource], folder: Path) -> list[StrategySource]:
+    """Copy what a session would, so that the check fails wherever the nodes would. Raises ConfigError."""
+    try:
+        files = [each.file for each in sources if each.file is not None and each.file.stat().st_size <= FILE_BYTES_MAX]
+        copy_files({Path(file.name): file for file in files} | files_beside(files), folder)
+    except OSError as error:
+        raise ConfigError(f"--strategy: {error.filename}: {error.strerror}") from None
+    return [
+        replace(each, file=folder / each.file.name) if each.file and each.file in files else each for each in sources
+    ]
 
 
 def _check(importing: Callable[[int], None], strategies: str, parameters: str, market: str) -> None:
@@ -210,18 +230,34 @@ def with_prefixes(sources: Sequence[StrategySource]) -> list[tuple[StrategySourc
 
 def told(source: StrategySource, error: BaseException) -> str:
     """An exception in a sentence that begins with the file and the line of it that raised."""
-    lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if is_of(source, frame.filename)]
-    line = error.lineno if isinstance(error, SyntaxError) else lines[-1] if lines else None
+    places = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
+    if isinstance(error, SyntaxError):
+        places.append((error.filename or "", error.lineno))
+    line = next((line for file, line in reversed(places) if is_of(source, file)), None)
     if isinstance(error, ModuleNotFoundError):
         what = f"module {error.name!r} is not installed: install it, or remove the import"
-    elif isinstance(error, (AnswerError, HistoryError)):
+    elif isinstance(error, FileNotFoundError) and (missing := _missing_beside(source, error)):
+        what = (
+            f"{missing} was not found next to the strategy. A session copies only the files and folders in the"
+            " strategy's folder whose names appear in its code; open any other file by its absolute path"
+        )
+    elif isinstance(error, HistoryError):
         what = str(error)
     elif isinstance(error, SyntaxError):
         what = f"{type(error).__name__}: {error.msg}"
     else:
         ahead = isinstance(error, IndexError) and "axis 1" in _text_of(error) and "index -" not in _text_of(error)
         what = f"{type(error).__name__}: {_text_of(error)}" + (AHEAD if ahead else "")
-    return sentence(source, line, what)
+    inner = [f"in {Path(file).name}, line {at}: " for file, at in places if is_beside(file)]
+    return sentence(source, line, "".join(inner[-1:]) + what)
+
+
+def _missing_beside(source: StrategySource, error: FileNotFoundError) -> str:
+    """Return the missing file's path relative to the strategy's folder, or "" if it is somewhere else."""
+    path = Path(str(error.filename))
+    if source.file is None or not path.is_relative_to(source.file.parent):
+        return ""
+    return str(path.relative_to(source.file.parent))
 
 
 def _text_of(error: BaseException) -> str:

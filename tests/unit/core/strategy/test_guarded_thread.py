@@ -1,0 +1,72 @@
+"""What happens in a slow strategy's own thread: compiling, and being profiled."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+import uvloop
+
+from core.model.toggles import BASELINE
+from core.runtime.strategy_source import strategy_source
+from core.strategy.guarded import GuardedStrategy, Question
+from core.tracing.sampling import profile_loop, render
+from core.tracing.stacks import self_times_us
+from tests.support.state.own_strategy import HEAD, THREE, run_strategy, write_strategy
+
+pytestmark = pytest.mark.slow
+
+COMPILED = """\
+import time
+import numba
+from numba.extending import overload
+
+def slow_to_compile():
+    pass
+
+@overload(slow_to_compile)
+def compile_slowly():
+    time.sleep(1.5)
+    return lambda: 1.0
+
+@numba.njit
+def rising(closes):
+    return slow_to_compile() if closes[0, -1] > closes[0, 0] else 0.0
+
+"""
+HOT = """\
+import time
+
+def my_hot_function():
+    until = time.thread_time() + 0.04
+    while time.thread_time() < until:
+        for _ in range(20_000):
+            pass
+
+"""
+
+
+def test_compiling_does_not_count_towards_the_time_limit(tmp_path: Path) -> None:
+    body = "def signals(self, market):\n    return [rising(market.closes)] * 3\n"
+    strategy, signals = run_strategy(write_strategy(tmp_path, body, COMPILED + HEAD), limit_s=1.0)
+    assert (signals, strategy.status.fault) == ([[1.0] * 3], "")
+
+
+def test_a_slow_function_heads_the_profile(tmp_path: Path) -> None:
+    file = write_strategy(
+        tmp_path, "def signals(self, market):\n    my_hot_function()\n    return [0] * 3\n", HOT + HEAD
+    )
+    strategy = GuardedStrategy(strategy_source(str(file)), 60.0, lambda *_: None)
+
+    async def profiled() -> dict[str, bytes]:
+        await strategy.start(THREE, {}, iter(()))
+        profile = asyncio.create_task(profile_loop(1.0, "test"))
+        while not profile.done():
+            await strategy.ask(Question(THREE, BASELINE, {}, leads=True))
+        return render(profile.result())
+
+    files = uvloop.run(profiled())
+    times_us = self_times_us(files["profile.folded"])
+    assert max(times_us, key=times_us.__getitem__) == "my_hot_function mine.py:3"
+    assert all(b"my_hot_function" in content for content in files.values())
