@@ -1,108 +1,136 @@
-"""The order journal: SQLite in WAL mode, with one commit for a batch, synced before the first order is sent."""
+"""The order journal: SQLite in WAL mode, with one commit for a batch, synced before the first order is sent.
+
+The database holds open orders and the latest reports. Everything older moves to a compressed archive
+(`core.gateway.storage`), which lookups also search, so opening a journal takes the same time at any age. Every row has
+a checksum, which is checked on opening and on every read.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
+import itertools
 import json
 import os
 import sqlite3
-from collections.abc import Iterable, Mapping, Sequence
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
-from decimal import Decimal
-from operator import attrgetter
+from copy import deepcopy
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NoReturn, TypeVar
 
-from core.gateway.connector import Balances, Settlement
+from core.gateway.connector import Balances
 from core.gateway.release import GatewayJournalError
-from core.model.orders import OPEN, ExecutionReport, Order, OrderRequest, TimeInForce
+from core.gateway.storage import rows
+from core.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, TRADE_IDS, JournalArchive, Segment, Totals
+from core.gateway.storage.archiver import SEGMENT_REPORTS, Archiver, archived_totals
+from core.gateway.storage.rows import FORMAT as FORMAT
+from core.gateway.storage.rows import PUT_META, REPORTS_BEFORE, SET_ASIDE_NOTE, Row, sealed
+from core.gateway.storage.rows import JOURNAL_NAME as JOURNAL_NAME
+from core.gateway.storage.rows import Cost as Cost
+from core.gateway.storage.rows import JournalDamagedError as JournalDamagedError
+from core.model.orders import FINAL, OPEN, ExecutionReport, Order, OrderRequest
 from core.model.records import OrderState
-from net.storage.files import SQLITE_FULL_SYNC
+from net.storage.files import SQLITE_FULL_SYNC, sync_folder
 
-JOURNAL_NAME: Final = "orders.sqlite"
-FORMAT: Final = 1
+FREE_PAGES_MAX: Final = 8_192
+"""A database with more unused pages is rewritten on opening. They remain after a large journal has been archived."""
 
-_SCHEMA: Final = """
-CREATE TABLE IF NOT EXISTS orders (
-    client_order_id TEXT PRIMARY KEY,
-    instrument INTEGER NOT NULL, side INTEGER NOT NULL, quantity INTEGER NOT NULL, limit_ticks INTEGER NOT NULL,
-    time_in_force TEXT NOT NULL, step INTEGER NOT NULL, epoch INTEGER NOT NULL, entry INTEGER NOT NULL,
-    position INTEGER NOT NULL,
-    state TEXT NOT NULL, cumulative INTEGER NOT NULL, value INTEGER NOT NULL, fee INTEGER NOT NULL,
-    venue_order_id INTEGER NOT NULL, reason TEXT NOT NULL
-) WITHOUT ROWID;
-CREATE INDEX IF NOT EXISTS orders_open ON orders (state) WHERE state IN
-    ('submitted', 'accepted', 'partially filled', 'pending cancel', 'unknown', 'initialised');
-CREATE INDEX IF NOT EXISTS orders_venue ON orders (venue_order_id);
-CREATE TABLE IF NOT EXISTS reports (
-    sequence INTEGER PRIMARY KEY,
-    client_order_id TEXT NOT NULL, state TEXT NOT NULL, trade_id INTEGER NOT NULL, quantity INTEGER NOT NULL,
-    price INTEGER NOT NULL, fee INTEGER NOT NULL, cumulative INTEGER NOT NULL, reason TEXT NOT NULL,
-    ts_ns INTEGER NOT NULL,
-    instrument INTEGER NOT NULL, side INTEGER NOT NULL, epoch INTEGER NOT NULL, entry INTEGER NOT NULL,
-    position INTEGER NOT NULL
-);
-CREATE UNIQUE INDEX IF NOT EXISTS reports_trades ON reports (instrument, trade_id) WHERE trade_id > 0;
-CREATE INDEX IF NOT EXISTS reports_orders ON reports (client_order_id) WHERE trade_id > 0;
-CREATE TABLE IF NOT EXISTS decided (
-    instrument INTEGER PRIMARY KEY, entry INTEGER NOT NULL, step INTEGER NOT NULL
-);
-CREATE TABLE IF NOT EXISTS costs (
-    instrument INTEGER NOT NULL, trade_id INTEGER NOT NULL, asset TEXT NOT NULL, amount TEXT NOT NULL,
-    quanta INTEGER NOT NULL, aside INTEGER NOT NULL, is_maker INTEGER NOT NULL,
-    PRIMARY KEY (instrument, trade_id)
-) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
-"""
-_PUT_ORDER: Final = f"INSERT OR REPLACE INTO orders VALUES ({', '.join('?' * 16)})"
-_PUT_REPORT: Final = f"INSERT INTO reports VALUES ({', '.join('?' * 15)})"
+_PUT_ORDER: Final = f"INSERT OR REPLACE INTO orders VALUES ({', '.join('?' * 18)})"
+_PUT_REPORT: Final = f"INSERT INTO reports VALUES ({', '.join('?' * 16)})"
 _PUT_DECIDED: Final = (
-    "INSERT INTO decided VALUES (?, ?, ?) ON CONFLICT (instrument) "
-    "DO UPDATE SET entry = excluded.entry, step = excluded.step WHERE excluded.entry > entry"
+    "INSERT INTO decided VALUES (?, ?, ?, ?) ON CONFLICT (instrument) DO UPDATE "
+    "SET entry = excluded.entry, step = excluded.step, checksum = excluded.checksum WHERE excluded.entry > entry"
 )
-_PUT_COST: Final = f"INSERT INTO costs VALUES ({', '.join('?' * 7)})"
-_PUT_META: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?)"
+_PUT_COST: Final = f"INSERT INTO costs VALUES ({', '.join('?' * 8)})"
+_COUNT_REPORTS: Final = "SELECT COUNT(*) FROM reports"
+_UNARCHIVED_COSTS: Final = (
+    "SELECT * FROM costs WHERE (instrument, trade_id) NOT IN "
+    "(SELECT instrument, trade_id FROM reports WHERE sequence <= ?)"
+)
 
-
-@dataclass(frozen=True, slots=True)
-class Cost:
-    """The commission of one trade at an exchange."""
-
-    instrument: int
-    trade_id: int
-    quanta: int
-    """Its worth."""
-    settlement: Settlement
+_Found = TypeVar("_Found")
 
 
 class OrderJournal:
-    """Orders, numbered reports, the fence and the balance baseline. One process at a time."""
+    """Orders, numbered reports, the fence and the balance baseline. One process at a time.
 
-    def __init__(self, directory: Path, synchronous: Literal["FULL", "NORMAL"] = "FULL") -> None:
-        """Open or create. Raises GatewayJournalError where another process holds it or it is of another format."""
+    Every method that reads raises JournalDamagedError instead of returning damaged data.
+    """
+
+    def __init__(
+        self, directory: Path, synchronous: Literal["FULL", "NORMAL"] = "FULL", segment_reports: int = SEGMENT_REPORTS
+    ) -> None:
+        """Open or create the journal. `segment_reports`: how many reports are archived at a time.
+
+        Raises JournalDamagedError, or GatewayJournalError if another process holds it or its format is unknown.
+        """
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+        self.on_error: Callable[[str], None] = lambda text: print(text, file=sys.stderr)
+        """Called, from another thread, if archiving fails. The journal keeps the rows and tries again later."""
+        self.on_damaged: Callable[[JournalDamagedError], None] = lambda error: None
+        """Called, from any thread, if damage is found after opening."""
+        self._directory = directory
+        self._segment_reports = segment_reports
+        self._mutex = threading.RLock()
+        self._archiving: threading.Thread | None = None
+        self._is_closing = False
+        self._archive: JournalArchive | None = None
         self._lock = os.open(directory / "orders.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             os.close(self._lock)
             raise GatewayJournalError(f"{directory} is held by another gateway process; stop it first") from None
-        # isolation_level None: a transaction is what `write` says it is.
+        # isolation_level None: `write` begins and ends transactions itself.
         self._db = sqlite3.connect(directory / JOURNAL_NAME, isolation_level=None, check_same_thread=False)
+        try:
+            with self._detecting_damage():
+                self._open(synchronous)
+                self._archived = archived_totals(self._db)
+                self._totals = self._check_and_add_up()
+        except BaseException:
+            self.close()
+            raise
+        self._reports_until_archiving = 2 * segment_reports - self._db.execute(_COUNT_REPORTS).fetchone()[0]
+        self._archive_if_due()
+
+    def _open(self, synchronous: str) -> None:
+        if (note := self._directory / SET_ASIDE_NOTE).exists():
+            raise JournalDamagedError(note.read_text(encoding="utf-8", errors="replace").strip())
         self._db.execute(SQLITE_FULL_SYNC)
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute(f"PRAGMA synchronous = {synchronous}")
-        self._db.executescript(_SCHEMA)
-        found = int(self._meta("format", str(FORMAT)))
-        if found != FORMAT:
+        if self._db.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
+            self._db.execute("VACUUM")
+        if (problem := self._db.execute("PRAGMA integrity_check(1)").fetchone()[0]) != "ok":
+            raise JournalDamagedError(" ".join(problem.split()))
+        if not rows.has_checksums(self._db):
+            with self._transaction():
+                rows.upgrade(self._db)
+        found = {row[0]: row[1] for row in rows.checked(self._db.execute("SELECT * FROM meta"))}.get("format")
+        if found != str(FORMAT):
             raise GatewayJournalError(
-                f"cannot open the order journal in {directory}: it has journal format {found}, but this release uses "
-                f"format {FORMAT}; use the release that wrote it"
+                f"{self._directory}: the journal has format {found}, but this release writes format {FORMAT};"
+                " use the release that wrote it"
             )
-        self._db.execute(_PUT_META, ("format", str(FORMAT)))
-        self._traded: tuple[int, dict[int, int]] | None = None
-        """Cash and lots by instrument of all fills, once somebody has asked."""
+
+    def _check_and_add_up(self) -> Totals:
+        """Check every row of the database, and return the totals of all reports."""
+        for table in rows.TABLES:
+            cursor = self._db.execute(f"SELECT * FROM {table}")
+            while page := cursor.fetchmany(1_000):
+                rows.checked(page)
+        totals, last = deepcopy(self._archived), self._archived.sequence
+        reports = self._db.execute("SELECT * FROM reports WHERE sequence > ? AND trade_id > 0", (last,))
+        totals.add(reports, self._db.execute(_UNARCHIVED_COSTS, (last,)))
+        totals.sequence = max(last, self._db.execute("SELECT COALESCE(MAX(sequence), 0) FROM reports").fetchone()[0])
+        totals.sequence = max(totals.sequence, self.read_value(REPORTS_BEFORE, 0))
+        if last:
+            self._open_archive().complete_index(last)
+        return totals
 
     def write(
         self,
@@ -114,196 +142,260 @@ class OrderJournal:
         seen_trades: Mapping[int, int] | None = None,
         costs: Sequence[Cost] = (),
         rests: Sequence[str] | None = None,
+        values: Mapping[str, object] | None = None,
     ) -> None:
-        """One transaction; on disk when it returns. `decided`: orders that a Byzantine quorum decided.
+        """Write one transaction, which is on disk when this returns. If it raises, nothing was written.
 
-        Whatever it raises (sqlite3.Error, mostly), nothing was written.
+        `decided`: orders that a Byzantine quorum decided. `values`: JSON values to store for `read_value`.
         """
+        meta: dict[str, object] = {"fence": fence, "rests": rests, **(values or {})}
+        if baseline is not None:
+            meta["baseline"] = [baseline.cash_quanta, *baseline.base_lots]
+        if seen_trades is not None:
+            meta["seen_trades"] = sorted(seen_trades.items())
+        report_rows = [sealed(rows.report_row(report)) for report in reports]
+        cost_rows = [sealed(rows.cost_row(cost)) for cost in costs]
+        statements = (
+            (_PUT_ORDER, [sealed(rows.order_row(order)) for order in orders]),
+            (_PUT_REPORT, report_rows),
+            (_PUT_DECIDED, [sealed((r.instrument, r.index, r.step)) for r in decided]),
+            (_PUT_COST, cost_rows),
+            (PUT_META, [sealed((name, json.dumps(value))) for name, value in meta.items() if value is not None]),
+        )
+        with self._mutex, self._transaction():
+            for statement, parameters in statements:
+                if parameters:
+                    self._db.executemany(statement, parameters)
+        self._totals.add(report_rows, cost_rows)
+        if values and REPORTS_BEFORE in values:
+            self._totals.sequence = max(self._totals.sequence, self.read_value(REPORTS_BEFORE))
+        self._reports_until_archiving -= len(report_rows)
+        self._archive_if_due()
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[None]:
         self._db.execute("BEGIN IMMEDIATE")
         try:
-            self._db.executemany(_PUT_ORDER, [_order_row(order) for order in orders])
-            if reports:
-                self._db.executemany(_PUT_REPORT, [_report_row(report) for report in reports])
-            self._db.executemany(_PUT_DECIDED, [(r.instrument, r.index, r.step) for r in decided])
-            if fence is not None:
-                self._db.execute(_PUT_META, ("fence", json.dumps(fence)))
-            if baseline is not None:
-                self._db.execute(_PUT_META, ("baseline", json.dumps([baseline.cash_quanta, *baseline.base_lots])))
-            self._db.executemany(_PUT_COST, [_cost_row(cost) for cost in costs])
-            if rests is not None:
-                self._db.execute(_PUT_META, ("rests", json.dumps(rests)))
-            if seen_trades is not None:
-                self._db.execute(_PUT_META, ("seen_trades", json.dumps(sorted(seen_trades.items()))))
+            yield
             self._db.execute("COMMIT")
         except BaseException:
-            # A number that SQLite cannot hold is an OverflowError; a transaction left open would refuse all others.
+            # A number that SQLite cannot hold is an OverflowError; a transaction left open would block all others.
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
             raise
-        self._count(reports, sum(cost.settlement.aside_quanta for cost in costs))
 
-    def _count(self, reports: Sequence[ExecutionReport], aside_quanta: int) -> None:
-        if self._traded is None:
-            return
-        cash, base = self._traded
-        cash += aside_quanta
-        for report in reports:
-            if report.last_quantity:
-                base[report.instrument] = base.get(report.instrument, 0) + report.side * report.last_quantity
-                cash -= report.side * report.last_quantity * report.last_price_ticks + report.fee_quanta
-        self._traded = cash, base
+    def read_value(self, name: str, default: Any = None) -> Any:
+        """Return a value stored with `write(values=...)`, or `default`."""
+        found = self._select("meta WHERE name = ?", name)
+        return json.loads(found[0][1]) if found else default
 
     def order(self, client_order_id: str) -> Order | None:
-        """The order as last written, or None."""
-        row = self._db.execute("SELECT * FROM orders WHERE client_order_id = ?", (client_order_id,)).fetchone()
-        return None if row is None else self._order(row)
+        """Return the order as last written, or None."""
+        with self._mutex:
+            found = self._select("orders WHERE client_order_id = ?", client_order_id)
+            if found:
+                return self._order(found[0])
+            row = self._search_archive(lambda archive: archive.order(client_order_id))
+        return None if row is None else rows.order_of(row, row[TRADE_IDS])
 
     def order_of_venue_id(self, venue_order_id: int) -> Order | None:
-        """The order that the venue knows by this id, or None."""
-        row = self._db.execute("SELECT * FROM orders WHERE venue_order_id = ?", (venue_order_id,)).fetchone()
-        return None if row is None else self._order(row)
+        """Return the order that the venue knows by this id, or None."""
+        found = self._select("orders WHERE venue_order_id = ? LIMIT 1", venue_order_id)
+        name = found[0][0] if found else self._search_archive(lambda archive: archive.name_of_venue_id(venue_order_id))
+        return None if name is None else self.order(name)
 
     def orders_in(self, states: Iterable[OrderState]) -> list[Order]:
-        """Every order in one of these states."""
-        names = [str(state) for state in states]
-        marks = ", ".join("?" * len(names))
-        rows = self._db.execute(f"SELECT * FROM orders WHERE state IN ({marks})", names).fetchall()
-        return [self._order(row) for row in rows]
+        """Return every order in one of these states. For a final state, this reads the whole archive."""
+        wanted = set(states)
+        with self._mutex:
+            if wanted.isdisjoint(FINAL):
+                found = self._select(f"orders WHERE state IN ({', '.join('?' * len(wanted))})", *map(str, wanted))
+                return [self._order(row) for row in found]
+            archived = (row for segment in self._segments() for row in segment.orders.values())
+            orders = {row[0]: rows.order_of(row, row[TRADE_IDS]) for row in archived}
+            orders |= {row[0]: self._order(row) for row in self._select("orders")}
+        return [order for order in orders.values() if order.state in wanted]
 
     def open_orders(self) -> list[Order]:
-        """Orders that the venue may hold."""
+        """Return the orders that the venue may hold."""
         return self.orders_in(OPEN)
 
     def fence(self) -> tuple[int, int]:
-        """The highest (epoch, term) that was let through; (0, 0) before the first."""
-        epoch, term = json.loads(self._meta("fence", "[0, 0]"))
+        """Return the highest (epoch, term) that was accepted; (0, 0) before the first."""
+        epoch, term = self.read_value("fence", (0, 0))
         return epoch, term
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Instrument, log index and step of the newest order of each instrument that a Byzantine quorum decided."""
-        return self._db.execute("SELECT instrument, entry, step FROM decided").fetchall()
+        """Return instrument, log index and step of each instrument's newest order that a Byzantine quorum decided."""
+        return self._select("decided")
 
     def baseline(self) -> Balances | None:
-        """Balances before the journal's first fill; None before the first reconciliation."""
-        text = self._meta("baseline", "")
-        if not text:
-            return None
-        cash, *base = json.loads(text)
-        return Balances(cash, tuple(base))
+        """Return the balances before the journal's first fill; None before the first reconciliation."""
+        found = self.read_value("baseline")
+        return None if found is None else Balances(found[0], tuple(found[1:]))
 
     def seen_trades(self) -> dict[int, int]:
-        """By instrument, the account's newest trade that was looked at, ours or not; none before the first look."""
-        return dict(json.loads(self._meta("seen_trades", "[]")))
+        """Return, by instrument, the account's newest trade that was examined, whether or not it was ours."""
+        return dict(self.read_value("seen_trades", ()))
 
     def traded(self, instruments: int) -> Balances:
-        """What all fills together did to the balances, fees deducted that were paid out of them."""
-        if self._traded is None:
-            self._traded = self._read_traded()
-        cash, base = self._traded
-        return Balances(cash, tuple(base.get(instrument, 0) for instrument in range(instruments)))
-
-    def _read_traded(self) -> tuple[int, dict[int, int]]:
-        base: dict[int, int] = {}
-        # Python sums: SQLite's SUM overflows at 2**63, and these are exact.
-        cash = sum(aside for (aside,) in self._db.execute("SELECT aside FROM costs WHERE aside <> 0"))
-        for instrument, side, lots, price, fee in self._db.execute(
-            "SELECT instrument, side, quantity, price, fee FROM reports WHERE trade_id > 0"
-        ):
-            base[instrument] = base.get(instrument, 0) + side * lots
-            cash -= side * lots * price + fee
-        return cash, base
+        """Return the effect of all fills on the balances, including the fees that were paid from them."""
+        lots = self._totals.lots
+        return Balances(self._totals.cash_quanta, tuple(lots.get(instrument, 0) for instrument in range(instruments)))
 
     def rests(self) -> list[str]:
-        """What the account held beside whole quanta and lots, as `core.gateway.holdings` writes it."""
-        return list(json.loads(self._meta("rests", "[]")))
+        """Return the account's fractions of quanta and lots, as `core.gateway.holdings` writes them."""
+        return list(self.read_value("rests", ()))
 
     def costs(self) -> list[Cost]:
-        """The commissions of every trade at an exchange; those of a session's own venue are in its fills alone."""
-        rows = self._db.execute("SELECT * FROM costs ORDER BY instrument, trade_id")
-        return [
-            Cost(
-                instrument,
-                trade_id,
-                quanta,
-                Settlement(Decimal(), Decimal(), asset, Decimal(amount), aside, bool(maker)),
-            )
-            for instrument, trade_id, asset, amount, quanta, aside, maker in rows
-        ]
+        """Return the commissions of all trades at an exchange. At a session's own venue they are part of the fills."""
+        with self._mutex:
+            found = [row for segment in self._segments() for row in segment.costs] + self._select("costs")
+        return [rows.cost_of(row) for row in sorted(set(found))]
 
     def trade_values(self) -> dict[tuple[int, int], int]:
-        """Quanta that each fill was worth, by instrument and trade id."""
-        rows = self._db.execute("SELECT instrument, trade_id, quantity, price FROM reports WHERE trade_id > 0")
-        return {(instrument, trade_id): lots * price for instrument, trade_id, lots, price in rows}
+        """Return each fill's value in quanta, by instrument and trade id."""
+        fills = (report for report in self.reports_since(0, sys.maxsize) if report.trade_id)
+        return {(fill.instrument, fill.trade_id): fill.last_quantity * fill.last_price_ticks for fill in fills}
 
     def last_sequence(self) -> int:
-        """The number of the last report; 0 before the first."""
-        value: int = self._db.execute("SELECT COALESCE(MAX(sequence), 0) FROM reports").fetchone()[0]
-        return value
+        """Return the number of the last report; 0 before the first."""
+        return self._totals.sequence
 
     def last_trade_id(self, instrument: int) -> int:
-        """The highest trade id reported for an instrument; 0 before the first."""
-        found = self._db.execute(
-            "SELECT MAX(trade_id) FROM reports WHERE instrument = ? AND trade_id > 0", (instrument,)
-        )
-        return found.fetchone()[0] or 0
+        """Return the highest trade id reported for an instrument; 0 before the first."""
+        return self._totals.last_trade_ids.get(instrument, 0)
 
     def trade_owner(self, instrument: int, trade_id: int) -> str | None:
-        """The client order id under which a trade is reported, or None."""
-        found = self._db.execute(
-            "SELECT client_order_id FROM reports WHERE instrument = ? AND trade_id = ? AND trade_id > 0",
-            (instrument, trade_id),
-        ).fetchone()
-        return None if found is None else str(found[0])
+        """Return the client order id under which a trade is reported, or None."""
+        found = self._select("reports WHERE instrument = ? AND trade_id = ? AND trade_id > 0", instrument, trade_id)
+        if found:
+            return str(found[0][rows.REPORT_NAME])
+        return self._search_archive(lambda archive: archive.trade_owner(instrument, trade_id))
 
     def reports_since(self, sequence: int, limit: int) -> list[ExecutionReport]:
-        """Reports numbered above `sequence`, in order, at most `limit`."""
-        rows = self._db.execute(
-            "SELECT * FROM reports WHERE sequence > ? ORDER BY sequence LIMIT ?", (sequence, limit)
-        ).fetchall()
-        return [_report(row) for row in rows]
+        """Return the reports numbered above `sequence`, in order, at most `limit`."""
+        with self._mutex:
+            found: list[Row] = []
+            if sequence < self._archived.sequence:
+                later = (row for segment in self._segments(sequence) for row in segment.reports if row[0] > sequence)
+                found = list(itertools.islice(later, limit))
+            after = max(sequence, self._archived.sequence)
+            found += self._select("reports WHERE sequence > ? ORDER BY sequence LIMIT ?", after, limit - len(found))
+        return [rows.report_of(row) for row in found]
+
+    def finish_archiving(self) -> None:
+        """Wait until everything that is due has been archived."""
+        while self._archiving is not None:
+            self._archiving.join()
+            self._archiving = None
+            self._archive_if_due()
 
     def close(self) -> None:
+        self._is_closing = True
+        self.finish_archiving()
+        if self._archive is not None:
+            self._archive.close()
         self._db.close()
         os.close(self._lock)
 
-    def _meta(self, name: str, default: str) -> str:
-        row = self._db.execute("SELECT value FROM meta WHERE name = ?", (name,)).fetchone()
-        return default if row is None else str(row[0])
+    def _select(self, source: str, *parameters: object) -> list[Row]:
+        try:
+            return rows.checked(self._db.execute(f"SELECT * FROM {source}", parameters).fetchall())
+        except (JournalDamagedError, sqlite3.Error) as error:
+            self._fail(error)
 
-    def _order(self, row: Sequence[Any]) -> Order:
-        name = row[0]
-        trades = self._db.execute("SELECT trade_id FROM reports WHERE client_order_id = ? AND trade_id > 0", (name,))
-        request = OrderRequest(*(*row[:5], TimeInForce(row[5]), *row[6:10]))
-        trade_ids = frozenset(trade_id for (trade_id,) in trades)
-        return Order(request, OrderState(row[10]), *(*row[11:14], trade_ids, *row[14:]))
+    def _order(self, row: Row) -> Order:
+        fills = self._select("reports WHERE client_order_id = ? AND trade_id > 0", row[0])
+        archived = self._search_archive(lambda archive: archive.order(row[0]))
+        earlier = () if archived is None else archived[TRADE_IDS]
+        return rows.order_of(row, (*earlier, *(fill[rows.REPORT_TRADE_ID] for fill in fills)))
+
+    # The archive
+
+    def _open_archive(self) -> JournalArchive:
+        if self._archive is None:
+            self._archive = JournalArchive(self._directory / ARCHIVE_FOLDER)
+        return self._archive
+
+    def _search_archive(self, search: Callable[[JournalArchive], _Found | None]) -> _Found | None:
+        if not self._archived.sequence:
+            return None
+        try:
+            return search(self._open_archive())
+        except (JournalDamagedError, sqlite3.Error) as error:
+            self._fail(error)
+
+    def _segments(self, after: int = 0) -> Iterator[Segment]:
+        if after < self._archived.sequence:
+            with self._detecting_damage():
+                yield from self._open_archive().segments(after, self._archived.sequence)
+
+    def _archive_if_due(self) -> None:
+        is_running = self._archiving is not None and self._archiving.is_alive()
+        if self._is_closing or is_running or self._reports_until_archiving > 0:
+            return
+        self._reports_until_archiving = self._reports_until_archiving % self._segment_reports or self._segment_reports
+        self._archiving = threading.Thread(target=self._run_archiver, name="archiver", daemon=True)
+        self._archiving.start()
+
+    def _run_archiver(self) -> None:
+        def on_archived(totals: Totals) -> None:
+            self._archived = totals
+
+        try:
+            with self._detecting_damage(), closing(Archiver(self._directory, self._mutex, on_archived)) as archiver:
+                archiver.run(self._segment_reports, lambda: self._is_closing)
+        except (JournalDamagedError, sqlite3.Error, OSError) as error:
+            self.on_error(f"settled orders could not be archived and stay in the journal for now: {error}")
+
+    # Damage
+
+    @contextlib.contextmanager
+    def _detecting_damage(self) -> Iterator[None]:
+        try:
+            yield
+        except (JournalDamagedError, sqlite3.Error, UnicodeDecodeError) as error:
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> NoReturn:
+        """Raise `error`; if it means damage, as a JournalDamagedError, and keep the journal from opening again."""
+        if isinstance(error, sqlite3.Error) and not rows.is_damage(error):
+            raise error
+        note = self._directory / SET_ASIDE_NOTE
+        if not note.exists():
+            with contextlib.suppress(OSError):
+                note.write_text(f"{error}\n", encoding="utf-8")
+        damage = JournalDamagedError(f"the order journal in {self._directory} is damaged: {error}")
+        self.on_damaged(damage)
+        raise damage from error
+
+
+def set_aside(directory: Path, label: str = "damaged") -> Path:
+    """Move a closed journal and its archive to a new subfolder `LABEL-N`, and return that. Nothing is deleted."""
+    folders = (directory / f"{label}-{number}" for number in itertools.count(1))
+    folder = next(folder for folder in folders if not (folder / SET_ASIDE_NOTE).exists())
+    folder.mkdir(mode=0o700, exist_ok=True)
+    if not (directory / SET_ASIDE_NOTE).exists():
+        (directory / SET_ASIDE_NOTE).write_text(f"it was being set aside as {label}\n", encoding="utf-8")
+    # The note moves last: after a crash in between, the journal does not open and is set aside again.
+    for name in (f"{JOURNAL_NAME}-wal", f"{JOURNAL_NAME}-shm", JOURNAL_NAME, ARCHIVE_FOLDER, SET_ASIDE_NOTE):
+        if (directory / name).exists():
+            (directory / name).replace(folder / name)
+    sync_folder(folder)
+    sync_folder(directory)
+    return folder
 
 
 def read_reports(file: Path, client_order_id: str) -> list[ExecutionReport]:
-    """Every report of one order, oldest first. By a connection of its own, so that whoever writes the journal does not
-    wait for a search through all of it. Raises sqlite3.Error.
+    """Return every report of one order, oldest first. Raises sqlite3.Error or JournalDamagedError.
+
+    This uses connections of its own, so that the journal's writer does not wait for the search.
     """
     with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as db:
-        found = db.execute("SELECT * FROM reports WHERE client_order_id = ? ORDER BY sequence", (client_order_id,))
-        return [_report(row) for row in found]
-
-
-_order_row: Final = attrgetter(
-    *("request.client_order_id", "request.instrument", "request.side", "request.quantity_lots", "request.limit_ticks"),
-    *("request.time_in_force._value_", "request.step", "request.epoch", "request.index", "request.position"),
-    *("state._value_", "cumulative_quantity", "value_quanta", "fee_quanta", "venue_order_id", "reason"),
-)
-_report_row: Final = attrgetter(
-    *("sequence", "client_order_id", "state._value_", "trade_id", "last_quantity", "last_price_ticks", "fee_quanta"),
-    *("cumulative_quantity", "reason", "ts_ns", "instrument", "side", "epoch", "index", "position"),
-)
-
-
-def _cost_row(cost: Cost) -> tuple[Any, ...]:
-    paid = cost.settlement
-    place = (cost.instrument, cost.trade_id)
-    return (*place, paid.fee_asset, str(paid.fee), cost.quanta, paid.aside_quanta, paid.is_maker)
-
-
-def _report(row: Sequence[Any]) -> ExecutionReport:
-    sequence, name, state, *rest = row
-    return ExecutionReport(name, OrderState(state), *(*rest[:7], sequence, *rest[7:]))
+        found = db.execute("SELECT * FROM reports WHERE client_order_id = ?", (client_order_id,)).fetchall()
+        found = rows.checked(found) if rows.has_checksums(db) else found
+    if (file.parent / ARCHIVE_FOLDER / INDEX_NAME).exists():
+        with closing(JournalArchive(file.parent / ARCHIVE_FOLDER, read_only=True)) as archive:
+            found += archive.reports_of(client_order_id)
+    return [rows.report_of(row) for row in sorted(set(found))]

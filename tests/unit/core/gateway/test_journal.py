@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from core.gateway.connector import Balances
-from core.gateway.journal import OrderJournal
+from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal, set_aside
 from core.gateway.release import GatewayJournalError
+from core.gateway.storage import rows
 from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
 from core.model.records import OrderState as S
 
@@ -75,3 +77,66 @@ def test_one_process_at_a_time(tmp_path: Path) -> None:
         OrderJournal(tmp_path)
     journal.close()
     OrderJournal(tmp_path).close()
+
+
+def test_no_flipped_bit_changes_what_the_journal_returns(tmp_path: Path) -> None:
+    def contents(journal: OrderJournal) -> tuple[object, ...]:
+        return (journal.orders_in(S), journal.reports_since(0, 10), journal.baseline(), journal.decided_steps())
+
+    with closing(OrderJournal(tmp_path / "sound")) as journal:
+        journal.write([ORDER], [REPORT], baseline=Balances(1_000, (5, -6)), decided=[REQUEST])
+        expected = contents(journal)
+    sound = (tmp_path / "sound" / JOURNAL_NAME).read_bytes()
+    # The report's values, the order's and the baseline's.
+    starts = [sound.index(text) for text in (b"tt-apartially filled", b"FOK", b"[1000, 5")]
+    detected = 0
+    for at in (start + offset for start in starts for offset in range(0, 30, 2)):
+        folder = tmp_path / str(at)
+        folder.mkdir()
+        (folder / JOURNAL_NAME).write_bytes(sound[:at] + bytes([sound[at] ^ 2]) + sound[at + 1 :])
+        try:
+            with closing(OrderJournal(folder, "NORMAL")) as journal:
+                assert contents(journal) == expected
+        except GatewayJournalError:
+            detected += 1
+    assert detected > 30
+
+
+def test_damage_found_while_open_is_reported_and_the_journal_is_set_aside_whole(tmp_path: Path) -> None:
+    found: list[JournalDamagedError] = []
+    with closing(OrderJournal(tmp_path)) as journal:
+        journal.on_damaged = found.append
+        journal.write([ORDER], [REPORT])
+        with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
+            db.execute("UPDATE reports SET quantity = 5")
+        with pytest.raises(JournalDamagedError, match="is damaged: the row with key 1 does not match its checksum"):
+            journal.reports_since(0, 10)
+    assert len(found) == 1
+    with pytest.raises(JournalDamagedError):
+        OrderJournal(tmp_path)
+    damaged = (tmp_path / JOURNAL_NAME).read_bytes()
+    assert (set_aside(tmp_path) / JOURNAL_NAME).read_bytes() == damaged
+    with closing(OrderJournal(tmp_path)) as journal:
+        assert journal.last_sequence() == 0
+    assert set_aside(tmp_path).name == "damaged-2"
+
+
+def test_a_journal_without_checksums_opens_whole(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
+        db.executescript(rows.SCHEMA)
+        db.execute(f"INSERT INTO orders VALUES ({', '.join('?' * 16)})", rows.order_row(ORDER)[:16])
+        db.execute(f"INSERT INTO reports VALUES ({', '.join('?' * 15)})", rows.report_row(REPORT))
+        db.execute("INSERT INTO meta VALUES ('format', '1'), ('fence', '[3, 4]')")
+    for _ in range(2):
+        with closing(OrderJournal(tmp_path)) as journal:
+            assert (journal.order("tt-a"), journal.reports_since(0, 10), journal.fence()) == (ORDER, [REPORT], (3, 4))
+
+
+def test_a_new_journal_continues_the_numbering_of_the_log(tmp_path: Path) -> None:
+    with closing(OrderJournal(tmp_path)) as journal:
+        journal.write(values={"reports_before": 40})
+        assert journal.last_sequence() == 40
+    with closing(OrderJournal(tmp_path)) as journal:
+        assert journal.last_sequence() == 40
+        journal.write([replace(ORDER, request=replace(REQUEST, deadline_ms=7))], [replace(REPORT, sequence=41)])
+        assert (journal.last_sequence(), journal.open_orders()[0].request.deadline_ms) == (41, 7)

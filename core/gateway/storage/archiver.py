@@ -1,0 +1,137 @@
+"""Moves old reports and settled orders from the journal to its archive, in a thread of its own.
+
+Each step is durable before the next one starts, so a crash at any point loses nothing:
+
+1. write the segment and index it;
+2. record the archive's new totals in the journal, after which readers take these reports from the archive;
+3. delete the archived rows, a few at a time, so that an order never waits long for the journal.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from core.gateway.storage.archive import ARCHIVE_FOLDER, EARLIER_SEGMENT, TRADE_IDS, JournalArchive, Segment, Totals
+from core.gateway.storage.rows import (
+    JOURNAL_NAME,
+    ORDER_STATE,
+    PUT_META,
+    REPORT_INSTRUMENT,
+    REPORT_NAME,
+    REPORT_TRADE_ID,
+    Row,
+    checked,
+    checksum,
+    sealed,
+)
+from core.model.orders import FINAL
+
+TOTALS_KEY: Final = "archived"
+"""Name of the archive's totals in the journal's `meta` table."""
+SEGMENT_REPORTS: Final = 8_192
+"""Reports per segment. The journal itself keeps between one and two times as many."""
+ROWS_PER_DELETE: Final = 64
+
+_FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
+
+
+def archived_totals(db: sqlite3.Connection) -> Totals:
+    """Return the totals of a journal's archive. Raises JournalDamagedError."""
+    found = checked(db.execute("SELECT * FROM meta WHERE name = ?", (TOTALS_KEY,)))
+    return Totals.from_json(found[0][1]) if found else Totals()
+
+
+class Archiver:
+    """One run of archiving, on connections of its own."""
+
+    def __init__(self, directory: Path, lock: threading.RLock, on_archived: Callable[[Totals], None]) -> None:
+        """`lock` guards the journal; `on_archived` is called with it held, whenever the archive has grown."""
+        self._lock = lock
+        self._on_archived = on_archived
+        self._archive = JournalArchive(directory / ARCHIVE_FOLDER)
+        self._db = sqlite3.connect(directory / JOURNAL_NAME)
+        # A power cut may undo the last commits. That is safe: the rows are then archived again.
+        self._db.execute("PRAGMA synchronous = NORMAL")
+        self._db.execute("PRAGMA wal_autocheckpoint = 0")
+
+    def close(self) -> None:
+        self._db.close()
+        self._archive.close()
+
+    def run(self, segment_reports: int, is_stopping: Callable[[], bool]) -> None:
+        """Archive until fewer than two segments are left. Raises JournalDamagedError, sqlite3.Error or OSError."""
+        totals = archived_totals(self._db)
+        if self._db.execute("SELECT 1 FROM reports WHERE sequence <= ?", (totals.sequence,)).fetchone():
+            self._delete(next(self._archive.segments(totals.sequence - 1, totals.sequence)))  # left by a crash
+        enough = "SELECT 1 FROM reports ORDER BY sequence LIMIT 1 OFFSET ?"
+        while not is_stopping() and self._db.execute(enough, (2 * segment_reports - 1,)).fetchone():
+            segment = self._oldest(segment_reports)
+            self._archive.add(segment)
+            totals = archived_totals(self._db)
+            totals.add(segment.reports, segment.costs)
+            with self._lock:
+                with self._db:
+                    self._db.execute(PUT_META, sealed((TOTALS_KEY, totals.to_json())))
+                self._on_archived(totals)
+            self._delete(segment)
+
+    def _oldest(self, count: int) -> Segment:
+        reports = checked(self._db.execute("SELECT * FROM reports ORDER BY sequence LIMIT ?", (count,)))
+        first, last = reports[0][0], reports[-1][0]
+        names = "SELECT client_order_id FROM reports WHERE sequence <= ?"
+        orders = checked(self._db.execute(f"SELECT * FROM orders WHERE client_order_id IN ({names})", (last,)))
+        fills = "SELECT instrument, trade_id FROM reports WHERE sequence <= ?"
+        costs = checked(self._db.execute(f"SELECT * FROM costs WHERE (instrument, trade_id) IN ({fills})", (last,)))
+        trade_ids: dict[str, list[int]] = {report[REPORT_NAME]: [] for report in reports}
+        for report in reports:
+            if report[REPORT_TRADE_ID] > 0:
+                trade_ids[report[REPORT_NAME]].append(report[REPORT_TRADE_ID])
+        by_name = {row[0]: row for row in orders}
+        # In the order of the reports, in which steps and ids rise and so compress well.
+        rows = {name: self._archived(by_name[name], ids, first) for name, ids in trade_ids.items() if name in by_name}
+        return Segment(rows, reports, costs)
+
+    def _archived(self, order: Row, trade_ids: list[int], first: int) -> Row:
+        """Return an order's row for segment `first`, linked to its version in an earlier segment."""
+        earlier = self._archive.segment_of(order[0])
+        if earlier == first:  # a crash interrupted the previous attempt
+            earlier = self._archive.segment(first).orders[order[0]][EARLIER_SEGMENT]
+        before = self._archive.segment(earlier).orders.get(order[0]) if earlier else None
+        return (*order, trade_ids, 0) if before is None else (*order, [*before[TRADE_IDS], *trade_ids], earlier)
+
+    def _delete(self, segment: Segment) -> None:
+        """Delete a segment's rows from the journal, except orders that are open or have later reports."""
+        settled = sorted(
+            (name, checksum(row[:TRADE_IDS]))
+            for name, row in segment.orders.items()
+            if row[ORDER_STATE] in _FINAL_STATES
+        )
+        needed: set[str] = set()
+        seen = self._note_orders_after(segment.reports[-1][0], needed)
+        for chunk in _chunks(settled):
+            with self._lock, self._db:
+                seen = self._note_orders_after(seen, needed)
+                unneeded = [row for row in chunk if row[0] not in needed]
+                self._db.executemany("DELETE FROM orders WHERE client_order_id = ? AND checksum = ?", unneeded)
+        for chunk in _chunks(segment.reports):
+            fills = [(report[REPORT_INSTRUMENT], report[REPORT_TRADE_ID]) for report in chunk if segment.costs]
+            with self._lock, self._db:
+                self._db.executemany("DELETE FROM costs WHERE instrument = ? AND trade_id = ?", fills)
+                self._db.execute("DELETE FROM reports WHERE sequence <= ?", (chunk[-1][0],))
+        # Here, so that the next order's commit does not have to copy these pages.
+        self._db.execute("PRAGMA wal_checkpoint(PASSIVE)")
+
+    def _note_orders_after(self, sequence: int, names: set[str]) -> int:
+        """Add the orders with reports after `sequence` to `names`, and return the last sequence number."""
+        query = "SELECT sequence, client_order_id FROM reports WHERE sequence > ? ORDER BY sequence"
+        later = self._db.execute(query, (sequence,)).fetchall()
+        names.update(name for _, name in later)
+        return int(later[-1][0]) if later else sequence
+
+
+def _chunks(rows: Sequence[Row]) -> list[Sequence[Row]]:
+    return [rows[first : first + ROWS_PER_DELETE] for first in range(0, len(rows), ROWS_PER_DELETE)]

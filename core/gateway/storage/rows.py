@@ -1,0 +1,183 @@
+"""The journal's tables, and conversions between their rows and orders, reports and commissions.
+
+In the database, the last column of every row is a CRC-32 of the other columns. `Row` is a row without it.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import zlib
+from collections.abc import Iterable
+from dataclasses import dataclass
+from decimal import Decimal
+from operator import attrgetter
+from typing import Any, Final
+
+import msgspec
+
+from core.gateway.connector import Settlement
+from core.gateway.release import GatewayJournalError
+from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
+from core.model.records import OrderState
+
+JOURNAL_NAME: Final = "orders.sqlite"
+FORMAT: Final = 2
+"""Format 1 has no checksums, deadlines or archive; `upgrade` converts it."""
+REPORTS_BEFORE: Final = "reports_before"
+"""Name of a stored value: the number of reports that earlier journals hold. This one's numbering continues from it."""
+SET_ASIDE_NOTE: Final = "reason.txt"
+"""Says why a journal is, or must be, set aside. A journal with this file does not open."""
+
+TABLES: Final = ("meta", "orders", "reports", "decided", "costs")
+SCHEMA: Final = """
+CREATE TABLE orders (
+    client_order_id TEXT PRIMARY KEY,
+    instrument INTEGER NOT NULL, side INTEGER NOT NULL, quantity INTEGER NOT NULL, limit_ticks INTEGER NOT NULL,
+    time_in_force TEXT NOT NULL, step INTEGER NOT NULL, epoch INTEGER NOT NULL, entry INTEGER NOT NULL,
+    position INTEGER NOT NULL,
+    state TEXT NOT NULL, cumulative INTEGER NOT NULL, value INTEGER NOT NULL, fee INTEGER NOT NULL,
+    venue_order_id INTEGER NOT NULL, reason TEXT NOT NULL
+) WITHOUT ROWID;
+CREATE INDEX orders_open ON orders (state) WHERE state IN
+    ('submitted', 'accepted', 'partially filled', 'pending cancel', 'unknown', 'initialised');
+CREATE INDEX orders_venue ON orders (venue_order_id);
+CREATE TABLE reports (
+    sequence INTEGER PRIMARY KEY,
+    client_order_id TEXT NOT NULL, state TEXT NOT NULL, trade_id INTEGER NOT NULL, quantity INTEGER NOT NULL,
+    price INTEGER NOT NULL, fee INTEGER NOT NULL, cumulative INTEGER NOT NULL, reason TEXT NOT NULL,
+    ts_ns INTEGER NOT NULL,
+    instrument INTEGER NOT NULL, side INTEGER NOT NULL, epoch INTEGER NOT NULL, entry INTEGER NOT NULL,
+    position INTEGER NOT NULL
+);
+CREATE UNIQUE INDEX reports_trades ON reports (instrument, trade_id) WHERE trade_id > 0;
+CREATE INDEX reports_orders ON reports (client_order_id) WHERE trade_id > 0;
+CREATE TABLE decided (instrument INTEGER PRIMARY KEY, entry INTEGER NOT NULL, step INTEGER NOT NULL);
+CREATE TABLE costs (
+    instrument INTEGER NOT NULL, trade_id INTEGER NOT NULL, asset TEXT NOT NULL, amount TEXT NOT NULL,
+    quanta INTEGER NOT NULL, aside INTEGER NOT NULL, is_maker INTEGER NOT NULL,
+    PRIMARY KEY (instrument, trade_id)
+) WITHOUT ROWID;
+CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID
+"""
+"""The tables of format 1. `upgrade` adds the newer columns, to new journals too."""
+PUT_META: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?, ?)"
+
+# Column indexes.
+ORDER_STATE: Final = 10
+ORDER_VENUE_ID: Final = 14
+REPORT_NAME: Final = 1
+REPORT_TRADE_ID: Final = 3
+REPORT_INSTRUMENT: Final = 10
+COST_ASIDE: Final = 5
+
+Row = tuple[Any, ...]
+
+_encode: Final = msgspec.msgpack.encode
+_NOT_DAMAGE: Final = frozenset(
+    getattr(sqlite3, f"SQLITE_{name}")
+    for name in ("BUSY", "LOCKED", "FULL", "IOERR", "READONLY", "CANTOPEN", "NOMEM", "PERM", "PROTOCOL", "CONSTRAINT")
+)
+
+
+class JournalDamagedError(GatewayJournalError):
+    """The journal or its archive no longer holds what was written to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """The commission of one trade at an exchange."""
+
+    instrument: int
+    trade_id: int
+    quanta: int
+    """The commission's value in the quote currency."""
+    settlement: Settlement
+
+
+def checksum(row: Row) -> int:
+    """Return the CRC-32 of a row's values."""
+    return zlib.crc32(_encode(row))
+
+
+def sealed(row: Row) -> Row:
+    """Return the row as the database stores it: with its checksum."""
+    return (*row, zlib.crc32(_encode(row)))
+
+
+def is_intact(stored: Row) -> bool:
+    """Return whether a row from the database matches its checksum."""
+    return bool(zlib.crc32(_encode(stored[:-1])) == stored[-1])
+
+
+def checked(stored: Iterable[Row]) -> list[Row]:
+    """Return rows from the database without their checksums. Raises JournalDamagedError if one does not match."""
+    rows = []
+    for row in stored:
+        if not is_intact(row):
+            raise JournalDamagedError(f"the row with key {row[0]!r} does not match its checksum")
+        rows.append(row[:-1])
+    return rows
+
+
+def is_damage(error: sqlite3.Error) -> bool:
+    """Return whether an error comes from the file's contents, and not from a full disk, a lock or the like."""
+    if isinstance(error, sqlite3.ProgrammingError):
+        return False
+    return (getattr(error, "sqlite_errorcode", None) or 0) & 0xFF not in _NOT_DAMAGE
+
+
+def has_checksums(db: sqlite3.Connection) -> bool:
+    """Return whether the journal has format 2 or later."""
+    return len(db.execute("PRAGMA table_info(meta)").fetchall()) > 2
+
+
+def upgrade(db: sqlite3.Connection) -> None:
+    """Create the missing tables of an empty or format 1 journal, and add checksums. Needs an open transaction."""
+    for statement in SCHEMA.split(";"):
+        db.execute(statement.replace("TABLE ", "TABLE IF NOT EXISTS ").replace("INDEX ", "INDEX IF NOT EXISTS "))
+    db.execute("ALTER TABLE orders ADD COLUMN deadline_ms INTEGER NOT NULL DEFAULT 0")
+    db.create_function("row_checksum", -1, lambda *row: checksum(row), deterministic=True)
+    for table in TABLES:
+        columns = ", ".join(f'"{column[1]}"' for column in db.execute(f"PRAGMA table_info({table})"))
+        db.execute(f"ALTER TABLE {table} ADD COLUMN checksum INTEGER NOT NULL DEFAULT 0")
+        db.execute(f"UPDATE {table} SET checksum = row_checksum({columns})")
+    db.execute(PUT_META, sealed(("format", str(FORMAT))))
+
+
+order_row: Final = attrgetter(
+    *("request.client_order_id", "request.instrument", "request.side", "request.quantity_lots", "request.limit_ticks"),
+    *("request.time_in_force._value_", "request.step", "request.epoch", "request.index", "request.position"),
+    *("state._value_", "cumulative_quantity", "value_quanta", "fee_quanta", "venue_order_id", "reason"),
+    "request.deadline_ms",
+)
+report_row: Final = attrgetter(
+    *("sequence", "client_order_id", "state._value_", "trade_id", "last_quantity", "last_price_ticks", "fee_quanta"),
+    *("cumulative_quantity", "reason", "ts_ns", "instrument", "side", "epoch", "index", "position"),
+)
+
+
+def cost_row(cost: Cost) -> Row:
+    """Return the row of a commission."""
+    paid = cost.settlement
+    key = (cost.instrument, cost.trade_id)
+    return (*key, paid.fee_asset, str(paid.fee), cost.quanta, paid.aside_quanta, int(paid.is_maker))
+
+
+def order_of(row: Row, trade_ids: Iterable[int]) -> Order:
+    """Return the order in a row. The ids of its trades are stored with its reports."""
+    request = OrderRequest(*(*row[:5], TimeInForce(row[5]), *row[6:10], *row[16:17]))
+    return Order(request, OrderState(row[10]), *(*row[11:14], frozenset(trade_ids), *row[14:16]))
+
+
+def report_of(row: Row) -> ExecutionReport:
+    """Return the report in a row."""
+    sequence, name, state, *rest = row
+    return ExecutionReport(name, OrderState(state), *(*rest[:7], sequence, *rest[7:]))
+
+
+def cost_of(row: Row) -> Cost:
+    """Return the commission in a row."""
+    instrument, trade_id, asset, amount, quanta, aside, maker = row
+    return Cost(
+        instrument, trade_id, quanta, Settlement(Decimal(), Decimal(), asset, Decimal(amount), aside, bool(maker))
+    )
