@@ -28,6 +28,7 @@ from core.runtime.process_care import processor_s
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session_use import in_use
 from core.runtime.settings import Settings
+from net.storage.rotation import rotate_logs
 
 STOP_GRACE_S = 5.0
 """A process that was asked to stop and is still there after this time is killed; the gateway may finish its orders."""
@@ -47,6 +48,8 @@ RECORDER_BACK_S = 10.0
 QUICK_DEATHS_MAX = 5
 """A process that dies this often within `QUICK_DEATH_S` of its start is given up, and the monitor says why."""
 QUICK_DEATH_S = 5.0
+ROTATE_INTERVAL_S = 5.0
+"""How often the sizes of the processes' logs are checked."""
 DISK_AGAIN_S = 1.0
 """What failed for want of room on the disk is tried again after this time, and so on until there is room."""
 LAST_WORDS_BYTES = 4_096
@@ -159,6 +162,7 @@ class Supervisor:
         """Start everything, compile kernels beside trading, supervise, and stop everything at the end."""
         self._session.forget_pauses()
         compiler: asyncio.Task[None] | None = None
+        rotating = asyncio.create_task(self._rotate_logs())
         try:
             times = [("", self._started_ns / 1e9), ("imports", time.time())]
             for group in ("venue", "gateway", "nodes"):
@@ -184,6 +188,7 @@ class Supervisor:
             raise
         finally:
             self._stopping.set()
+            rotating.cancel()
             if compiler is not None:
                 compiler.cancel()
                 await asyncio.gather(compiler, return_exceptions=True)
@@ -191,6 +196,15 @@ class Supervisor:
             await self._stop_children()
             if self._forking is not None:
                 self._forking.end()
+
+    async def _rotate_logs(self) -> None:
+        while True:
+            await asyncio.sleep(ROTATE_INTERVAL_S)
+            with contextlib.suppress(OSError):  # a full disk, which monitors report
+                rotated = await asyncio.to_thread(rotate_logs, self._session.directory / "log")
+                for child in self._children:
+                    if self._log_file(child) in rotated:
+                        child.log_from = 0
 
     async def _until_stopped(self, work: object) -> None:
         task = asyncio.ensure_future(work)  # type: ignore[call-overload]
