@@ -99,7 +99,6 @@ class Reconciler:
         self._commit = commit
         self._clock_ms = clock_ms
         self._doubts = doubts
-        self._is_baseline_outdated = False
         self._lags = isinstance(connector, AccountHistory) and not connector.replays
         """It is an exchange: it may tell late what the account holds, and the account may have traded before us."""
         self._suspected: Balances | None = None
@@ -211,16 +210,15 @@ class Reconciler:
         """
         if lots or cash_quanta:
             self._ledger.transfer(order.request.instrument, lots, cash_quanta)
-            self.forget_baseline()
+            if (start := self._journal.baseline()) is not None:
+                base = list(start.base_lots)
+                base[order.request.instrument] += lots
+                self._journal.write(baseline=Balances(start.cash_quanta + cash_quanta, tuple(base)))
         self._ledger.mark(order, S.EXPIRED, reason)
         self._commit()
 
-    def forget_baseline(self) -> None:
-        """Take the venue's next balances as they are, without reporting a difference to the journal as a transfer."""
-        self._is_baseline_outdated = True
-
     def _has_baseline(self) -> bool:
-        return not self._is_baseline_outdated and self._journal.baseline() is not None
+        return self._journal.baseline() is not None
 
     def _take(self, order: Order, update: VenueUpdate) -> Order | None:
         """Returns the order where the venue has not told all its trades yet."""
@@ -333,18 +331,16 @@ class Reconciler:
             self._commit()
             if venue is None:
                 self._journal.write(baseline=Balances(0, (0,) * count))
-                break
+                return
             if was_busy or (under_way and under_way()) or self._watched() or self._journal.last_sequence() != before:
                 continue
             start = _minus(venue, self._journal.traded(count))
             if under_way is not None and self._lags and start != self._suspected:
                 self._suspected = start  # an exchange's balances may lag behind the last fill
                 return
+            self._suspected = None
             self._ledger.adopt(venue)
-            break
-        else:
             return
-        self._suspected, self._is_baseline_outdated = None, False
 
     async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         for _ in range(_BALANCE_TRIES):
@@ -362,7 +358,7 @@ class Reconciler:
                 return
             quiet = quiet and not reports and not (under_way and under_way())
             await asyncio.sleep(0)
-        if self._watched() or not self._has_baseline():
+        if self._watched():
             self._suspected = None
         elif (under_way is None and not self._lags) or (quiet and gap == self._suspected):
             self._suspected = None

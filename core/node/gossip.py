@@ -28,6 +28,8 @@ from net.messages import GossipDigest, GossipMessage
 HASH_EVERY_ENTRIES: Final = 64
 HASHES_TOLD: Final = 16
 HASHES_KEPT: Final = 1_024
+LIVE_S: Final = 2.0
+"""A peer that gossiped nothing new for so long, four rounds, may be dead."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
@@ -44,6 +46,8 @@ class Topic(IntEnum):
     """Number and digest of the lessons remembered."""
     STRATEGY = 3
     """SHA-256 of the user's own strategy; not there where the built-in agents trade."""
+    GATEWAY_LINK = 4
+    """One byte: 1 while the node reaches the gateway."""
 
 
 class Liveness(NamedTuple):
@@ -173,6 +177,16 @@ class NodeGossip:
             if type(step) is int and type(applied) is int:
                 found[entry.origin] = Liveness(step, applied, rows, _rules_in(last))
         return found
+
+    def publish_gateway_link(self, is_up: bool) -> None:
+        self._gossip.publish(Topic.GATEWAY_LINK, bytes([is_up]))
+
+    def peers_with_gateway_link(self) -> set[int]:
+        """Return the live peers that say they reach the gateway."""
+        now = time.monotonic()
+        said = (each for each in self._gossip.entries() if each.key == Topic.GATEWAY_LINK and each.value == b"\x01")
+        heard = {each.origin: self._gossip.heard_at(each.origin) for each in said if each.origin != self._node}
+        return {peer for peer, heard_s in heard.items() if heard_s is not None and now - heard_s < LIVE_S}
 
     def rules_known(self) -> dict[int, int]:
         """The newest rules that each node says it knows; nodes that were not heard are left out."""

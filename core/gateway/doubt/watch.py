@@ -23,6 +23,10 @@ FIRST_PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 30.0
 """The pause between two lookups of an order doubles up to this, because lookups count against rate limits."""
 LOOKUPS_AT_ONCE: Final = 64
+NO_DEADLINES: Final = (
+    "this venue's protocol cannot limit how late an order may arrive: an order that gets no response and that the "
+    "venue does not report blocks its instrument until you run `tradetui resolve`"
+)
 
 
 class DoubtWatch:
@@ -68,12 +72,19 @@ class DoubtWatch:
         """Return whether an order of this instrument is in doubt."""
         return bool(self._tasks) and any(order.request.instrument == instrument for order in self.orders())
 
-    def gives_up_at_ms(self, request: OrderRequest) -> int | None:
-        """Return the venue's time after which an order that is not found has expired; None if there is no such time."""
-        if not request.deadline_ms or not self.venue_enforces_deadlines:
-            return None
+    def settles_at_ms(self, request: OrderRequest) -> int:
+        """Return the time by which lookups show an order that arrived before its deadline."""
         # The embedded venue handles a request at once or never, and its lookups do not lag.
         return request.deadline_ms + (0 if self._is_embedded else SETTLE_MS)
+
+    def gives_up_at_ms(self, request: OrderRequest) -> int | None:
+        """Return the venue's time after which an order that is not found has expired; None if there is no such time."""
+        return self.settles_at_ms(request) if request.deadline_ms and self.venue_enforces_deadlines else None
+
+    def counts(self) -> tuple[int, int]:
+        """Return how many orders are in doubt, and how many of them may need an operator."""
+        orders = self.orders()
+        return len(orders), sum(self.gives_up_at_ms(order.request) is None for order in orders)
 
     def adopt(self, order: Order) -> bool:
         """Watch an unacknowledged order. Return False where `Connector.cannot_arrive` settles it instead: for this

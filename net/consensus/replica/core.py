@@ -416,6 +416,16 @@ class Replica:
         self._cores.absorb(self.log.raft.transfer_leadership(to, now), now)
         return self._finish(now)
 
+    def resign(self, successor: int, now: float) -> list[Effect]:
+        """Give up the lead: to voter `successor` under Raft, to the next view's leader in a Byzantine epoch.
+
+        Under Raft it raises as `transfer_leadership`.
+        """
+        if self.log.raft is not None:
+            return self.transfer_leadership(successor, now)
+        self._cores.absorb_byzantine(self.log.byzantine.resign(now), now)
+        return self._finish(now)
+
     def read_index(self, request_id: int, now: float) -> list[Effect]:
         """Ask from which index on a read is linearizable; `ReadReady` with that id answers (`net.consensus.raft.core`).
 

@@ -79,6 +79,8 @@ class Core(Protocol):
 
     def transfer_leadership(self, to: int, now: float) -> list[Effect]: ...
 
+    def resign(self, successor: int, now: float) -> list[Effect]: ...
+
     def read_index(self, request_id: int, now: float) -> list[Effect]: ...
 
     def change_membership(self, change: bytes, now: float, rules_known: Mapping[int, int] = ...) -> list[Effect]: ...
@@ -167,6 +169,10 @@ class ReplicaShell:
     def transfer_leadership(self, to: int) -> None:
         """Raises `RuntimeError` where this node does not lead, `ValueError` for no other voter."""
         self._ask(lambda: self._core.transfer_leadership(to, self._clock()), RuntimeError, ValueError)
+
+    def resign(self, successor: int) -> None:
+        """Give up the lead in any mode. Raises as `transfer_leadership`."""
+        self._ask(lambda: self._core.resign(successor, self._clock()), RuntimeError, ValueError)
 
     async def read_index(self) -> int | None:
         """From which index on a read of the applied state is linearizable; None: no leader confirmed it, ask again."""

@@ -256,6 +256,12 @@ class BftCore:
             return False
         return self.state.accepts(kind, payload, self.state.highest_height + 1)
 
+    def resign(self, now: float) -> list[Effect]:
+        """Leader: give up the view. The others join a leader's own NULLIFY at once, without waiting for a timeout."""
+        if self.state.leader == self.state.node:
+            self._views.nullify(now)
+        return self._take(now)
+
     def tick(self, now: float) -> list[Effect]:
         if self.state.sealed:
             return []

@@ -1,0 +1,158 @@
+"""Decides when a leader that cannot do its job hands over to another node. No I/O; times are monotonic seconds.
+
+A leader resigns in two cases:
+
+- It cannot reach the gateway, and f + 1 other voters can. When the gateway is down for everybody, nobody resigns.
+- Cycle after cycle, the other nodes veto all its orders for a reason that another leader may not share, such as its
+  clock. Each node gets one turn. If all of them are vetoed, the last one stays, and the next round of turns begins
+  only after `FIRST_ROUND_S`, then after twice that time, and so on.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from core.model.proposals import Veto, veto_quorum
+from core.state.entries import Applied, DecisionBatch
+
+PATIENCE_S: Final = 3.0
+"""How long a fault must last. Nodes notice the loss or the return of a gateway at slightly different times."""
+CYCLES_MIN: Final = 3
+"""Cycles in a row that must be denied before it counts as a fault."""
+FIRST_ROUND_S: Final = 600.0
+
+_AS_ORDERED: Final = frozenset({Veto.NONE, Veto.DUPLICATE, Veto.HALTED, Veto.REDUCING})
+_OF_THE_LEADER: Final = frozenset(
+    {
+        *(Veto.CLOCK_SKEW, Veto.STALE_DATA, Veto.STALE_STATE, Veto.BAR_DIFFERS),
+        *(Veto.PRICE_BAND, Veto.POSITION_LIMIT, Veto.EXPOSURE_LIMIT, Veto.NOTIONAL_LIMIT),
+    }
+)
+"""Vetoes that point at the leader if it did not raise them itself. Any leader would get the others."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resignation:
+    successor: int
+    """The voter to hand over to. A Byzantine epoch ignores this: there the view determines the leader."""
+    reason: str
+
+
+class _Streak:
+    """Consecutive cycles in which orders were denied."""
+
+    def __init__(self) -> None:
+        self.cycles = 0
+        self._vetoes: Counter[int] = Counter()
+        self._step = -1
+        self._first_s = self._last_s = 0.0
+
+    def add(self, step: int, vetoes: Sequence[int], now_s: float) -> None:
+        if not self.cycles:
+            self._first_s = now_s
+        self.cycles += step != self._step
+        self._step, self._last_s = step, now_s
+        self._vetoes.update(vetoes)
+
+    @property
+    def is_fault(self) -> bool:
+        return self.cycles >= CYCLES_MIN and self._last_s - self._first_s >= PATIENCE_S
+
+    @property
+    def reason(self) -> str:
+        return Veto(self._vetoes.most_common(1)[0][0]).name.lower().replace("_", " ")
+
+
+class ResignationPolicy:
+    """One node's view. Every node follows the log with it, so a new leader knows who has had a turn."""
+
+    def __init__(self, node: int) -> None:
+        self._node = node
+        self._denied = _Streak()
+        self._vetoed = _Streak()
+        """This node's own cycles since it became leader."""
+        self._accepted_step = -1
+        self._tried: set[int] = set()
+        """Leaders that were vetoed in this round."""
+        self._round_s = FIRST_ROUND_S
+        self._round_ends_s = 0.0
+        self._has_turn = True
+        self._cut_since_s: float | None = None
+        self._again_s = 0.0
+        self._attempts = 0
+
+    @property
+    def denied_cycles(self) -> str:
+        """A sentence for an alert while cycle after cycle is denied entirely; otherwise empty."""
+        streak = self._denied
+        return (
+            f"every order of the last {streak.cycles:,} cycles was denied: {streak.reason}" if streak.is_fault else ""
+        )
+
+    def applied(self, entry: Applied, now_s: float) -> None:
+        """Follow a committed entry."""
+        for _, part in entry.parts:
+            batch = part.payload
+            if not isinstance(batch, DecisionBatch):
+                continue
+            if part.accepted:
+                self._accepted(batch.step)
+            elif part.denied and batch.step != self._accepted_step:
+                self._count(batch, part.vetoes, now_s)
+
+    def _accepted(self, step: int) -> None:
+        self._accepted_step = step
+        if self._denied.cycles:
+            self._denied, self._vetoed = _Streak(), _Streak()
+            self._tried.clear()
+            self._round_s, self._has_turn = FIRST_ROUND_S, True
+
+    def _count(self, batch: DecisionBatch, vetoes: Sequence[int], now_s: float) -> None:
+        sides, own = batch.proposals["side"].tolist(), batch.limit_vetoes
+        denied = {row: veto for row, veto in enumerate(vetoes) if sides[row] and veto not in _AS_ORDERED}
+        if denied:
+            self._denied.add(batch.step, list(denied.values()), now_s)
+        disputed = [veto for row, veto in denied.items() if veto in _OF_THE_LEADER and not any(own[row : row + 1])]
+        if not disputed:
+            return
+        if not self._tried:
+            self._round_ends_s = now_s + self._round_s
+        self._tried.add(batch.proposer)
+        if batch.proposer == self._node:
+            self._vetoed.add(batch.step, disputed, now_s)
+
+    def check(
+        self, now_s: float, *, leads: bool, reaches_gateway: bool, voters: Sequence[int], connected: Collection[int]
+    ) -> Resignation | None:
+        """Return a resignation if one is due. `connected`: live peers that say they reach the gateway."""
+        if self._tried and now_s >= self._round_ends_s:
+            self._tried.clear()
+            self._round_s, self._has_turn, self._vetoed = 2 * self._round_s, True, _Streak()
+        if not leads:
+            self._vetoed, self._cut_since_s = _Streak(), None
+            self._has_turn = self._node not in self._tried
+            return None
+        able = [voter for voter in voters if voter != self._node and voter in connected]
+        if reaches_gateway or len(able) < veto_quorum(len(voters)):
+            self._cut_since_s = None
+        elif self._cut_since_s is None:
+            self._cut_since_s = now_s
+        if now_s < self._again_s:
+            return None
+        if self._cut_since_s is not None and now_s - self._cut_since_s >= PATIENCE_S:
+            return self._resign(able, f"it cannot reach the gateway, but {len(able)} other nodes can", now_s)
+        untried = [voter for voter in able if voter not in self._tried]
+        if self._has_turn and self._vetoed.is_fault and untried:
+            reason = f"the other nodes vetoed its orders in {self._vetoed.cycles:,} cycles: {self._vetoed.reason}"
+            return self._resign(untried, reason, now_s)
+        return None
+
+    def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
+        """A handover can fail; the next attempt then goes to another candidate."""
+        successor = candidates[self._attempts % len(candidates)]
+        self._attempts += 1
+        self._again_s = now_s + PATIENCE_S
+        return Resignation(successor, reason)

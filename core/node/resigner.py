@@ -1,0 +1,45 @@
+"""Carries out what `core.node.resignation` decides: feeds it the node's view, and hands over the lead."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Final
+
+from core.model.records import Severity, VenueState
+from core.node.agreement import Agreement
+from core.node.gossip import NodeGossip
+from core.node.leader import Leader
+from core.node.resignation import ResignationPolicy
+from core.state.machine import SwarmState
+
+CHECK_INTERVAL_S: Final = 0.25
+
+
+async def resign_when_unfit(
+    policy: ResignationPolicy,
+    state: SwarmState,
+    agreement: Agreement,
+    gossip: NodeGossip,
+    leader: Leader,
+    event: Callable[[Severity, str], None],
+) -> None:
+    """Run until cancelled, on every node: followers tell the leader whether they reach the gateway."""
+    while True:
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        reaches_gateway = leader.venue is not VenueState.UNKNOWN
+        gossip.publish_gateway_link(reaches_gateway)
+        due = policy.check(
+            time.monotonic(),
+            leads=agreement.leads(),
+            reaches_gateway=reaches_gateway,
+            voters=state.membership.voters,
+            connected=gossip.peers_with_gateway_link(),
+        )
+        if due is not None:
+            event(Severity.WARNING, f"resigning as leader: {due.reason}")
+            # Another handover or a change of the epoch is under way; the policy asks again if this node still leads.
+            with contextlib.suppress(RuntimeError, ValueError):
+                agreement.shell.resign(due.successor)

@@ -1,0 +1,54 @@
+"""A gateway with an empty folder finds out what became of its predecessor's orders, in every protocol."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.model.orders import TRANSFER, initialise
+from core.model.records import OrderState as S
+from tests.support.gateway.acceptance import both, run, state_of, until
+from tests.support.venue.session import Trader, authority, request
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", ["binance", "fix", "ccxt"])
+def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_path: Path, protocol: str) -> None:
+    if protocol == "ccxt":
+        pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
+
+    async def work() -> None:
+        async with both(tmp_path, protocol) as (_, first):
+            sent, unsent = request(2), request(2, 1)
+            await first.gateway.execute([request(1)], authority())
+            first.reports.clear()
+            await first.gateway.execute([sent], authority())
+            await first.gateway._link.stop()
+            shutil.copytree(tmp_path / "keys", tmp_path / "new" / "keys")
+            shutil.copy(tmp_path / "ws-port", tmp_path / "new")
+            second = Trader(tmp_path / "new", first.port, protocol)
+            deadline_ms = time.time_ns() // 1_000_000 + 200
+            second.gateway.inherit([initialise(replace(each, deadline_ms=deadline_ms)) for each in (sent, unsent)])
+            try:
+                await second.gateway.start()
+                await until(lambda: state_of(second, unsent) is S.EXPIRED)
+                await second.gateway.reconciler.run(frozenset)
+                assert second.gateway.orders_sent == 0
+                assert state_of(second, sent) is S.FILLED
+                assert fills(second) == fills(first)
+                assert TRANSFER not in [report.client_order_id for report in second.reports]
+                assert {difference.kind for difference in second.differences} == {"order"}
+                (outcome,) = await second.gateway.execute([request(3, 1)], authority())
+                assert outcome.state is S.FILLED
+            finally:
+                await second.gateway.stop()
+
+    run(work())
+
+
+def fills(trader: Trader) -> list[tuple[int, int, int, int]]:
+    return [(r.trade_id, r.last_quantity, r.last_price_ticks, r.fee_quanta) for r in trader.reports if r.trade_id]

@@ -1,0 +1,93 @@
+"""When a leader resigns, and that the lead does not rotate for ever."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, cast
+
+import pytest
+
+from core.model.proposals import Side, Veto
+from core.node.resignation import FIRST_ROUND_S, ResignationPolicy
+from core.state.entries import Applied, DecisionBatch, sum_of
+from net.messages import Mode
+from net.simulation.cluster import Cluster
+from tests.support.state.machine import proposals
+
+VOTERS = (0, 1, 2, 3)
+
+
+def cycle(step: int, leader: int, veto: Veto, own: bytes = b"") -> Applied:
+    batch = DecisionBatch(step, leader, proposals(step, (0, Side.BUY, 1, 100)), ())
+    accepted = () if veto else (cast(Any, "an order"),)
+    return sum_of([(b"", Applied(replace(batch, limit_vetoes=own), accepted, int(veto != 0), (veto,)))])
+
+
+def leaders(seconds: int, vetoes: dict[int, Veto], connected: set[int], own: bytes = b"") -> list[int]:
+    """Return who led, in order, with one cycle per second. `vetoes` is what each leader's orders get."""
+    policies, led = [ResignationPolicy(node) for node in VOTERS], [0]
+    for now in range(seconds):
+        leader = led[-1]
+        entry = cycle(now, leader, vetoes.get(leader, Veto.NONE), own)
+        for node, policy in enumerate(policies):
+            if leader in connected:
+                policy.applied(entry, now)
+            reaches = node in connected
+            due = policy.check(now, leads=node == leader, reaches_gateway=reaches, voters=VOTERS, connected=connected)
+            if due is not None:
+                led.append(due.successor)
+    return led
+
+
+@pytest.mark.parametrize(
+    ("connected", "led"), [({1, 2, 3}, [0, 1]), ({2, 3}, [0, 2]), ({3}, [0]), (set(), [0]), ({0}, [0])]
+)
+def test_a_leader_cut_from_the_gateway_resigns_if_f_plus_one_voters_reach_it(
+    connected: set[int], led: list[int]
+) -> None:
+    assert leaders(60, {}, connected) == led
+
+
+def test_a_gateway_that_restarts_costs_no_leader() -> None:
+    policy = ResignationPolicy(0)
+    for now in range(60):
+        assert policy.check(now, leads=True, reaches_gateway=now % 3 == 0, voters=VOTERS, connected={1, 2, 3}) is None
+
+
+def test_leaders_with_wrong_clocks_resign_until_one_is_right() -> None:
+    assert leaders(60, dict.fromkeys((0, 1), Veto.CLOCK_SKEW), set(VOTERS)) == [0, 1, 2]
+
+
+def test_when_everybody_is_vetoed_each_gets_one_turn_per_round() -> None:
+    vetoes = dict.fromkeys(VOTERS, Veto.CLOCK_SKEW)
+    assert leaders(int(FIRST_ROUND_S), vetoes, set(VOTERS)) == [0, 1, 2, 3]
+    assert len(leaders(int(3 * FIRST_ROUND_S), vetoes, set(VOTERS))) == 7
+
+
+@pytest.mark.parametrize(("veto", "own"), [(Veto.DAILY_LOSS, b""), (Veto.POSITION_LIMIT, bytes([Veto.POSITION_LIMIT]))])
+def test_a_veto_that_any_leader_would_get_costs_no_leader(veto: Veto, own: bytes) -> None:
+    assert leaders(60, dict.fromkeys(VOTERS, veto), set(VOTERS), own) == [0]
+
+
+def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:
+    policy = ResignationPolicy(1)
+    for step in range(4):
+        assert not policy.denied_cycles
+        policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
+    assert policy.denied_cycles == "every order of the last 4 cycles was denied: daily loss"
+    policy.applied(cycle(4, 0, Veto.NONE), 4)
+    assert not policy.denied_cycles
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+def test_after_a_resignation_another_node_leads_and_decides(mode: Mode) -> None:
+    cluster = Cluster(4, seed=1, mode=mode)
+    cluster.run(2.0)
+    assert cluster.leader is not None
+    old = cluster.nodes[cluster.leader]
+    assert old.replica is not None
+    cluster.apply(old, old.replica.resign((old.id + 1) % 4, cluster.clock(old)))
+    cluster.run(cluster.now + cluster.settings.election_timeout_min_s / 2)
+    assert cluster.leader == (old.id + 1) % 4, "without waiting for a timeout"
+    cluster.propose(old.id, [b"next"])
+    assert cluster.run(cluster.now + 5.0, lambda: cluster.all_decided([b"next"]))
