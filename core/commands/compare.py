@@ -127,6 +127,9 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.after is None or arguments.keep is not None:
         raise ConfigError("--by profit needs two sessions, and cannot be used with --keep")
     first, second = (equity_curve(find_session(path)) for path in (arguments.before, arguments.after))
+    if first.steps[-1] != second.steps[-1]:
+        # The last value of a curve is at the prices of the step before, so the longer curve has nothing to match it.
+        first, second = first.at(first.steps[:-1]), second.at(second.steps[:-1])
     found = profit_difference(first, second)
     common = np.intersect1d(first.steps, second.steps)
     first, second = first.at(common), second.at(common)

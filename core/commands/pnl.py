@@ -7,8 +7,10 @@ from math import floor, log10
 from rich.console import Console
 from rich.table import Table
 
+from core.client.recording import RecordingError
 from core.gateway.release import GatewayJournalError
-from core.report.trading_record import performance_of
+from core.model.market_time import market_time, step_time_ns
+from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.consoles import remarks
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_data
@@ -16,12 +18,16 @@ from core.venue.journal import JournalError
 
 
 def show_performance(session: Session, console: Console) -> None:
-    """Print it. Raises SessionError where the session holds no record of its trading, or a damaged one."""
+    """Print the session's profit and loss. Raises SessionError if its record of trades is missing or damaged."""
     settings = session.settings()
     data = market_data(session, settings, with_steps=True)
     spec = data.spec
     try:
-        found, commissions = performance_of(session, settings, data)
+        last_step, unknown = last_recorded_step(session), "the recording holds no cycle"
+    except RecordingError as error:
+        last_step, unknown = -1, str(error)
+    try:
+        found, commissions = performance_of(session, settings, data, last_step)
     except (OSError, ValueError, JournalError, GatewayJournalError) as error:
         raise SessionError(f"{session.directory.name}: {error}") from error
     quantum = spec.quantum
@@ -47,10 +53,11 @@ def show_performance(session: Session, console: Console) -> None:
         " the quote at decision time",
         highlight=False,
     )
-    if found.turnover:
-        console.print(
-            f"open positions are valued at the close of step {found.step:,}, the last with an order", highlight=False
-        )
+    valued = f"open positions are valued at the close of step {found.step:,}"
+    valued += f" ({market_time(step_time_ns(data, found.step))})"
+    if last_step < 0:
+        valued += f", the last with an order; equity and drawdown leave out any later steps, because {unknown}"
+    console.print(valued, highlight=False, markup=False)
     for paid in commissions:
         rate = f"{paid.quanta / paid.turnover:.3%} of {paid.turnover * quantum:,.2f}"
         amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else f"{paid.amount:,.2f}"

@@ -18,6 +18,7 @@ from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_sto
 from core.market.spec import Instruments
 from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults
 from core.model.toggles import parse_toggles
+from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.kernel_compiling import CAPTION
@@ -88,6 +89,8 @@ async def run_cycles(
         await started.stop()
     result = result_of(measured, settings)
     console.print(summary_line(result))
+    for line in trading_lines(measured.snapshot):
+        console.print(line, highlight=False, markup=False)
     if result["numpy_kernel_cycles"]:
         console.print(
             f"{result['numpy_kernel_cycles']} cycles ran on numpy while the kernels were being compiled, so the "
@@ -151,7 +154,7 @@ async def _settle(client: SwarmClient) -> None:
         totals = (snapshot.orders_sent_total, snapshot.orders_filled_total, snapshot.orders_rejected_total)
         is_told = totals[0] > 0 or not any(record.orders_sent for record in snapshot.cycles)
         settled = is_told and totals[0] == totals[1] + totals[2]
-        if totals == last and settled:
+        if totals == last and settled and _is_booked(snapshot):
             quiet_since = quiet_since or time.monotonic()
             if time.monotonic() - quiet_since > 3 * POLL_S:
                 return
@@ -159,6 +162,12 @@ async def _settle(client: SwarmClient) -> None:
             quiet_since = None
         last = totals
         await asyncio.sleep(POLL_S)
+
+
+def _is_booked(snapshot: SwarmSnapshot) -> bool:
+    """Return whether the reported results include the last cycle and the fills of all orders."""
+    results = snapshot.results
+    return results is None or (not results.orders_open and all(results.step >= c.step for c in snapshot.cycles[-1:]))
 
 
 def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
@@ -194,11 +203,40 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
             "rejected": measured.snapshot.orders_rejected_total,
             "denied": sum(record.decisions_denied for record in cycles),
         },
+        **_trading(measured.snapshot),
     }
 
 
+def _trading(snapshot: SwarmSnapshot) -> dict[str, Any]:
+    results = snapshot.results
+    return {
+        "final_equity": snapshot.equity,
+        "max_drawdown": None if results is None else results.drawdown_fraction,
+        "max_drawdown_is_exact": results is not None and results.is_drawdown_exact,
+        "changes": {**changes_to_dict(snapshot.changes), "complete": snapshot.are_changes_complete},
+    }
+
+
+def trading_lines(snapshot: SwarmSnapshot) -> list[str]:
+    """Describe the result of the trading, and every reason for which a trade was changed."""
+    results, lines = snapshot.results, []
+    if results is not None:
+        drawdown = f"{results.drawdown:,.2f} ({results.drawdown_fraction:.2%})"
+        lines.append(f"equity {snapshot.equity:,.2f}; largest drawdown {drawdown}")
+        if not results.is_drawdown_exact:
+            lines.append("the drawdown leaves out steps that the nodes missed; `tradetui pnl` includes them")
+        if results.orders_open:
+            lines.append(f"{results.orders_open:,} orders had not ended; `tradetui pnl` includes their later fills")
+    lines += [each.sentence() for each in snapshot.changes]
+    if not snapshot.are_changes_complete:
+        lines.append(INCOMPLETE)
+    elif not snapshot.changes:
+        lines.append("no trade was cut, vetoed, denied or unfilled")
+    return lines
+
+
 def summary_line(result: dict[str, Any]) -> str:
-    """One line for the terminal."""
+    """Summarise the speed and the orders of a run in one line."""
     orders = result["orders"]
     unfilled = f", {orders['rejected']} unfilled" if orders["rejected"] else ""
     pace = f"in {result['wall_s']:.2f} s: {result['cycles_per_s']:.1f} cycles/s"

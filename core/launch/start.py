@@ -17,6 +17,7 @@ from core.gateway.adapters.live_venue import give_leave
 from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
+from core.model.market_time import is_date, market_time, step_time_ns
 from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
@@ -28,6 +29,7 @@ from core.runtime.settings import ConfigError, Settings
 
 if TYPE_CHECKING:
     from core.gateway.adapters.preflight import ExchangeView
+    from core.market.events import MarketData
     from core.market.live.opening import OpenedMarket
 
 
@@ -146,12 +148,17 @@ def take_from_exchange(
 
 @ended_by_interrupt()
 def check_data(
-    settings: Settings, traded: Instruments | None = None, say: Callable[[str], None] | None = None
+    settings: Settings,
+    traded: Instruments | None = None,
+    say: Callable[[str], None] | None = None,
+    *,
+    with_dates: bool = False,
 ) -> Instruments | OpenedMarket:
     """Refuse bad data before anything starts: raises ConfigError. Returns the instruments of the data, or the live
     market as its exchange describes it.
 
-    `traded`: see `core.market.load.load_market`. `say` is told how the user's own data was understood.
+    `traded`: see `core.market.load.load_market`. `say` is told how the user's own data was understood and,
+    `with_dates`, which bars will be traded.
     """
     from core.market.errors import MarketDataError
     from core.market.files.summary import unaffordable
@@ -173,7 +180,32 @@ def check_data(
     for text in (data.understood, unaffordable(data, settings.starting_cash)):
         if say is not None and text:
             say(f"{settings.data}: {text}")
+    if say is not None and with_dates:
+        say(dates_traded(data, settings.cycles))
+        _mention_unused_spread(settings, data.spec.has_depth, say)
     return data.spec.traded
+
+
+def dates_traded(data: MarketData, cycles: int) -> str:
+    """Describe which bars of a recording are traded in `cycles` cycles; 0 means no limit."""
+    layout = data.layout
+    lap = layout.steps_per_lap
+    steps = min(cycles or lap, lap)
+    times = step_time_ns(data, 0), step_time_ns(data, steps - 1)
+    daily = all(map(is_date, times))
+    first, last = (market_time(each, daily=daily) for each in times)
+    count = f"{steps:,} of {lap:,} steps" if steps < lap else f"{lap:,} steps"
+    again = "" if 0 < cycles <= lap else ", then again from the start"
+    return (
+        f"trading {first} to {last}{'' if daily else ' UTC'} ({count}){again}; the {layout.first_trading_row:,}"
+        " earlier bars are history"
+    )
+
+
+def _mention_unused_spread(settings: Settings, has_books: bool, say: Callable[[str], None]) -> None:
+    is_set = settings.venue_spread_bps != Settings.model_fields["venue_spread_bps"].default
+    if is_set and (has_books or settings.venue_address):
+        say("venue_spread_bps has no effect: it applies to modelled liquidity, and this session trades on order books")
 
 
 def _opened(settings: Settings, say: Callable[[str], None] | None) -> OpenedMarket:
@@ -186,4 +218,5 @@ def _opened(settings: Settings, say: Callable[[str], None] | None) -> OpenedMark
     if say is not None:
         where = "paper orders" if not settings.venue_address else f"orders to {mask_url(settings.venue_address)}"
         say(f"{opened.market.spec.title}; {len(opened.history):,} steps of history; {where}")
+        _mention_unused_spread(settings, True, say)
     return opened

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.toggles import OwnSwitch, Toggles
-from core.model.trade_changes import ChangeCount
+from core.model.trade_changes import ChangeCount, TradeChanges, kind_of_veto
 from net.consensus.effects import ReplicaStatus
 from net.frozen import dataclass
 
@@ -423,6 +423,21 @@ class SwarmSnapshot:
     """None before a node was heard, and in recordings of older builds."""
     denials: tuple[tuple[str, int], ...] = ()
     """Why decisions were denied and how often, since the node that tells of it started; the most frequent first."""
+
+    @property
+    def changes(self) -> tuple[ChangeCount, ...]:
+        """Changed trades by reason. Earlier releases counted only the `denials`."""
+        if self.results is not None and (self.results.step >= 0 or self.results.changes):
+            return self.results.changes
+        changes = TradeChanges()
+        for reason, count in self.denials:
+            changes.add(kind_of_veto(reason), reason, count)
+        return changes.counts()
+
+    @property
+    def are_changes_complete(self) -> bool:
+        """Whether `changes` covers the whole session and every kind of change."""
+        return self.results is not None and self.results.are_changes_complete
 
 
 SLOW_MS: Final = 20.0

@@ -68,6 +68,10 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
 BY_GATEWAY: Final = "gateway: "
 """Prefix of a reason for which the gateway denied an order. A `Veto` name after it keeps its meaning."""
 
+INCOMPLETE: Final = (
+    "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class ChangeCount:
@@ -125,7 +129,7 @@ class TradeChanges:
         for code in codes:
             if code and code != Veto.DUPLICATE:
                 reason = _VETO_REASONS.get(code, f"code {code}")
-                self._counts[VETOED if (VETOED, reason) in _EXPLANATIONS else DENIED, reason] += 1
+                self._counts[kind_of_veto(reason), reason] += 1
 
     def add_unfilled(self, *, partly: bool) -> None:
         """Count an order that expired because too little was offered within its limit price."""
@@ -136,6 +140,11 @@ class TradeChanges:
         rank = {kind: at for at, kind in enumerate(KINDS)}
         found = (ChangeCount(kind, reason, count) for (kind, reason), count in self._counts.items())
         return tuple(sorted(found, key=lambda each: (rank.get(each.kind, len(rank)), -each.count, each.reason)))
+
+
+def kind_of_veto(reason: str) -> str:
+    """Return `VETOED` for the name of a `Veto` that comes from a node's own checks, else `DENIED`."""
+    return VETOED if (VETOED, reason) in _EXPLANATIONS else DENIED
 
 
 def totals_by_kind(counts: Iterable[ChangeCount]) -> dict[str, int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from core.model.records import strategy_faults
 from core.model.spans import NAMES, ROOT
+from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.optimisations import Optimisation
@@ -24,6 +25,7 @@ def document_of(report: Report) -> Document:
         sections=(
             _in_short(report),
             *((_earned(report.earned),) if report.earned is not None else ()),
+            changes_section(report.evidence.changes, is_complete=report.evidence.are_changes_complete),
             _summary(report),
             _ranking(report),
             _trace(report),
@@ -357,6 +359,7 @@ def _recommended(report: Report) -> Section:
 def _earned(earned: EquityCurve) -> Section:
     found = earned_figures(earned)
     rows = (
+        ("final equity", f"{found['final_equity']:,.2f}"),
         ("profit", f"{found['profit']:,.2f} ({found['return']:+.2%})"),
         ("Sharpe ratio, annualised", earned.sharpe_ratio_told),
         ("largest drawdown", f"{found['drawdown_max']:.2%}"),
@@ -365,10 +368,9 @@ def _earned(earned: EquityCurve) -> Section:
         ("turnover / fees", f"{found['turnover']:,.2f} / {found['fees']:,.2f}"),
     )
     text = (
-        f"Over {found['steps']:,.0f} market steps of {earned.market}, at closing prices, after fees and slippage. Open"
-        f" positions are valued at the close of step {earned.steps[-1]:,}, to include the result of the last"
-        " decisions. `tradetui pnl` values them at the last step with an order, so its profit differs. To compare"
-        " with another strategy or setting, run `tradetui compare A B --by profit`."
+        f"Over {found['steps'] - 1:,.0f} market steps of {earned.market}, at closing prices, after fees and slippage."
+        f" Open positions are valued at the close of step {earned.steps[-1] - 1:,}, the last that was traded. To"
+        " compare with another strategy or setting, run `tradetui compare A B --by profit`."
     )
     return Section(
         "What it earned",
@@ -386,6 +388,21 @@ def _earned(earned: EquityCurve) -> Section:
             ),
         ),
     )
+
+
+def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = True) -> Section:
+    """Lay out what was cut, vetoed, denied or left unfilled, with the setting that controls each reason."""
+    blocks: list[Block] = []
+    if changes:
+        rows = tuple(
+            (plain(each.kind), plain(each.reason), each.meaning, each.setting, f"{each.count:,}") for each in changes
+        )
+        columns = ("change", "reason", "meaning", "controlled by", "count")
+        caption = "Each instrument counts once per market step and reason."
+        blocks.append(ReportTable(columns, rows, caption, text_columns=4, wrapped=(2, 3)))
+    if not is_complete:
+        blocks.append(Paragraph(f"{INCOMPLETE.capitalize()}."))
+    return Section("Changed trades", tuple(blocks) or (Paragraph("No trade was cut, vetoed, denied or unfilled."),))
 
 
 def _reference(report: Report) -> Section:

@@ -16,6 +16,7 @@ from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.model.records import CycleRecord, OrderState, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
+from core.model.trade_changes import ChangeCount
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError
@@ -74,6 +75,9 @@ class Evidence:
     """Lines of their file that a full disk or a killed process cut short."""
     all_orders_ended: dict[str, int] = field(default_factory=dict)
     """The same counts as `orders_ended`, for every cycle that was read."""
+    changes: tuple[ChangeCount, ...] = ()
+    """Changed trades by reason, over the whole session."""
+    are_changes_complete: bool = False
 
     def in_words(self, toggles: Toggles) -> str:
         """`toggles`, with the switches of the user's own strategy by the names that it gives them."""
@@ -102,7 +106,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
     recording = SessionRecording(recording_file(session), read_only=True)
     try:
         _, last_ns = recording.span_ns()
-        end = recording.snapshot(last_ns, CYCLES_READ, 0, 0)
+        end = last = recording.snapshot(last_ns, CYCLES_READ, 0, 0)
         if end.cycles:  # as it was then: after it the recorder sees the nodes leave
             end = recording.snapshot(recording.end_of_cycle_ns(end.cycles[-1].cycle), CYCLES_READ, 0, 0)
         recorded = recording.cycle_count()
@@ -143,6 +147,8 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         orders_ended=dict(Counter(state for step, state in ends if step in steps)),
         experiments_damaged=damaged,
         all_orders_ended=dict(Counter(state for step, state in ends if step in all_steps)),
+        changes=last.changes,
+        are_changes_complete=last.are_changes_complete,
     )
 
 

@@ -15,6 +15,7 @@ from fractions import Fraction
 import numpy as np
 from numpy.typing import NDArray
 
+from core.analysis.equity import largest_drawdown
 from core.state.portfolio import ClosedTrade, Fill, Portfolio
 from core.venue.events import AccountOpened, OrderAccepted, StepAdvanced, Traded, VenueEvent
 
@@ -77,7 +78,9 @@ class EveryStep:
     closes_of: Callable[[int], NDArray[np.int64]]
     """By step: int64 [instruments], ticks."""
     last: int = -1
-    """The last step that was traded."""
+    """The last step that was traded; a later step with an order takes its place."""
+    order_delay_steps: int = 0
+    """Steps by which the events date an order after its decision. Paper orders fill during the next live bar: 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +93,7 @@ class Performance:
     equity: int
     """At the last close."""
     drawdown: int
-    """Largest fall of equity from an earlier high, at the closes of steps."""
+    """Largest relative fall of equity from an earlier high, at the closes of steps."""
     drawdown_fraction: float
     """`drawdown` as a fraction of the high from which equity fell."""
     closed_trades: int
@@ -99,10 +102,11 @@ class Performance:
     paid: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))
     """Fees and the turnover that they were paid for, in quanta: as taker, as maker."""
     closes: tuple[MarketClose, ...] = ()
-    """Closes of all steps up to the one after the last traded step; filled only if `performance` was given `EveryStep`.
+    """The equity curve (`core.analysis.equity`); filled only if `performance` was given `EveryStep`. Its last element
+    has the number of the next step, and the prices of the last one.
     """
     step: int = 0
-    """Whose close is the last one: the last step that the events name."""
+    """The step at whose close open positions are valued."""
 
     @property
     def hit_rate(self) -> float:
@@ -184,31 +188,34 @@ class _Replay:
         self._closes: tuple[int, ...] = (0,) * instruments
         self._closed: list[ClosedTrade] = []
         self._step = 0
-        self._high = cash
-        self._drawdown, self._drawdown_of = 0, 1
+        self._order_step = 0
+        self._named_equity = [cash]
+        """Equity at the steps that the events name: the curve that is used without `steps`."""
 
     def take(self, event: VenueEvent, owner: int) -> None:
         if isinstance(event, StepAdvanced):
             self._mark()
             self._step, self._closes = event.step, event.closes
             self._mark()
-            self._follow(event.step)
         elif isinstance(event, OrderAccepted) and event.owner == owner:
+            if self._steps is not None:
+                self._order_step = max(self._order_step, event.step - self._steps.order_delay_steps)
+                self._follow(self._steps, self._order_step)
             self._orders[event.order_id] = event
             close = self._closes[event.instrument]
             self._decided_at[event.order_id] = self._quote(event.step, event.instrument, close)
         elif isinstance(event, Traded) and event.order_id in self._orders:
             self._trade(event, self._orders[event.order_id])
 
-    def _follow(self, last: int) -> None:
-        """Keep the closes up to and with step `last`."""
-        if self._steps is None:
-            return
-        for step in range(self._marks[-1].step + 1 if self._marks else 0, last + 1):
-            closes = self._steps.closes_of(step)
-            exposure = int(np.abs(self._portfolio.positions * closes).sum())
-            equity = self._portfolio.equity(closes)
-            self._marks.append(MarketClose(step, equity, exposure, sum(self._fees), sum(self._turnover)))
+    def _follow(self, steps: EveryStep, last: int) -> None:
+        """Extend the equity curve up to and including step `last`."""
+        for step in range(len(self._marks), last + 1):
+            self._add_close(step, steps.closes_of(step))
+
+    def _add_close(self, step: int, closes: NDArray[np.int64]) -> None:
+        exposure = int(np.abs(self._portfolio.positions * closes).sum())
+        equity = self._portfolio.equity(closes)
+        self._marks.append(MarketClose(step, equity, exposure, sum(self._fees), sum(self._turnover)))
 
     def _trade(self, trade: Traded, order: OrderAccepted) -> None:
         i, side, lots, price = order.instrument, order.side, trade.quantity_lots, trade.price_ticks
@@ -226,16 +233,18 @@ class _Replay:
         return self._portfolio.equity(np.array(self._closes, np.int64))
 
     def _mark(self) -> None:
-        equity = self._equity()
-        self._high = max(self._high, equity)
-        fall = self._high - equity
-        if fall > self._drawdown:
-            self._drawdown, self._drawdown_of = fall, self._high
+        if self._steps is None and any(self._closes):
+            self._named_equity.append(self._equity())
 
     def result(self) -> Performance:
         self._mark()
         if self._steps is not None:
-            self._follow(self._steps.last + 1)
+            self._step = max(self._order_step, self._steps.last)
+            self._follow(self._steps, self._step)
+            closes = self._steps.closes_of(self._step)
+            self._add_close(self._step + 1, closes)
+            self._closes = tuple(closes.tolist())
+        drawdown = largest_drawdown([close.equity for close in self._marks] or self._named_equity)
         portfolio = self._portfolio
         rows = tuple(
             InstrumentPerformance(
@@ -255,8 +264,8 @@ class _Replay:
             starting_cash=portfolio.starting_cash,
             cash=portfolio.cash,
             equity=self._equity(),
-            drawdown=self._drawdown,
-            drawdown_fraction=self._drawdown / self._drawdown_of,
+            drawdown=round(drawdown.amount),
+            drawdown_fraction=drawdown.fraction,
             closed_trades=len(self._closed),
             winning_trades=sum(trade.profit > 0 for trade in self._closed),
             step=self._step,

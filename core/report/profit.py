@@ -13,10 +13,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.bootstrap import quotient_intervals
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
+from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
 from core.gateway.release import GatewayJournalError
-from core.report.trading_record import performance_of
+from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_data
 from core.venue.journal import JournalError
@@ -27,7 +26,7 @@ SEED = 1
 
 @dataclass(frozen=True, slots=True, eq=False)
 class EquityCurve:
-    """One session at the closes of its market steps; float64 [k] each, quote currency."""
+    """The equity curve of a session (`core.analysis.equity`); float64 [k] each, in the quote currency."""
 
     name: str
     market: str
@@ -39,23 +38,23 @@ class EquityCurve:
     """Up to each step, as is `turnover`."""
     turnover: NDArray[np.float64]
     steps_per_year: float
+    starting_equity: float | None = None
+    """Cash plus starting holdings at their cost; None: the first value of `equity`."""
 
     @property
     def returns(self) -> NDArray[np.float64]:
-        """float64 [k - 1]: of equity, from each close to the next."""
-        return np.diff(self.equity) / self.equity[:-1]
+        """Relative change of equity from each close to the next, float64 [k - 1]."""
+        return step_returns(self.equity)
 
     @property
     def drawdown(self) -> NDArray[np.float64]:
-        """float64 [k]: how far equity is below its highest so far, as a fraction of that."""
-        return 1.0 - self.equity / np.maximum.accumulate(self.equity)
+        """How far equity is below its highest value so far, as a fraction of that; float64 [k]."""
+        return drawdowns(self.equity)
 
     @property
     def sharpe_ratio(self) -> float:
-        """Mean return over its deviation, scaled to a year, without a riskless rate (Sharpe 1994); 0 where equity never
-        moved."""
-        deviation = float(self.returns.std(ddof=1)) if len(self.returns) > 1 else 0.0
-        return float(self.returns.mean()) / deviation * self.steps_per_year**0.5 if deviation > 0.0 else 0.0
+        """Annualised, with no risk-free rate; 0 if equity never moved."""
+        return sharpe_ratio(self.equity, self.steps_per_year)
 
     @property
     def sharpe_ratio_told(self) -> str:
@@ -73,6 +72,7 @@ class EquityCurve:
             exposure=self.exposure[rows],
             fees=fees - fees[0],
             turnover=turnover - turnover[0],
+            starting_equity=None,
         )
 
     @property
@@ -85,11 +85,7 @@ def equity_curve(session: Session) -> EquityCurve:
     """Raises SessionError where the session traded nothing, RecordingError where it has no recording."""
     settings = session.settings()
     data = market_data(session, settings, with_steps=True)
-    recording = SessionRecording(recording_file(session), read_only=True)
-    try:
-        last_step = recording.last_step()
-    finally:
-        recording.close()
+    last_step = last_recorded_step(session)
     try:
         found, _ = performance_of(session, settings, data, last_step)
     except (OSError, ValueError, JournalError, GatewayJournalError) as error:
@@ -108,6 +104,7 @@ def equity_curve(session: Session) -> EquityCurve:
         fees,
         turnover,
         spec.annualisation,
+        found.starting_cash * quantum,
     )
 
 

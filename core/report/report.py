@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from core.model.spans import NAMES, ROOT
+from core.model.trade_changes import changes_to_dict
 from core.report.evidence import Evidence
 from core.report.in_short import experiments, headline
 from core.report.optimisations import MeasuredContrast, Optimisation, measured_contrasts, optimisations
@@ -104,10 +105,11 @@ def _compared(profile: Profile, reference: ReferenceProfile) -> tuple[ComparedSp
 
 def earned_figures(earned: EquityCurve) -> dict[str, float]:
     """Money in the quote currency, fractions of equity."""
-    first, last = float(earned.equity[0]), float(earned.equity[-1])
+    first, last = earned.starting_equity or float(earned.equity[0]), float(earned.equity[-1])
     exposure = earned.exposure / earned.equity
     return {
         "steps": len(earned.steps),
+        "final_equity": last,
         "profit": last - first,
         "return": last / first - 1.0,
         "sharpe_ratio": earned.sharpe_ratio,
@@ -176,5 +178,6 @@ def to_dict(report: Report) -> dict[str, Any]:
         "recommendations": [asdict(each) for each in report.recommendations],
         "gpu": asdict(report.gpu),
         "earned": None if report.earned is None else earned_figures(report.earned),
+        "changes": {**changes_to_dict(evidence.changes), "complete": evidence.are_changes_complete},
         "reference": {"rows": [asdict(row) for row in report.compared], "known_flaws": list(report.flaws)},
     }

@@ -13,6 +13,8 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from core.client.recorder import recording_file
+from core.client.recording import SessionRecording
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.market.events import MarketData
 from core.market.feed import Feed
@@ -28,6 +30,12 @@ from core.venue.process import TRADER, ReplayedPrices, journal_path
 REPORTS_PAGE = 10_000
 
 
+def last_recorded_step(session: Session) -> int:
+    """Return the last market step in the session's recording, or -1 if it has no cycle. Raises RecordingError."""
+    with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+        return recording.last_step()
+
+
 def performance_of(
     session: Session, settings: Settings, data: MarketData, last_step: int = -1
 ) -> tuple[Performance, tuple[Commission, ...]]:
@@ -35,7 +43,7 @@ def performance_of(
 
     Raises OSError, ValueError, JournalError, and SessionError where nothing was traded.
     """
-    steps = EveryStep(partial(_closes, data), last_step)
+    steps = EveryStep(partial(_closes, data), last_step, int(data.spec.is_live and not settings.venue_address))
     spec, quote = data.spec, quotes_of(data)
     count = len(spec.instruments)
     if not settings.venue_address:

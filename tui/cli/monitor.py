@@ -185,7 +185,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         def say(text: str) -> None:
             console.print(text, style="dim", highlight=False, markup=False)
 
-        traded = check_data(settings, say=say)
+        traded = check_data(settings, say=say, with_dates=True)
         confirm_live(settings, arguments.live)
         settings, traded = take_from_exchange(settings, traded, say)
         session = new_session(settings, arguments.session, traded, console)

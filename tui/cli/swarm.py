@@ -44,13 +44,13 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
-    settings = settings_of(arguments)
+    settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
     check_strategies(settings)
 
     def say(text: str) -> None:
         remarks(console).print(text, style="dim", highlight=False, markup=False)
 
-    traded = check_data(settings, say=say)
+    traded = check_data(settings, say=say, with_dates=True)
     confirm_live(settings, arguments.live)
     settings, traded = take_from_exchange(settings, traded, say)
     work = run_cycles(

@@ -21,13 +21,14 @@ from tui.widgets.filter_line import FilterLine
 from tui.widgets.panel import Part, Row, fold
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
+from tui.widgets.trade_changes import changes_rows
 
 _INDENT = 13
 ASK_AGAIN_S = 1.0
 
 
 class DeniedPanel(TablePanel):
-    """Two lines or more for each."""
+    """Shows the counts of changed trades, then two lines or more for each denied decision."""
 
     can_focus = True
     denied: Sequence[DeniedDecision] = ()
@@ -53,10 +54,13 @@ class DeniedPanel(TablePanel):
         return f"Denied decisions, the latest {len(self.denied)}" if self.denied else "Denied decisions"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
+        counts = changes_rows(view.snapshot, width, height * 2 // 3 if self.denied else height - 2)
+        counts += [()] if counts else []
         if not self.denied:
-            return fold((Part(plain(self.note), "muted"),), width)
-        shown = self.table.show(self.denied, 0, height, lambda each: len(list(_rows(each, width))))
-        return [row for each in shown for row in _rows(each, width)]
+            return [*counts, *fold((Part(plain(self.note), "muted"),), width)]
+        room = height - len(counts)
+        shown = self.table.show(self.denied, len(counts), room, lambda each: len(list(_rows(each, width))))
+        return [*counts, *(row for each in shown for row in _rows(each, width))]
 
 
 class DeniedScreen(ModalScreen[None]):
@@ -86,7 +90,7 @@ class DeniedScreen(ModalScreen[None]):
                 self._panel.note = "none since this node started"
             except Exception as error:  # as with a key: told, and the monitor goes on
                 self._panel.note = str(error)
-            self._panel.draw_again()
+            self._panel.draw(self._monitor.shown())
             await asyncio.sleep(ASK_AGAIN_S)
 
     def action_search(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
+from core.model.market_time import market_time
 from core.model.order_history import Decision, OrderChange, OrderHistory, PeerOpinion
 from core.model.orders import FINAL
 from core.model.records import OrderRow, OrderState
@@ -62,7 +63,8 @@ def _head(order: OrderRow, width: int) -> list[Row]:
     ended, style = _ENDED.get(order.state, (str(order.state), "plain"))
     why = f": {plain(order.reason)}" if order.reason else ""
     rows = fold((Part(what, "strong"), Part(f"{limit}   "), Part(f"{ended}{why}", style)), width)
-    return [*rows, (Part(f"{order.client_order_id}, decided at step {order.step:,}", "muted"),)]
+    when = f" ({market_time(order.market_ns)})" if order.market_ns else ""
+    return [*rows, (Part(f"{order.client_order_id}, decided at step {order.step:,}{when}", "muted"),)]
 
 
 def _way(history: OrderHistory, order: OrderRow, started_ns: int, nodes: int, width: int) -> Iterable[Row]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
+from core.model.market_time import market_time
 from core.model.records import CycleRecord, MarketStatus, Severity, VenueState
 from core.state.signed_changes import TradingState
 from net.former_names import former_arguments
@@ -64,17 +65,23 @@ class StatusLine(Panel):
             left.append(Part(f" {plain(self.mode.note)}", "accent"))
             return [row_of(left, self._right(view, width), width)]
         market = plain(snapshot.market) or "no swarm yet"
-        left.append(Part(f" {market if width >= 100 else market.partition(':')[0]}"))
         latest = snapshot.cycles[-1] if snapshot.cycles else None
         live = market_of(snapshot)
+        rest: list[Part] = []
         if live is not None:
-            left += _live(live, latest, width)
+            rest += _live(live, latest, width)
         elif latest is not None:
-            left += [Part("   step ", "muted"), Part(f"{latest.step:,}"), Part("  lap ", "muted")]
-            left.append(Part(f"{latest.lap}"))
+            rest += [Part("   step ", "muted"), Part(f"{latest.step:,}"), Part("  lap ", "muted")]
+            rest.append(Part(f"{latest.lap}"))
+        right = self._right(view, width)
+        if latest is not None and latest.market_ns:
+            rest.append(Part(f"  {market_time(latest.market_ns)}"))
         if width >= 100 and snapshot.session:
-            left += [Part("   session ", "muted"), Part(plain(snapshot.session))]
-        return [row_of(left, self._right(view, width), width)]
+            rest += [Part("   session ", "muted"), Part(plain(snapshot.session))]
+        crowded = sum(len(part.text) for part in (*left, *rest, *right)) + len(market) + 1 >= width
+        if width < 100 or (crowded and latest is not None and latest.market_ns):
+            market = market.partition(":")[0]
+        return [row_of([*left, Part(f" {market}"), *rest], right, width)]
 
     def _control(self, view: View, width: int) -> list[Part]:
         """Who is in control: named where it is somebody else."""

@@ -10,9 +10,9 @@ from textual.binding import Binding, BindingType
 
 from core.model.records import OrderRow, OrderState
 from tui.figures import money, plain
-from tui.help_texts import REFUSALS
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, fold
+from tui.widgets.panel import Panel, Part, Row
+from tui.widgets.trade_changes import changes_rows
 from tui.widgets.trading import profit
 from tui.widgets.trading_results import results_rows
 
@@ -25,7 +25,7 @@ def reasons(orders: Iterable[OrderRow]) -> Counter[str]:
 
 
 class LifeCyclePanel(Panel):
-    """Shows how many of the latest orders are in each state, and the reasons for refusals."""
+    """Shows how many of the latest orders are in each state, and why trades were changed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("enter", "app.denied", "denied decisions", show=False)]
     TICKS_A_DRAW = 5
@@ -43,15 +43,13 @@ class LifeCyclePanel(Panel):
                 bar = "█" * max(1, round(counts[state] / largest * max(1, width - 24)))
                 word = "denied by gateway" if state is OrderState.DENIED else state
                 out.append((Part(f"{word:<17}"), Part(f"{counts[state]:>4} "), Part(bar, "own")))
-        for reason, count in reasons(s.orders).most_common():
-            out.append((Part(f"{count:>4} ", "warning"), Part(reason, "muted")))
+        key = (Part(" D ", "key", "app.denied"), Part(" decisions that the nodes denied", "muted", "app.denied"))
+        below = changes_rows(s, width, height - len(out) - bool(s.denials))
         if s.denials:
-            out.append(
-                (Part(" D ", "key", "app.denied"), Part(" decisions that the nodes denied", "muted", "app.denied"))
-            )
-        for reason, count in s.denials:
-            meaning = f": {REFUSALS[reason]}" if reason in REFUSALS else ""
-            out += fold((Part(f"{count:>7,} ", "warning"), Part(plain(reason)), Part(meaning, "muted")), width, 8)
+            below.append(key)
+        for reason, count in reasons(s.orders).most_common(max(0, height - len(out) - len(below))):
+            out.append((Part(f"{count:>4} ", "warning"), Part(reason, "muted")))
+        out += below
         return out[:height]
 
 

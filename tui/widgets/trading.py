@@ -9,7 +9,9 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
+from core.model.market_time import is_date, market_time
 from core.model.records import EventRow, OrderRow, OrderState, PositionRow, Severity, SwarmSnapshot
+from core.model.trade_changes import UNFILLED, totals_by_kind
 from tui.figures import clock, decimal_places, money, plain, quantity, shortened
 from tui.view import View
 from tui.widgets.panel import Part, Row, row_of
@@ -60,6 +62,7 @@ def order_table() -> Table[OrderRow]:
             Column("fee", lambda order: order.fee),
             Column("reason", lambda order: order.reason),
             Column("order id", lambda order: order.client_order_id, letters_min=6),
+            Column("market time", lambda order: market_time(order.market_ns) if order.market_ns else ""),
         ),
         keeps_chosen=True,
     )
@@ -71,18 +74,20 @@ def order_rows(
     """The latest orders first, under a heading where there is room; `line` is where in its panel the first row is."""
     if not snapshot.orders:
         return [(Part("no order yet", "muted"),)]
-    step, heading = width >= 52, height >= 6
+    heading = height >= 6
     table = table or order_table()
     orders = table.show(snapshot.orders, line + heading, height - heading)
     places = _places(snapshot)
     shown = (f"{each.average_price or each.limit_price:,.{places[each.instrument]}f}" for each in orders)
     prices, name_width = _column("price", 10, shown), _name_width(orders, width)
     quantities = _column("qty", 7, (quantity(order.quantity) for order in orders))
+    steps, times = _when(orders, width)
     out: list[Row] = []
     if heading:
         out.append(
             (
-                table.head("step", "  step  ") if step else Part(""),
+                table.head("step", steps[0]) if steps[0] else Part(""),
+                table.head("market time", times[0]) if times[0] else Part(""),
                 table.head("instrument", f"{'instr.':<{name_width}} "),
                 table.head("side", "side "),
                 table.head("quantity", quantities[0][1:]),
@@ -90,17 +95,34 @@ def order_rows(
                 table.head("state", "  state"),
             )
         )
-    for order, amount, price in zip(orders, quantities[1:], prices[1:], strict=True):
-        out.append(_order_row(order, step, shortened(plain(order.instrument), name_width), amount, price))
+    for order, step, time, amount, price in zip(orders, steps[1:], times[1:], quantities[1:], prices[1:], strict=True):
+        out.append(_order_row(order, step + time, shortened(plain(order.instrument), name_width), amount, price))
     return out
 
 
-def _order_row(order: OrderRow, step: bool, name: str, amount: str, price: str) -> Row:
+def _when(orders: Sequence[OrderRow], width: int) -> tuple[list[str], list[str]]:
+    """Return the columns of steps and of market times, each with its heading; a column without room is empty."""
+    none = [""] * (len(orders) + 1)
+    steps = ["  step  ", *(f"{order.step:>6,}  " for order in orders)] if width >= 52 else none
+    if not orders or not all(order.market_ns for order in orders):
+        return steps, none
+    daily = all(is_date(order.market_ns) for order in orders)
+    times = [market_time(order.market_ns, daily=daily) for order in orders]
+    if not daily and width < 90:
+        times = [time.partition(" ")[2] for time in times]  # the first line of the screen has the date
+    cells = len(times[0]) + 2
+    if width < 44 + cells:
+        return steps, none
+    column = [f"{text:<{cells}}" for text in ("date" if daily else "time", *times)]
+    return steps if width >= 64 + cells else none, column
+
+
+def _order_row(order: OrderRow, when: str, name: str, amount: str, price: str) -> Row:
     state = str(order.state)
     if order.state is OrderState.PARTIALLY_FILLED:
         state = f"filled {quantity(order.filled_quantity)} of {quantity(order.quantity)}"
     return (
-        Part(f"{order.step:>6,}  " if step else "", "muted"),
+        Part(when, "muted"),
         Part(f"{name} "),
         Part(f"{plain(order.side):<4.4}"),
         Part(amount),
@@ -303,6 +325,12 @@ class OrdersPanel(TablePanel):
             Part(" filled  ", "muted"),
             Part(f"{s.orders_rejected_total:,}"),
             Part(" unfilled", "muted"),
+            *(
+                part
+                for kind, count in totals_by_kind(s.changes).items()
+                if count and kind != UNFILLED
+                for part in (Part(f"  {count:,}", "warning"), Part(f" {plain(kind)}", "muted"))
+            ),
         )
         return [totals, *order_rows(s, width, height - 1, self.table, 1)]
 
@@ -365,4 +393,7 @@ class PanePanel(TablePanel):
         else:
             rows = event_rows(s, width, height - 1, self._events, 1)
         sent = f"{s.orders_sent_total:,} sent" if self.tab == "orders" else ""
+        if sent and (changed := sum(each.count for each in s.changes)):
+            both = f"{sent}, {changed:,} changed"
+            sent = both if len(both) + sum(len(tab.text) for tab in tabs) < width else f"{changed:,} changed"
         return [row_of(tabs, (Part(self.table.state.removeprefix(" · ") or sent, "muted"),), width), *rows]

@@ -11,7 +11,9 @@ def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
     found = snapshot.results
     if found is None:
         return []
-    fall = f"-{found.drawdown:,.0f} ({found.drawdown_fraction:.1%})" if found.drawdown else "none"
+    fall = f"-{found.drawdown:,.0f} ({found.drawdown_fraction:.2%})" if found.drawdown else "none"
+    if not found.is_drawdown_exact:
+        fall = f"≈ {fall}"
     won = f"{found.winning_trades / found.closed_trades:.0%} of {found.closed_trades:,}" if found.closed_trades else "-"
     figures = (
         ("drawdown", Part(fall, "loss" if found.drawdown else "plain")),

@@ -40,6 +40,7 @@ from core.model.records import (
 )
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
+from core.model.trade_changes import ChangeCount
 from core.state.signed_changes import TradingState
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
 from net.consensus.effects import ReplicaStatus
@@ -115,6 +116,12 @@ def _folded(sends_us: int, encodes_us: int) -> bytes:
 
 
 FOLDED_A, FOLDED_B = _folded(620_000, 330_000), _folded(180_000, 70_000)
+
+CHANGES = (
+    ChangeCount("cut", "position limit", 1_204),
+    ChangeCount("vetoed", "var budget", 7),
+    ChangeCount("denied", "exposure limit", 41),
+)
 
 
 class FakeSession:
@@ -200,7 +207,7 @@ class FakeSession:
                 count=count, inclusive_ms=inclusive, exclusive_ms=exclusive, background_ms=background, rounds=rounds,
                 messages=rounds * 6 + 120, datagrams=rounds * 9 + 60, bytes_on_wire=rounds * 900 + 8_000,
                 decisions_committed=20, decisions_denied=0, orders_sent=orders, orders_filled=orders,
-                orders_rejected=0,
+                orders_rejected=0, market_ns=(3325 + self.cycle) * 86_400 * 10**9,
             )
         )  # fmt: skip
         self.now_ns += int(wall * 1e6)
@@ -239,7 +246,7 @@ class FakeSession:
         self.orders.appendleft(
             OrderRow(
                 f"{self.cycle:08x}{self.sent + self.denied:08x}", 3325 + self.cycle, instrument, side, quantity,
-                price, state, filled, price if filled else 0.0, fee, reason,
+                price, state, filled, price if filled else 0.0, fee, reason, (3325 + self.cycle) * 86_400 * 10**9,
             )
         )  # fmt: skip
 
@@ -294,6 +301,10 @@ class FakeSession:
             self.drawdown / self.equity_high,
             self.filled // 2,
             self.filled // 4,
+            is_drawdown_exact=True,
+            step=3325 + self.cycle,
+            changes=CHANGES if self.denied else (),
+            are_changes_complete=True,
         )
 
     def snapshot(self) -> SwarmSnapshot:

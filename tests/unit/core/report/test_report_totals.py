@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import sys
 import tarfile
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
 from rich.console import Console
 
 from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
+from core.client.recording import Moment, SessionRecording
 from core.commands.pnl import show_performance
 from core.model.records import StrategyStatus
 from core.model.toggles import BASELINE, pressed
+from core.model.trade_changes import ChangeCount
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
 from core.report.profit import equity_curve
-from core.report.report import make_report
+from core.report.report import make_report, to_dict
 from core.runtime.session import Session, SessionError
 from tests.support.paths import RELEASED
 from tests.support.recorded.sitting import load
@@ -34,10 +36,12 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, cap
     SessionRecording(recording_file(session)).close()
     earned = equity_curve(session)
     text = to_markdown(document_of(make_report(read_evidence(recorded_session(tmp_path / "timed")), {}, earned)))
-    assert f"valued at the close of step {earned.steps[-1]:,}" in text
+    assert f"valued at the close of step {earned.steps[-2]:,}" in text
     # Without a recorded cycle the curve ends at the last order, too.
     show_performance(session, Console(width=200))
-    assert f"valued at the close of step {earned.steps[-1]:,}" in capsys.readouterr().out
+    out = capsys.readouterr().out
+    assert f"valued at the close of step {earned.steps[-2]:,}" in out
+    assert "leave out any later steps, because the recording holds no cycle" in out
 
 
 @pytest.mark.slow
@@ -75,3 +79,28 @@ def test_a_report_says_that_a_strategy_was_silent(tmp_path):
     told = (StrategyStatus("mine.py", "", 357, 62, "mine.py, line 7: ValueError", 0),)
     end = replace(evidence.end, nodes=tuple(replace(node, strategies=told) for node in evidence.end.nodes))
     assert "silent at 62 of 357 steps" in to_markdown(document_of(make_report(replace(evidence, end=end), {})))
+
+
+@pytest.mark.slow
+def test_pnl_and_report_agree_when_the_session_went_on_after_its_last_order(tmp_path, capsys):
+    with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    session, (snapshot, *_) = Session(tmp_path), load()
+    with closing(SessionRecording(recording_file(session))) as recording:
+        recording.append([Moment(snapshot, (replace(snapshot.cycles[0], step=400),))])
+    earned = equity_curve(session)
+    show_performance(session, Console(width=200))
+    out = capsys.readouterr().out
+    assert f"equity {earned.equity[-1]:,.2f}," in out
+    assert f"({earned.drawdown.max():.2%})" in out
+    assert "valued at the close of step 400 (" in out
+
+
+@pytest.mark.slow
+def test_a_report_names_the_setting_behind_each_changed_trade(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"))
+    report = make_report(replace(evidence, changes=(ChangeCount("cut", "position limit", 20),)), {})
+    text = to_markdown(document_of(report)).replace("\\", "")
+    assert "position_notional_max" in text
+    assert "The counts are incomplete" in text, "an earlier release recorded this session"
+    assert to_dict(report)["changes"]["cut"] == 20
