@@ -16,7 +16,7 @@ from core.analysis.statistics import span_summary
 from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
-from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults
+from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults, strategy_warnings
 from core.model.toggles import parse_toggles
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
@@ -105,6 +105,8 @@ async def run_cycles(
     for name in dict.fromkeys(strategy.name for strategy in told if strategy.printed_lines):
         text = f"{name} printed {max(each.printed_lines for each in told if each.name == name):,} lines"
         console.print(f"{text}: {session.directory / 'log'}/node-*.log", highlight=False, soft_wrap=True)
+    for sentence in strategy_warnings(measured.snapshot.nodes):
+        console.print(sentence, style="yellow", highlight=False, markup=False)
     faults = strategy_faults(measured.snapshot.nodes)
     for sentence in faults:
         print_error(sentence, console)

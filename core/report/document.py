@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core.model.records import strategy_faults
+from core.model.records import strategy_faults, strategy_warnings
 from core.model.spans import NAMES, ROOT
 from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
@@ -44,7 +44,8 @@ def _in_short(report: Report) -> Section:
     first, said = headline(report.evidence), experiments(report.evidence)
     if first == ALL_NOT_MEASURED and said:
         first, said = said[-1], (*said[:-1], first)
-    said += tuple(f"Your strategy: {plain(fault)}" for fault in strategy_faults(report.evidence.end.nodes))
+    nodes = report.evidence.end.nodes
+    said += tuple(f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes)))
     return Section("In short", (Headline(first), *((Items(said),) if said else ())))
 
 
