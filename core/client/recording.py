@@ -200,6 +200,7 @@ class SessionRecording:
         self._shown = None
         cycles = [record for moment in moments for record in moment.cycles]
         orders = [order for moment in moments for order in moment.orders]
+        wal_bytes = self._wal_bytes()
         self._db.begin()
         if cycles:
             self._insert("cycles", _columns_of(cycles))
@@ -212,6 +213,14 @@ class SessionRecording:
             seen_ns = np.repeat([moment.state.taken_ns for moment in moments], [len(m.orders) for m in moments])
             self._insert("orders", {"seen_ns": seen_ns} | _order_columns(orders))
         self._db.commit()
+        if self._wal_bytes() < wal_bytes:
+            # DuckDB has merged its log into the file. It would cache those blocks until it reaches its memory limit,
+            # although a recorder hardly reads them. Only closing the file releases them.
+            self._db.close()
+            self._db = self._connect()
+
+    def _wal_bytes(self) -> int:
+        return self._beside(WAL).stat().st_size if self._beside(WAL).exists() else 0
 
     def _insert(self, table: str, columns: dict[str, Any]) -> None:
         """All columns at once: row by row DuckDB takes ten times as long."""
