@@ -16,6 +16,7 @@ from core.strategy.tradetui import Targets
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)
 """Types that carry no labels."""
+_SCALARS: Final = frozenset((float, int, bool))
 
 
 class AnswerError(Exception):
@@ -85,14 +86,29 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
 
 
 def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
-    stop_loss, take_profit, trailing_stop, rebalance = targets[3:]
-    if rebalance is True and stop_loss is take_profit is trailing_stop is math.nan:
+    values = targets[3:]
+    if _SCALARS.issuperset(map(type, values)):
+        return _constant_options(len(symbols), *values)
+    return _checked_options(symbols, *values)
+
+
+@lru_cache(maxsize=8)
+def _constant_options(n: int, *values: float) -> Options | None:
+    """Most strategies return the same options at every step, so they are checked once."""
+    options = _checked_options(("",) * n, *values)
+    for array in options or ():
+        array.flags.writeable = False
+    return options
+
+
+def _checked_options(symbols: Sequence[str], *values: Any) -> Options | None:
+    stop_loss, take_profit, trailing_stop = exits = [
+        _for_each(name, value, symbols) for name, value in zip(Options._fields[:3], values, strict=False)
+    ]
+    rebalance = _for_each("rebalance", values[3], symbols, missing=1.0) == 1.0
+    if rebalance.all() and all(np.isnan(each).all() for each in exits):
         return None
-    exits = [_for_each(name, getattr(targets, name), symbols) for name in Options._fields[:3]]
-    rebalances = _for_each("rebalance", rebalance, symbols, missing=1.0) == 1.0
-    if rebalance is not False and rebalances.all() and all(np.isnan(each).all() for each in exits):
-        return None
-    return Options(exits[0], exits[1], exits[2], rebalances)
+    return Options(stop_loss, take_profit, trailing_stop, rebalance)
 
 
 _EXPECTED: Final = {
@@ -117,6 +133,8 @@ def _is_invalid(name: str, values: Any) -> Any:
 def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = math.nan) -> NDArray[np.float64]:
     """Return a field of `Targets` as float64[n]. `missing` is for instruments that a labelled value leaves out."""
     n = len(symbols)
+    if value is math.nan and name != "rebalance":
+        return unset(n)
     if isinstance(value, (float, int)) and not _is_invalid(name, value):
         return unset(n) if math.isnan(value) else np.full(n, float(value))
     values = _numbers(_aligned(name, value, symbols, missing))
