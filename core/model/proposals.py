@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -28,6 +28,10 @@ class Reason(IntEnum):
     NONE = 0
     OWN = 64
     """The user's own strategy. Numbers below are for agents that are added to the built-in ones."""
+    STOP_LOSS = 65
+    """This and the next two: a stop of the user's strategy closes the position, or keeps the instrument flat."""
+    TAKE_PROFIT = 66
+    TRAILING_STOP = 67
     PATTERN = 1
     MOMENTUM = 2
     MEAN_REVERSION = 3
@@ -76,6 +80,8 @@ class Veto(IntEnum):
 
 _VETO_MAX: Final = int(max(Veto))
 
+STOP_REASONS: Final = frozenset(map(int, (Reason.STOP_LOSS, Reason.TAKE_PROFIT, Reason.TRAILING_STOP)))
+
 
 PROPOSAL_DTYPE: Final = np.dtype(
     [
@@ -90,6 +96,9 @@ PROPOSAL_DTYPE: Final = np.dtype(
     ]
 )
 """One proposal (40 bytes): buy, sell or hold one instrument at one market step."""
+
+ProposalRow: TypeAlias = tuple[int, int, int, int, float, int, int, int]
+"""The fields of one PROPOSAL_DTYPE row as Python numbers."""
 
 OPINION_DTYPE: Final = np.dtype(
     [

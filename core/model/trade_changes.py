@@ -36,7 +36,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (CUT, "limit price"): ("the strategy's limit price was too far from the close", "price_band_bps"),
     (CUT, "band"): ("orders stop within 15 % of a full position of the target", "Targets(rebalance=False)"),
     (VETOED, "stale data"): ("the nodes had no prices for that step yet", ""),
-    (VETOED, "memory"): ("similar trades had lost money", ""),
+    (VETOED, "memory"): ("similar trades had lost money", "memory_veto"),
     (VETOED, "order rate"): ("too many orders per second", "order_rate_max_s"),
     (VETOED, "var budget"): ("the value at risk would have exceeded its budget", "var_budget_fraction"),
     (VETOED, "daily loss"): ("the day's loss exceeded its limit", "daily_loss_fraction_max"),

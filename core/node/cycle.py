@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.records import CycleRecord
-from core.model.rules import RULES_OF_OWN_UNITS
+from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Agreement, Decided, LeadershipLostError, Traffic
 from core.node.execution import Fence, OrderFlow
@@ -28,6 +28,7 @@ from core.state.entries import (
 )
 from core.state.limits import reduces_only
 from core.state.machine import SwarmState
+from core.state.snapshot import is_proven
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
 from kernels.readiness import postponed
@@ -71,6 +72,8 @@ class Cycle:
         self._last_end_ns = 0
         self._answered_s = 0.0
         self._numpy_kernels = 0
+        self.settle: Callable[[int], Awaitable[None]] | None = None
+        """If set, the strategy is asked only after this has booked the orders of earlier steps."""
 
     def forget_last(self) -> None:
         """The next cycle does not follow at once upon the last: the wait between them belongs to neither."""
@@ -99,7 +102,11 @@ class Cycle:
         await self._answer_others()
         trader.query_memory(tracer)
         await self._answer_others()
+        if self.settle is not None:
+            await self._wait_for_books(self.settle, step)
         await trader.consult(tracer)
+        if self.settle is not None and trader.weighs_by_memory:
+            trader.query_memory(tracer)  # again, with the trades that closed during the wait
         trader.vote(tracer)
         trader.assess_risk(tracer)
         proposals = trader.propose(tracer)
@@ -108,10 +115,24 @@ class Cycle:
         with tracer.coordination():
             decided = await self._coordinate(step, proposals, toggles)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
-        if accepted:
+        if orders := accepted if self.settle is None else self._orders_of(step):
             with tracer.span("order_execution"):
-                await self._execute(accepted, toggles)
+                await self._execute(orders, toggles)
         return self._finish(step, toggles, started_ns, before, (epoch, term), decided, accepted)
+
+    async def _wait_for_books(self, settle: Callable[[int], Awaitable[None]], step: int) -> None:
+        """Wait for the previous step's fills; the stages so far needed none and ran while the venue worked."""
+        if self._state.open_decisions:
+            with self._tracer.span("order_execution") as execution, self._tracer.span("order_confirmation") as wait:
+                execution.count = wait.count = 0  # the calls were counted in the cycle that sent the orders
+                await settle(step)
+        if self._state.rules >= RULES_OF_STRATEGY_STATE:  # nodes of earlier releases would ignore such a request
+            self._opinions.after_index = self._state.applied_index
+
+    def _orders_of(self, step: int) -> list[OpenDecision]:
+        """Return the orders of a whole step, with those that a previous leader decided, by instrument."""
+        found = (each for each in self._state.open_decisions.values() if each.step == step)
+        return sorted((each for each in found if is_proven(each.committed)), key=lambda each: each.instrument)
 
     def _take_reports(self) -> ReportBatch | None:
         return self._orders.take_reports(self._state.last_report)
@@ -168,11 +189,12 @@ class Cycle:
 
     def _bars_of(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
         """What the log is told of the market beside the proposals, BAR_DTYPE[k]. A recorded one is seen by the limit
-        prices, unless a strategy names its own.
+        prices, unless a strategy names its own, or its stops may need the closes.
         """
         if self._prices is not None:
             return self._prices.question(proposals)
         is_told = self._trader.names_prices and self._state.rules >= RULES_OF_OWN_UNITS
+        is_told = is_told or (bool(self._settings.strategy) and self._state.rules >= RULES_OF_STRATEGY_STATE)
         return self._trader.closing_bars(proposals) if is_told else None
 
     async def _batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:

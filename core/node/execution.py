@@ -145,6 +145,16 @@ class OrderFlow:
             span.count = len(decisions)
             await asyncio.gather(*(w.closed for w in waiting.values()))
 
+    async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool:
+        """Wait at most `timeout_s` for the gateway to announce the end of these orders.
+
+        Return False if none of them awaits an announcement: they have ended, or this node has not sent them.
+        """
+        waiting = [self._waiting[name].closed for name in names if name in self._waiting]
+        if waiting:
+            await asyncio.wait(waiting, timeout=timeout_s)
+        return bool(waiting)
+
     def request_reports(self, since: int) -> bool:
         """Ask the gateway for its execution reports after number `since`; False where it cannot be reached."""
         self.reports_arrived.clear()

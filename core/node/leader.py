@@ -16,6 +16,7 @@ from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, OrderFlow
 from core.node.live_prices import LivePrices, StepMissedError
+from core.node.lockstep.settlement import Settlement
 from core.node.opinions import OtherBarsError
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
@@ -92,6 +93,12 @@ class Leader:
         self.activity = "following"
         self._trouble = ""
         """Why the gateway can take no orders for now. Decided all the same, they would go out late, at old prices."""
+        self._settlement: Settlement | None = None
+        """Only for a user's strategy on a recording, whose trades must not depend on timing."""
+        if settings.strategy and prices is None:
+            patience_s = settings.gateway_drain_s
+            self._settlement = Settlement(state, orders, self._book_reports, self._reconcile, event, patience_s)
+            cycle.settle = self._settlement.settle
 
     async def change_toggles(self, change: ToggleChange) -> ToggleAnswer:
         """Have the toggles that an operator signed from the next cycle boundary on."""
@@ -151,7 +158,7 @@ class Leader:
                 step = self._state.cycles_done if self._prices is None else await self._next_step(self._prices)
                 if step is None:
                     continue
-                if self._prices is None and self._state.open_decisions and self._cycle.begins_lap(step):
+                if self._must_end_lap(step):
                     await self._end_lap()
                 try:
                     record = await self._cycle.run(step, self._state.toggles)
@@ -179,10 +186,16 @@ class Leader:
                     self._on_cycle(record)
                 else:  # what was committed decided nothing: the step is traded again, and told of then
                     self._cycle.forget_last()
-                self._orders.request_reports(self._state.last_report)
+                if self._settlement is None or not self._state.open_decisions:  # else `settle` requests them
+                    self._orders.request_reports(self._state.last_report)
         finally:
             self.activity = "following"
             self.stand_down()
+
+    def _must_end_lap(self, step: int) -> bool:
+        if self._prices is not None or self._settlement is not None:
+            return False
+        return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
     async def _end_lap(self) -> None:
         """Book the fills that closed the last lap's positions. Valued at the next lap's prices, they would show a loss
@@ -322,6 +335,9 @@ class Leader:
         await self._commit_reports()
         await self._wait_for_proofs()
         orphans = [each for each in self._state.open_decisions.values() if is_proven(each.committed)]
+        if self._settlement is not None and self._state.trading is not TradingState.HALTED:
+            # Orders of a half-decided step go out with the rest of it: their fills would change what that rest sees.
+            orphans = [each for each in orphans if self._state.is_decided(each.step)]
         if orphans:
             epoch, term = self._agreement.place()
             if not self._trouble:
@@ -351,7 +367,12 @@ class Leader:
                 return
             await asyncio.sleep(CHECK_INTERVAL_S)
 
-    async def _commit_reports(self) -> None:
+    async def _book_reports(self) -> None:
+        if self.venue is not VenueState.CONNECTED:
+            raise GatewayAwayError(f"venue is {self.venue.value}")
+        await self._commit_reports(once=True)
+
+    async def _commit_reports(self, *, once: bool = False) -> None:
         while self.venue is VenueState.CONNECTED:
             if not self._orders.request_reports(self._state.last_report):
                 raise LeadershipLostError("the gateway cannot be reached")
@@ -370,6 +391,8 @@ class Leader:
                 text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
                 self._event(Severity.ERROR, text)
                 await asyncio.sleep(REPORTS_TIMEOUT_S)
+            if once:
+                return
 
 
 def _tell(future: asyncio.Future[ToggleAnswer], answer: ToggleAnswer | None) -> None:

@@ -37,7 +37,7 @@ from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
-from core.node.opinions import OpinionKind, Opinions, bars_in
+from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
@@ -271,7 +271,13 @@ class Node(FormerNodeMethods):
         opinions = self._trader.judge(step, proposals, proposed_ns)
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
 
-    async def _think_first(self, sender: int, message: Application) -> None:
+    async def _catch_up_first(self, sender: int, message: Application) -> None:
+        """Judge on the same books as the leader. A node that lags too far stays silent; the leader will ask again."""
+        index, request = unwrapped(message)
+        if await self._observer.progress.reached(index, ASK_AGAIN_S):
+            await self._think_first(sender, request, always=not self._trader.needs_books)
+
+    async def _think_first(self, sender: int, message: Application, *, always: bool = False) -> None:
         """The user's own strategy takes its time, and a live market too: the log and the heartbeats go on meanwhile."""
         own = self._recorded_bars(message)
         if self._prices is not None:
@@ -280,7 +286,7 @@ class Node(FormerNodeMethods):
             if own is None:
                 return
         start_ns = time.perf_counter_ns()
-        if self._trader.takes_time and (
+        if (always or self._trader.takes_time) and (
             self._prices is not None or message.step <= int(self._state.decided_step.max()) + STEPS_AHEAD_MAX
         ):
             await self._trader.foresee(message.step)
@@ -453,6 +459,8 @@ class Node(FormerNodeMethods):
         elif message.channel is Channel.OPINION:
             if self._prices is not None and message.kind in (OpinionKind.BARS_WANTED, OpinionKind.BARS):
                 self._prices.deliver(sender, message)
+            elif message.kind == OpinionKind.REQUEST_AFTER:
+                self._spawn(self._catch_up_first(sender, message))
             elif message.kind != OpinionKind.REQUEST:
                 self._opinions.deliver(sender, message)
             elif self._trader.takes_time or self._prices is not None:

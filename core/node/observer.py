@@ -17,6 +17,7 @@ from core.node.execution import OrderFlow
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
+from core.node.lockstep.log_progress import LogProgress
 from core.node.operators import limits_text, parameters_text
 from core.node.opinions import Opinions
 from core.node.results import NodeResults
@@ -89,6 +90,7 @@ class ConsensusObserver:
         self._event = event
         self._chart = chart
         self._operators_entries: dict[type, Committed] = {}
+        self.progress = LogProgress(state)
         self.denials: Counter[int] = Counter()
         """How often each `Veto` denied a decision."""
         self.denied = DeniedDecisions(state.spec)
@@ -103,6 +105,7 @@ class ConsensusObserver:
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
         order = self._state.switch_order
         applied = self._state.apply(entry, denied)
+        self.progress.advanced()
         self._gossip.applied()
         if self._results is not None:
             self._results.applied(applied)
@@ -114,7 +117,7 @@ class ConsensusObserver:
         if applied.problem:
             self._event(Severity.WARNING, f"log entry {entry.entry.index} changed nothing: {applied.problem}")
         if applied.accepted and not recovered:
-            self._trader.accepted(len(applied.accepted))
+            self._trader.accepted(len(applied.accepted), applied.accepted[0].step)
         if applied.closed_trades:
             self._trader.remember(applied.closed_trades)
         if applied.strays and not recovered:
@@ -203,6 +206,7 @@ class ConsensusObserver:
         self._checkpoint.restore(index, state)
         if self._results is not None:
             self._results.restore()
+        self.progress.advanced()
         self._gossip.forget_hashes()
         self.stop_leading()
         if self._prices is not None:

@@ -15,6 +15,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from enum import IntEnum
 from typing import Protocol
 
@@ -27,6 +28,7 @@ from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
+_INDEX = struct.Struct("<Q")
 _SIGNATURE_BYTES = 64
 ASK_AGAIN_S = 0.3
 """A request is repeated to peers that did not answer (they may have been reconnecting)."""
@@ -38,6 +40,8 @@ class OpinionKind(IntEnum):
     BARS_WANTED = 3
     """Request from a leader that lacks its own bars of a live market; see `core.node.live_prices`."""
     BARS = 4
+    REQUEST_AFTER = 8
+    """A request whose body starts with the index of a log entry that the peer must apply first; see `unwrapped`."""
 
 
 class OtherBarsError(RuntimeError):
@@ -100,6 +104,8 @@ class Opinions:
         self._judge = judge
         self._clock_ns = clock_ns
         self._last_id = 0
+        self.after_index = 0
+        """If not 0, peers judge this node's requests only after they have applied this log entry."""
 
     def set_voters(self, peers: Sequence[int], quorum: int) -> None:
         """Whom to ask from now on, and how many must have answered, this node counted; of open requests, too. This node
@@ -131,16 +137,23 @@ class Opinions:
         request = _Request(proposals, message, asyncio.get_running_loop().create_future())
         self._requests[request_id] = request
         try:
-            self._wire.broadcast(self._peers, message, round_id=request_id)
+            self._wire.broadcast(self._peers, self._wrapped(message), round_id=request_id)
             while True:
                 done, _ = await asyncio.wait({request.done}, timeout=ASK_AGAIN_S)
                 if done:
                     self._refuse_contradicted(request)
                     return tuple(request.answers.values())
                 late = [peer for peer in self._peers if peer not in request.answers]
-                self._wire.broadcast(late, self._request(request_id, step, proposals, bars), round_id=request_id)
+                self._wire.broadcast(
+                    late, self._wrapped(self._request(request_id, step, proposals, bars)), round_id=request_id
+                )
         finally:
             del self._requests[request_id]
+
+    def _wrapped(self, request: Application) -> Application:
+        if not self.after_index:
+            return request
+        return replace(request, kind=OpinionKind.REQUEST_AFTER, body=_INDEX.pack(self.after_index) + request.body)
 
     def _refuse_contradicted(self, request: _Request) -> None:
         for bars, peers in Counter(request.other_bars.values()).most_common(1):
@@ -204,6 +217,12 @@ class Opinions:
     def _end_where_enough(self, request: _Request) -> None:
         if len(request.answers) + 1 >= self._quorum and not request.done.done():
             request.done.set_result(None)
+
+
+def unwrapped(message: Application) -> tuple[int, Application]:
+    """Return the log index that a REQUEST_AFTER names, and the plain request."""
+    index = int.from_bytes(message.body[: _INDEX.size], "little")
+    return index, replace(message, kind=OpinionKind.REQUEST, body=message.body[_INDEX.size :])
 
 
 def bars_in(request: Application) -> NDArray[np.void] | None:

@@ -205,11 +205,11 @@ class Settings(BaseSettings):
     reconcile_interval_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
     """Interval between reconciliations of journal and venue; 0: only after a reconnect or a change of leader."""
     order_rate_max_s: Annotated[int, Field(ge=1, le=1_000_000)] = 5_000
-    """Maximum number of orders per second; a node vetoes the excess, by its own clock."""
+    """Maximum number of orders per second; a node vetoes the excess. Recordings count seconds of market time."""
     var_budget_fraction: Annotated[float, Field(gt=0, le=10)] = 0.10
     """A node vetoes an order that takes value at risk (one step, 97.5 %) beyond this fraction of equity."""
     daily_loss_fraction_max: Annotated[float, Field(gt=0, le=1)] = 0.25
-    """After losing this fraction of equity since the start of the UTC day, a node only allows reducing positions."""
+    """After losing this fraction of equity within one UTC day of market time, a node only allows reducing positions."""
     clock_skew_max_ms: Annotated[float, Field(gt=0, le=60_000)] = 1_000.0
     """A node vetoes proposals whose time differs from its own clock by more than this."""
     kill_after_link_loss_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
@@ -250,6 +250,8 @@ class Settings(BaseSettings):
     """Target positions are scaled down if together they exceed this multiple of equity."""
     target_var_fraction_max: Annotated[float, Field(gt=0, le=10)] = 0.03
     """Target positions are scaled down if their value at risk (one step, 97.5 %) exceeds this fraction of equity."""
+    memory_veto: bool = False
+    """Let nodes veto an order of your own strategy if similar trades lost money; runs can then differ."""
 
     @field_validator("venue_fee_bps")
     @classmethod

@@ -19,7 +19,7 @@ from core.market.spec import MarketSpec
 from core.model.orders import TRANSFER, client_order_id
 from core.model.proposals import Veto, tally
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, check_known
+from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE, check_known
 from core.model.toggles import Toggles
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import (
@@ -38,6 +38,7 @@ from core.state.entries import (
 )
 from core.state.limits import Limits, assess, check, is_critical, limit_values, reduces_only
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, ClosedTrade, Fill, Portfolio, TradingResults
+from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.signed_changes import (
     CONSENSUS_OF,
@@ -142,6 +143,8 @@ class SwarmState:
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
     """What the limits say of the batches that were looked at, as long as the state stands: a leader asks often."""
+    tracks: PositionTracks = field(init=False)
+    """Targets, stops and the course of each position, from the decisions that bring their closing prices."""
 
     def __post_init__(self) -> None:
         n, traded = len(self.spec.instruments), self.spec.traded
@@ -149,6 +152,7 @@ class SwarmState:
         self.units = hashlib.sha256(repr(list(each)).encode()).digest()
         self.decided_step = np.full(n, -1, np.int64)
         self.marks = np.zeros(n, np.int64)
+        self.tracks = PositionTracks(n)
         self.live_bars = AgreedBars(n) if self.spec.is_live else None
         self.recent = RecentExposure(exposure_of(self.portfolio, self.marks, self.limits))
 
@@ -193,6 +197,8 @@ class SwarmState:
         ]
         if self.rules >= RULES_OF_OWN_UNITS:
             parts += [self.units, repr((sorted(self.parameters.items()), self.parameters_signed_ns)).encode()]
+        if tracks := self.tracks.to_row():
+            parts.append(repr(tracks).encode())
         if self.live_bars is not None:
             parts.append(repr((self.cycles_decided, self.live_bars.to_row())).encode())
         return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
@@ -485,6 +491,9 @@ class SwarmState:
             # What the peers contradict, or what was decided before, sets no price.
             agreed = fresh & (denied_by_peers != Veto.BAR_DIFFERS.value)
             self.marks[instruments[agreed]] = batch.bars["close"][agreed]
+            if self.rules >= RULES_OF_STRATEGY_STATE:
+                closes = batch.bars["close"][agreed].tolist()
+                self.tracks.decided(rows[agreed].tolist(), closes, self.portfolio.positions.tolist())
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
         cycle_before = None if self.live_bars is None else int(self.decided_step.min())

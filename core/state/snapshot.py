@@ -31,6 +31,7 @@ from core.state.entries import OpenDecision
 from core.state.limits import Limits, limit_values, limits_for_equity
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
+from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure
 from core.state.signed_changes import (
     TradingState,
@@ -90,6 +91,8 @@ def take_snapshot(state: SwarmState) -> bytes:
     if state.rules >= RULES_OF_OWN_UNITS:
         values["units"] = state.units
         values["parameters"] = (sorted(state.parameters.items()), state.parameters_signed_ns)
+    if tracks := state.tracks.to_row():
+        values["tracks"] = tracks
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -123,6 +126,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         parameters, parameters_signed_ns = state.parameters, state.parameters_signed_ns
         if "parameters" in values:
             parameters, parameters_signed_ns = dict(values["parameters"][0]), values["parameters"][1]
+        tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
         cycles, bars = 0, None
         if state.live_bars is not None:
             cycles, bars = values["live"][0], AgreedBars.from_row(values["live"][1], instruments)
@@ -158,7 +162,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.trading_change, state.limits_change = trading_change, limits_change
     state.toggles_signed_ns, state.switch_order = toggles_signed_ns, order
     state.chain, state.orders_closed, state.results = values["chain"], closed, results
-    state.decided_step, state.marks = decided_step, marks
+    state.decided_step, state.marks, state.tracks = decided_step, marks, tracks
     state.parameters, state.parameters_signed_ns = parameters, parameters_signed_ns
     state.cycles_decided, state.live_bars = cycles, bars
     state.assessed.clear()

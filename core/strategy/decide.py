@@ -9,15 +9,14 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import PROPOSAL_DTYPE, Reason, Side
-from core.state.limits import Limits, price_band
+from core.model.proposals import Reason, Side
+from core.state.limits import Limits
 from core.state.portfolio import Portfolio
 from core.strategy.agents import AGENTS
 from core.strategy.inputs import LEAST
 from core.strategy.sizing import Sizing
-
-_HEADROOM: Final = 0.95
-"""Targets stay this far inside hard limits, so that a limit price a little off the mark is not vetoed."""
+from core.strategy.step.books import books_at
+from core.strategy.step.orders import HEADROOM, Orders, Plan
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +86,8 @@ def combine(
     return Combined(signal, reason)
 
 
+_USUAL_GROSS: Final = DecisionConfig().gross_max
+
 OWN_DECISION: Final = DecisionConfig(base_weights=(1.0,), full_signal=1.0, reasons=(Reason.OWN,), zero_is_flat=True)
 """For the user's own strategies: a signal of 1 is a full position, while agents seldom agree as much."""
 
@@ -94,15 +95,15 @@ OWN_DECISION: Final = DecisionConfig(base_weights=(1.0,), full_signal=1.0, reaso
 def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | None = None) -> NDArray[np.float64]:
     """Signed fraction of equity to hold, float64[n]: signal times size, within the cap of gross exposure, scaled."""
     chosen = config or DecisionConfig()
-    weights, scale = _wanted(combined, sizing, chosen)
-    return weights * scale
+    weights, gross_scale = _wanted(combined, sizing, chosen)
+    return weights * (sizing.scale * gross_scale)
 
 
 def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple[NDArray[np.float64], float]:
-    """Signal times size, float64[n], and the scale at which this and full sizes are within every cap."""
+    """Return signal times size, float64[n], and the factor that brings its sum within `gross_max`."""
     weights = np.clip(combined.signal / config.full_signal, -1.0, 1.0) * sizing.weight
     gross = float(np.abs(weights).sum())
-    return weights, sizing.scale * min(1.0, config.gross_max / gross) if gross > 0.0 else sizing.scale
+    return weights, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
 
 
 def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Portfolio) -> NDArray[Any]:
@@ -132,101 +133,43 @@ def propose(
     order_lots: Sequence[int] = (1,),
     limit_prices: NDArray[np.float64] | None = None,
 ) -> NDArray[Any]:
-    """Stage `strategy_decision_logic` ends here: PROPOSAL_DTYPE[n], one row per instrument, in order.
-
-    `marks` int64[n] ticks of this step (`close_ticks`). An order brings the position, orders in flight counted as
-    filled, to the edge of the band around its target; within the band the row is a HOLD. A HOLD's limit price is the
-    mark. The last step of a lap closes everything. Quantities are multiples of `order_lots`, by instrument.
-    `limit_prices` float64[n], ticks, are the strategy's own, NaN where it has none. They are kept within the price
-    band; where one is so strict that nothing within the band satisfies it, the row is a HOLD.
-    """
-    chosen = config or DecisionConfig()
-    n = len(marks)
-    expected = portfolio.positions + portfolio.reserved_buy - portfolio.reserved_sell
-    # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.
-    equity = min(max(portfolio.equity(marks), 0), _HEADROOM * limits.gross_exposure_max / chosen.gross_max)
-    target = np.zeros(n, np.int64)
-    band = np.zeros(n, np.int64)
-    least = np.zeros(n, np.int64)
-    if not last_of_lap:
-        weights, scale = _wanted(combined, sizing, chosen)
-        target = np.trunc(_lots(weights * scale, equity, marks, limits)).astype(np.int64)
-        full_lots = _lots(sizing.weight * scale, equity, marks, limits)
-        # What may not be held is no target; else each step would propose a sale that is denied.
-        shortest = limits.short_max_bps / 10_000 * limits.position_notional_max * _HEADROOM
-        target = np.maximum(target, -np.trunc(shortest / marks).astype(np.int64))
-        band = np.rint(chosen.rebalance_fraction * full_lots).astype(np.int64)
-        least = np.rint(chosen.order_fraction_min * full_lots).astype(np.int64)
-        if chosen.zero_is_flat:
-            band[combined.signal == 0.0] = least[combined.signal == 0.0] = 0
-    gap = target - expected
-    change = np.sign(gap) * np.maximum(np.abs(gap) - band, 0)
-    trades = (change != 0) & (np.abs(change) >= least)
-    if not last_of_lap:
-        largest = (_HEADROOM * limits.order_notional_max / (marks * _offset_factor(chosen))).astype(np.int64)
-        # A turn from long to short larger than an order may be takes more than one step.
-        change = np.clip(change, -largest, largest)
-    if limits.short_max_bps == 0:
-        change = np.maximum(change, np.minimum(portfolio.reserved_sell - portfolio.positions, 0))
-        change = _within_cash(change, portfolio, marks, _offset_factor(chosen))
-    change -= np.sign(change) * (np.abs(change) % np.asarray(order_lots))
-    side = np.where(trades, np.sign(change), 0).astype(np.int8)
-    offset_bps = chosen.closing_offset_bps if last_of_lap else chosen.limit_offset_bps
-    offset = np.maximum(np.ceil(marks * (offset_bps * 1e-4)), chosen.limit_offset_ticks_min).astype(np.int64)
-    furthest = price_band(marks, limits)
-    offset = np.minimum(offset, furthest)
-    if limit_prices is not None and not last_of_lap:
-        # Rounded to the better side: a tick's float may lie a hair off it.
-        own = np.floor(side * (limit_prices - marks) + 1e-6)
-        side[own < -furthest] = Side.HOLD.value
-        offset = np.where(np.isnan(own), offset, np.clip(own, -furthest, furthest)).astype(np.int64)
-    rows = np.zeros(n, PROPOSAL_DTYPE)
-    rows["step"] = step
-    rows["instrument"] = np.arange(n)
-    rows["side"] = side
-    rows["quantity"] = np.where(side == Side.HOLD.value, 0, np.abs(change))
-    rows["limit_price"] = np.maximum(marks + side * offset, 1)
-    rows["target"] = target
-    rows["confidence"] = np.clip(np.abs(combined.signal) / chosen.full_signal, 0.0, 1.0)
-    rows["reason"] = _reasons(side, expected, target, combined, sizing, last_of_lap)
-    return rows
+    """Return the proposals of `plan_of_agents`: PROPOSAL_DTYPE[n], one row per instrument, in order."""
+    terms = (step, marks, combined, sizing, portfolio, limits, last_of_lap, config, order_lots, limit_prices)
+    return plan_of_agents(*terms).proposals
 
 
-def _within_cash(
-    change: NDArray[np.int64], portfolio: Portfolio, marks: NDArray[np.int64], offset_factor: float
-) -> NDArray[np.int64]:
-    """Purchases cut to what the cash pays for beside the orders in flight: a spot account has no credit."""
-    buys = np.maximum(change, 0)
-    prices = marks * offset_factor
-    free = _HEADROOM * float(portfolio.cash) - float(portfolio.reserved_buy @ prices)
-    share = min(max(free, 0.0) / max(float(buys @ prices), 1.0), 1.0)
-    return np.minimum(change, np.trunc(buys * share).astype(np.int64)) if share < 1.0 else change
-
-
-def _offset_factor(config: DecisionConfig) -> float:
-    return 1.0 + config.limit_offset_bps * 1e-4
-
-
-def _lots(weights: NDArray[np.float64], equity: float, marks: NDArray[np.int64], limits: Limits) -> NDArray[np.float64]:
-    """Weights as lots, inside the hard limit of a position."""
-    largest = _HEADROOM * limits.position_notional_max
-    lots: NDArray[np.float64] = np.clip(weights * equity, -largest, largest) / marks
-    return lots
-
-
-def _reasons(
-    side: NDArray[np.int8],
-    expected: NDArray[np.int64],
-    target: NDArray[np.int64],
+def plan_of_agents(
+    step: int,
+    marks: NDArray[np.int64],
     combined: Combined,
     sizing: Sizing,
+    portfolio: Portfolio,
+    limits: Limits,
     last_of_lap: bool,
-) -> NDArray[np.uint8]:
-    if last_of_lap:
-        return np.full(len(side), Reason.END_OF_LAP, np.uint8)
-    reason = combined.reason.copy()
-    shrinks = (side != 0) & (np.abs(target) < np.abs(expected)) & (target * expected >= 0)
-    # The agents still point the way of the position, yet it shrinks: risk, not opinion, is the reason.
-    shrinks &= (np.sign(combined.signal) == np.sign(expected)) & (sizing.scale < 1.0)
-    reason[shrinks] = Reason.REDUCE_RISK
-    return reason
+    config: DecisionConfig | None = None,
+    order_lots: Sequence[int] = (1,),
+    limit_prices: NDArray[np.float64] | None = None,
+) -> Plan:
+    """Plan the orders of the built-in agents; `core.strategy.step.planner` does that for a user's strategy.
+
+    `marks` int64[n] ticks of this step (`close_ticks`). An order brings the position, orders in flight counted as
+    filled, to the edge of the band around its target; within the band the row is a HOLD. The last step of a lap closes
+    everything. Quantities are multiples of `order_lots`, by instrument. `limit_prices`: see `Orders.plan`.
+    """
+    chosen = config or DecisionConfig()
+    books = books_at(step, marks.tolist(), portfolio)
+    orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)))
+    weights, gross_scale = _wanted(combined, sizing, chosen)
+    # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.
+    gross = min(chosen.gross_max, max(float(np.abs(weights).sum()), _USUAL_GROSS))
+    orders.set_scale(sizing.scale, gross_scale, HEADROOM * limits.gross_exposure_max / gross)
+    each = zip(combined.signal.tolist(), weights.tolist(), sizing.weight.tolist(), strict=True)
+    for at, (signal, weight, size) in enumerate(each):
+        if last_of_lap:
+            orders.reach(0)
+        else:
+            orders.rebalance(orders.lots_of(at, weight), 0.0 if chosen.zero_is_flat and not signal else size, signal)
+    orders.fit_cash()
+    confidences = np.minimum(np.abs(combined.signal) / chosen.full_signal, 1.0).tolist()
+    prices = None if limit_prices is None else limit_prices.tolist()
+    return orders.plan(confidences, combined.reason.tolist(), prices, last_of_lap=last_of_lap)

@@ -1,8 +1,9 @@
 """How a node judges another's proposals: by its strategies, its memory, and risk checks that are its own.
 
 Every voting node does so on each proposal, and vetoes with a reason; f + 1 vetoes deny the proposal. The risk checks
-come in addition to the replicated limits, with this node's own clock and feed. An order that only brings a position
-closer to zero always passes them, except for the order rate and the clock.
+come in addition to the replicated limits, with this node's own clock and feed. The day of the daily loss is the
+market's, and on a recording so is the second of the order rate. An order that only brings a position closer to zero
+always passes the checks, except for the order rate and the clock.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from core.strategy.agents import price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import AgentInputs
 from core.strategy.memory import ReasoningBank, VerdictConfig, record_of_side, verdict
+from core.strategy.step.books import Account
 from kernels.risk import portfolio_var_es
 
 VAR_LEVEL: Final = 0.975
@@ -45,7 +47,7 @@ def judge(
     feed_step: int,
     inputs: AgentInputs,
     marks: NDArray[np.int64],
-    portfolio: Portfolio,
+    portfolio: Portfolio | Account,
     limits: Limits,
     memory: ReasoningBank | None,
     config: JudgementConfig | None = None,
@@ -104,7 +106,7 @@ class PreTradeLimits:
     """What one node lets pass."""
 
     orders_per_s_max: int = 5_000
-    """Orders that a second may see, by this node's clock."""
+    """Orders per second: by this node's clock on a live market, in market time on a recording."""
     var_budget_fraction: float = 0.10
     """Value at risk of the positions with the order, one step ahead at 97.5 %, as a fraction of equity."""
     daily_loss_fraction_max: float = 0.25
@@ -119,6 +121,11 @@ class PreTradeLimits:
                 raise ValueError(f"pre-trade risk: {name} = {getattr(self, name)}; must be a positive number")
 
 
+def _day_of(time_ns: int, lap: int) -> tuple[int, int]:
+    # A bar that ends at midnight belongs to the day before.
+    return lap, (time_ns - 1) // _DAY_NS
+
+
 class PreTradeRisk:
     """The state behind the checks: recent orders, and the equity that the day began with."""
 
@@ -126,7 +133,17 @@ class PreTradeRisk:
         self.limits = limits
         self._accepted_ns: deque[int] = deque(maxlen=limits.orders_per_s_max)
         self._day = -1
+        self._market_day: tuple[int, int] | None = None
+        """Lap and day of the market, once `open_day` was called; until then days follow the clock."""
         self._day_equity = 0
+
+    def begins_day(self, time_ns: int, lap: int) -> bool:
+        """Return whether the step that ends at market time `time_ns` belongs to a day that is not open yet."""
+        return _day_of(time_ns, lap) != self._market_day
+
+    def open_day(self, time_ns: int, lap: int, equity: int) -> None:
+        """Measure the daily loss from `equity`, in quanta, from the step that ends at market time `time_ns`."""
+        self._market_day, self._day_equity = _day_of(time_ns, lap), equity
 
     def accepted(self, orders: int, now_ns: int) -> None:
         """So many orders were committed just now."""
@@ -140,11 +157,13 @@ class PreTradeRisk:
         returns: NDArray[np.float64],
         proposed_ns: int,
         now_ns: int,
+        market_ns: int | None = None,
     ) -> NDArray[np.uint8]:
         """Veto codes uint8[rows] of PROPOSAL_DTYPE rows that are well formed and of known instruments.
 
         `marks` int64[n] ticks and `returns` float64[t, n] of this node's own feed; `proposed_ns` the proposer's clock,
         `now_ns` this node's, both Unix. The first that applies: clock skew, order rate, daily loss, VaR budget.
+        `market_ns` replaces `now_ns` for the order rate; `accepted` must then be given market times too.
         """
         orders = proposals["side"] != Side.HOLD.value
         veto = np.zeros(len(proposals), np.uint8)
@@ -153,12 +172,39 @@ class PreTradeRisk:
         if abs(now_ns - proposed_ns) > self.limits.clock_skew_ms_max * 1e6:
             veto[orders] = Veto.CLOCK_SKEW
             return veto
-        room = self._room(now_ns)
+        if self._market_day is None and now_ns // _DAY_NS != self._day:
+            self._day, self._day_equity = now_ns // _DAY_NS, portfolio.equity(marks)
+        room = self._room(now_ns if market_ns is None else market_ns)
+        return self._check_orders(proposals, portfolio, marks, returns, room)
+
+    def check_step(
+        self,
+        proposals: NDArray[Any],
+        account: Account,
+        marks: NDArray[np.int64],
+        returns: NDArray[np.float64],
+        step_s: float,
+    ) -> NDArray[np.uint8]:
+        """Check all proposals of a recorded step of `step_s` seconds like `check`, but without any clock."""
+        room = max(1, int(self.limits.orders_per_s_max * min(step_s, 1.0)))
+        return self._check_orders(proposals, account, marks, returns, room)
+
+    def _check_orders(
+        self,
+        proposals: NDArray[Any],
+        portfolio: Portfolio | Account,
+        marks: NDArray[np.int64],
+        returns: NDArray[np.float64],
+        room: int,
+    ) -> NDArray[np.uint8]:
+        orders = proposals["side"] != Side.HOLD.value
+        veto = np.zeros(len(proposals), np.uint8)
         veto[orders & (np.cumsum(orders) > room)] = Veto.ORDER_RATE
         adds = orders & (veto == 0) & ~reduces_only(proposals, portfolio)
         if adds.any():
             equity = portfolio.equity(marks)
-            if self._day_loss(equity, now_ns) > self.limits.daily_loss_fraction_max:
+            loss = 1.0 - equity / self._day_equity if self._day_equity > 0 else 1.0
+            if loss > self.limits.daily_loss_fraction_max:
                 veto[adds] = Veto.DAILY_LOSS
             else:
                 self._check_var(proposals, np.flatnonzero(adds), veto, portfolio, marks, returns, equity)
@@ -170,19 +216,12 @@ class PreTradeRisk:
             self._accepted_ns.popleft()
         return self.limits.orders_per_s_max - len(self._accepted_ns)
 
-    def _day_loss(self, equity: int, now_ns: int) -> float:
-        """The loss since the day began, as a fraction of what it began with; negative is a gain."""
-        day = now_ns // _DAY_NS
-        if day != self._day:
-            self._day, self._day_equity = day, equity
-        return 1.0 - equity / self._day_equity if self._day_equity > 0 else 1.0
-
     def _check_var(
         self,
         proposals: NDArray[Any],
         rows: NDArray[np.intp],
         veto: NDArray[np.uint8],
-        portfolio: Portfolio,
+        portfolio: Portfolio | Account,
         marks: NDArray[np.int64],
         returns: NDArray[np.float64],
         equity: int,

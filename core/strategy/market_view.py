@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TypeAlias
 
 import numpy as np
@@ -14,6 +15,7 @@ from core.market.spec import MarketSpec
 from core.state.portfolio import Portfolio
 from core.strategy.inputs import AgentInputs
 from core.strategy.patterns import PatternForecast
+from core.strategy.step.books import Books, books_at
 from core.strategy.tradetui import Market
 from core.strategy.user.history import BarHistory as BarHistory
 
@@ -27,7 +29,7 @@ def market_at(
     step: Step,
     history: NDArray[np.float64],
     inputs: AgentInputs | None,
-    portfolio: Portfolio,
+    portfolio: Portfolio | Books,
     *,
     patterns: PatternForecast | None = None,
     news: NDArray[np.float64] | None = None,
@@ -35,11 +37,13 @@ def market_at(
 ) -> Market:
     """The market at `step`, whose closes end `history` float64[n, t]. `inputs`: of them, where they are known."""
     spec = data.spec
+    books = portfolio if isinstance(portfolio, Books) else books_at(step.number, step.close.tolist(), portfolio)
     return Market(
         history,
         spec.symbols,
-        positions=spec.quantity(portfolio.positions),
-        cash=portfolio.cash * spec.quantum,
+        positions=books.units(spec),
+        cash=books.cash * spec.quantum,
+        held=partial(books.held, spec),
         step=step.number,
         time_ns=step.ts_ns,
         past=bars.at(data.layout.row_of(step.number)),

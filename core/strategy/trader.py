@@ -19,19 +19,22 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.market.feed import Feed, Step
+from core.model.cuts import TradeCut
 from core.model.proposals import Veto, bar_rows
 from core.model.records import Severity, StrategyStatus
+from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.model.toggles import DtwKernel
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
+from core.state.limits import Limits
 from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade
 from core.strategy.agents import DIMENSIONS, situation_vectors
-from core.strategy.decide import Combined, combine, propose, target_weights, unchanged
+from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
-from core.strategy.inputs import LEAST, AgentInputs, agent_inputs
-from core.strategy.judgement import PreTradeLimits, PreTradeRisk, judge
+from core.strategy.inputs import AgentInputs, agent_inputs
+from core.strategy.judgement import judge
 from core.strategy.market_view import BarHistory, Levels, market_at, market_before
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
@@ -45,7 +48,17 @@ from core.strategy.patterns import (
     hindsight,
     library_of,
 )
-from core.strategy.sizing import Sizing, exposure_checks, position_sizing, var_calculation, within_value_at_risk
+from core.strategy.sizing import (
+    RiskConfig,
+    Sizing,
+    exposure_checks,
+    position_sizing,
+    var_calculation,
+    within_value_at_risk,
+)
+from core.strategy.step.books import Books, books_at
+from core.strategy.step.orders import Plan
+from core.strategy.step.planner import Planner, Wishes
 from core.tracing.tracer import CycleTracer
 from kernels.dtw import library_distances_python_range, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch
@@ -67,6 +80,10 @@ MEMORY_RETRY_S = 5.0
 MODELLED_LIQUIDITY = "modelled liquidity"
 Answer = TypeVar("Answer")
 GPU_CAPTION = "batch DTW on a CUDA device"
+OLD_RULES = (
+    f"they need version {RULES_OF_STRATEGY_STATE} of the log's rules, but this session uses an older one; start a new"
+    " session, or run `tradetui members rules`"
+)
 
 
 def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
@@ -104,14 +121,16 @@ class Trader:
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
         self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
-        self._pretrade = PreTradeRisk(
-            PreTradeLimits(
-                settings.order_rate_max_s,
-                settings.var_budget_fraction,
-                settings.daily_loss_fraction_max,
-                settings.clock_skew_max_ms,
-            )
-        )
+        self._planner = Planner(data.spec, settings)
+        self._decision = replace(self._ensemble.decision, gross_max=settings.target_gross_fraction_max)
+        self._risk_config = RiskConfig(value_at_risk_max=settings.target_var_fraction_max)
+        self._books: Books | None = None
+        self._wishes: Wishes | None = None
+        self._var_scale = 1.0
+        self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
+        """This node's own proposals for the whole step and their vetoes, with the inputs that gave them."""
+        self.cuts: tuple[TradeCut, ...] = ()
+        """The rules that reduced the proposals of the last `propose`."""
         self._closed_trades: list[ClosedTrade] = []
         self._learn_not_before = 0.0
         self._memory_problem = ""
@@ -133,7 +152,6 @@ class Trader:
         self._bars = BarHistory(data)
         self._said: Said | None = None
         """At step `_asked_at`."""
-        self._own_sizes: NDArray[np.float64] | None = None
         self._asked_at = self._observed_at = -1
         self._asking = asyncio.Lock()
         self.live_books: Callable[[int], Levels] | None = None
@@ -172,6 +190,11 @@ class Trader:
     def takes_time(self) -> bool:
         """Whether `foresee` is to be awaited before `judge`."""
         return not (self._ensemble.is_quick or self.needs_books)
+
+    @property
+    def weighs_by_memory(self) -> bool:
+        """Whether the memory of closed trades decides between several agents of the user's strategies."""
+        return self._said is not None and self._ensemble.is_own and len(self._said.weights) > 1
 
     @property
     def needs_books(self) -> bool:
@@ -233,7 +256,7 @@ class Trader:
         if self._step is None or self._step.number != step:
             before = self._step
             self._step = self._feed.advance_to(step)
-            self._inputs = self._situations = None
+            self._inputs = self._situations = self._books = None
             if before is not None and before.lap != self._step.lap:
                 self._ensemble.forget()
             if self._step.first_of_lap and step:
@@ -255,11 +278,37 @@ class Trader:
     def _prepare(self) -> tuple[AgentInputs, NDArray[np.float32]]:
         if self._inputs is None or self._situations is None:
             history = self._history = self._feed.history
-            self._inputs = agent_inputs(history, self._follow_indicators(history))
+            # The running indicators depend on the step at which this process started, which trades must not.
+            indicators = None if self._ensemble.is_own else self._follow_indicators(history)
+            self._inputs = agent_inputs(history, indicators)
             for seen in (history, *(getattr(self._inputs, field.name) for field in fields(self._inputs))):
                 seen.flags.writeable = False  # strategies see it
             self._situations = situation_vectors(self._inputs)
         return self._inputs, self._situations
+
+    def _opening_books(self) -> Books:
+        """Return the account as the present step found it, whatever part of the step is already decided."""
+        if self._books is None:
+            state, step = self._state, self.step
+            # On a recording no order is sent until its whole step is decided, so none of these has a fill.
+            unsent = () if self._is_live else [each for each in state.open_decisions.values() if each.step == step]
+            self._books = books_at(step, self.marks.tolist(), state.portfolio, state.tracks, unsent)
+        return self._books
+
+    @property
+    def _is_live(self) -> bool:
+        return self._feed.data.spec.is_live
+
+    @property
+    def _closes(self) -> NDArray[np.float64]:
+        self._prepare()
+        assert self._history is not None
+        return self._history
+
+    def _open_day(self) -> None:
+        assert self._step is not None
+        if self._planner.risk.begins_day(self._step.ts_ns, self._step.lap):
+            self._planner.open_step(self._opening_books(), self._closes, self._step.ts_ns, self._step.lap)
 
     def _follow_indicators(self, history: NDArray[np.float64]) -> NDArray[np.float64] | None:
         """The indicators go on from the last step where the feed went one further, else begin anew with the history;
@@ -432,13 +481,16 @@ class Trader:
         inputs, _ = self._prepare()
         assert self._step is not None
         assert self._history is not None
+        if leads:
+            self._books = None
+        self._ensemble.refuse_options(OLD_RULES if self._state.rules < RULES_OF_STRATEGY_STATE else "")
         market = market_at(
             self._feed.data,
             self._bars,
             self._step,
             self._history,
             inputs,
-            self._state.portfolio,
+            self._opening_books(),
             patterns=self._forecast if leads else None,
             news=self._scores if leads else None,
             book=self.live_books or self._recorded_book if self.needs_books else None,
@@ -451,7 +503,6 @@ class Trader:
 
     def vote(self, tracer: CycleTracer) -> None:
         """The strategies' common view, whose targets `assess_risk` judges; a part of span `strategy_execution`."""
-        inputs, _ = self._prepare()
         assert self._trajectories is not None
         with (
             tracer.span("strategy_execution") as execution,
@@ -461,58 +512,57 @@ class Trader:
             said = self._view(leads=True)
             with tracer.span("strategy_decision_logic") as logic:
                 logic.count = 0
-                multipliers = verdict(self._trajectories)[:, : len(said.weights)] * said.weights
-                self._own_sizes = None
-                if said.sizes is not None:
-                    sizes = np.where(np.isnan(said.sizes), position_sizing(inputs).weight[:, None], said.sizes)
-                    total = np.maximum(multipliers.sum(axis=1), LEAST)
-                    multipliers *= sizes
-                    self._own_sizes = multipliers.sum(axis=1) / total
-                self._combined = combine(said.votes, multipliers, self._ensemble.decision)
+                if self._ensemble.is_own:
+                    memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
+                    self._wishes = self._planner.wishes(self._opening_books(), said, self._closes, memory)
+                else:
+                    multipliers = verdict(self._trajectories)[:, : len(said.weights)] * said.weights
+                    self._combined = combine(said.votes, multipliers, self._decision)
 
     def assess_risk(self, tracer: CycleTracer) -> None:
         """Span `risk_calculations`: how large positions may be, and how much of that the agents' targets may take."""
         inputs, _ = self._prepare()
-        assert self._combined is not None
         with tracer.span("risk_calculations"):
-            with tracer.span("risk_position_sizing"):
-                sizing = position_sizing(inputs)
-                if self._own_sizes is not None:
-                    sizing = replace(sizing, weight=self._own_sizes)
-            with tracer.span("risk_var_calculation"):
-                wanted = var_calculation(inputs, target_weights(self._combined, sizing, self._ensemble.decision))
-                self._sizing = within_value_at_risk(sizing, wanted)
+            if self._wishes is not None:
+                with tracer.span("risk_var_calculation"):
+                    self._var_scale = self._planner.var_scale(self._wishes, self._closes)
+            else:
+                assert self._combined is not None
+                with tracer.span("risk_position_sizing"):
+                    sizing = position_sizing(inputs)
+                with tracer.span("risk_var_calculation"):
+                    wanted = var_calculation(inputs, target_weights(self._combined, sizing, self._decision))
+                    self._sizing = within_value_at_risk(sizing, wanted, self._risk_config)
             with tracer.span("risk_exposure_checks"):
                 exposure_checks(self._state.portfolio, self.marks, self._state.limits)
 
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Span `strategy_execution`: one proposal per instrument, PROPOSAL_DTYPE[n]."""
         _, situations = self._prepare()
-        assert self._combined is not None
-        assert self._sizing is not None
-        assert self._step is not None
-        said, spec = self._view(leads=True), self._feed.data.spec
         with (
             tracer.span("strategy_execution"),
             tracer.span("strategy_signal_generation"),
             tracer.span("strategy_decision_logic"),
         ):
-            proposals: NDArray[np.void] = propose(
-                self._step.number,
-                self.marks,
-                self._combined,
-                self._sizing,
-                self._state.portfolio,
-                self._state.limits,
-                self._step.last_of_lap,
-                self._ensemble.decision,
-                order_lots=spec.order_lots,
-                limit_prices=None if said.limit_prices is None else said.limit_prices / spec.tick_sizes,
-            )
-            if said.is_silent and not self._step.last_of_lap:
-                proposals = unchanged(proposals, self.marks, self._state.portfolio)
-        self._observe(situations, said)
+            plan = self._plan()
+            self.cuts, proposals = plan.cuts, plan.proposals
+            self._open_day()
+        self._observe(situations, self._view(leads=True))
         return proposals
+
+    def _plan(self) -> Plan:
+        assert self._step is not None
+        limits, is_last = self._state.limits, self._step.last_of_lap
+        if self._wishes is not None:
+            books = self._opening_books()
+            return self._planner.orders(books, self._wishes, self._var_scale, limits, last_of_lap=is_last)
+        assert self._combined is not None
+        assert self._sizing is not None
+        return plan_of_agents(
+            *(self.step, self.marks, self._combined, self._sizing, self._state.portfolio, limits, is_last),
+            self._decision,
+            self._feed.data.spec.order_lots,
+        )
 
     def _observe(self, situations: NDArray[np.float32], said: Said) -> None:
         """For memory, which judges each agent by the trades that close."""
@@ -533,24 +583,53 @@ class Trader:
         said = self._ensemble.no_opinion(len(self.marks)) if self.needs_books else self._view(leads=False)
         if self._observed_at != self.step:
             self._observe(situations, said)
+        self._open_day()
+        is_own = self._ensemble.is_own
+        in_lockstep = is_own and not self._is_live and state.rules >= RULES_OF_STRATEGY_STATE
+        account = self._opening_books().account if in_lockstep else state.portfolio
         opinions: NDArray[np.void] = judge(
-            *(proposals, self.step, inputs, self.marks, state.portfolio, state.limits),
-            None if self.needs_books else self._bank,
-            decision=self._ensemble.decision,
+            *(proposals, self.step, inputs, self.marks, account, state.limits),
+            None if self.needs_books or (is_own and not self._settings.memory_veto) else self._bank,
+            decision=self._decision,
             votes=said.votes,
             weights=said.weights,
             situations=situations,
         )
-        passed = np.flatnonzero(opinions["veto"] == Veto.NONE.value)
-        if len(passed):
-            opinions["veto"][passed] = self._pretrade.check(
-                proposals[passed], state.portfolio, self.marks, inputs.returns, proposed_ns, time.time_ns()
+        passed = np.flatnonzero((opinions["veto"] == Veto.NONE.value) & (proposals["side"] != 0))
+        if len(passed) and in_lockstep:
+            opinions["veto"][passed] = self._step_vetoes(proposals[passed], said)
+        elif len(passed):
+            market_ns = None if self._is_live else self._time_ns(self.step)
+            opinions["veto"][passed] = self._planner.risk.check(
+                proposals[passed], state.portfolio, self.marks, inputs.returns, proposed_ns, time.time_ns(), market_ns
             )
         return opinions
 
-    def accepted(self, orders: int) -> None:
-        """So many orders were committed just now: this node counts their rate."""
-        self._pretrade.accepted(orders, time.time_ns())
+    def _step_vetoes(self, orders: NDArray[np.void], said: Said) -> NDArray[np.uint8]:
+        """Check the risk of orders of a recorded step, whichever way the leader divides the step into batches.
+
+        Orders that this node would propose too are checked together with the rest of its own step.
+        """
+        assert self._step is not None
+        planner, books, limits, closes = self._planner, self._opening_books(), self._state.limits, self._closes
+        data = self._feed.data
+        times = self._step.ts_ns, data.time_ns(data.layout.row_of(self.step) - 1)
+        if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
+            own = planner.plan(books, said, limits, closes, last_of_lap=self._step.last_of_lap)
+            self._checked = books, limits, own.proposals, planner.vetoes(own, books, limits, closes, *times)
+        _, _, proposals, vetoes = self._checked
+        if (proposals[orders["instrument"]] == orders).all():
+            return vetoes.take(orders["instrument"])
+        return planner.vetoes(Plan(orders.tolist(), (), has_orders=True), books, limits, closes, *times)
+
+    def _time_ns(self, step: int) -> int:
+        data = self._feed.data
+        return data.time_ns(data.layout.row_of(step))
+
+    def accepted(self, orders: int, step: int | None = None) -> None:
+        """Count orders that were just committed for `step` (by default the present one) towards the order rate."""
+        now_ns = time.time_ns() if self._is_live else self._time_ns(self.step if step is None else step)
+        self._planner.risk.accepted(orders, now_ns)
 
     def remember(self, trades: Sequence[ClosedTrade]) -> None:
         """Trades that closed; `learn` judges them at its next call."""

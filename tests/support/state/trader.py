@@ -6,10 +6,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from core.market.load import load_market
+from core.model.rules import NEWEST_RULES
 from core.model.toggles import BASELINE
 from core.runtime.settings import Settings
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
+from core.state.position_tracks import PositionTracks
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
 
@@ -20,7 +22,15 @@ CASH = 10**12
 def state_of(instruments: int) -> Any:
     """Return the parts of a flat account that a trader reads."""
     portfolio, limits = Portfolio(instruments, CASH), limits_for_equity(CASH)
-    return SimpleNamespace(portfolio=portfolio, limits=limits, toggles=BASELINE, parameters={})
+    return SimpleNamespace(
+        portfolio=portfolio,
+        limits=limits,
+        toggles=BASELINE,
+        parameters={},
+        rules=NEWEST_RULES,
+        tracks=PositionTracks(instruments),
+        open_decisions={},
+    )
 
 
 def tracer_of_a_cycle() -> CycleTracer:

@@ -1,0 +1,80 @@
+"""The leader's wait for the orders of earlier steps, before it asks the strategy."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Protocol
+
+from core.model.records import Severity
+from core.state.machine import SwarmState
+
+POLL_S: Final = 0.05
+"""How often the gateway is asked for reports while it announces no end of an order."""
+
+
+class OrderWatch(Protocol):
+    async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool: ...
+
+
+class Settlement:
+    """Waits until the books are final, but not for ever: an order in doubt can stay open indefinitely."""
+
+    def __init__(
+        self,
+        state: SwarmState,
+        orders: OrderWatch,
+        book_reports: Callable[[], Awaitable[None]],
+        hand_over: Callable[[], Awaitable[None]],
+        event: Callable[[Severity, str], None],
+        patience_s: float,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """`book_reports` commits the gateway's next reports. `hand_over` gives all open decisions to the gateway again.
+
+        The wait is abandoned after `patience_s` without a new report.
+        """
+        self._state = state
+        self._orders = orders
+        self._book_reports = book_reports
+        self._hand_over = hand_over
+        self._event = event
+        self._patience_s = patience_s
+        self._clock = clock
+        self._abandoned: set[str] = set()
+
+    def _pending(self, step: int) -> list[str]:
+        decisions = self._state.open_decisions
+        return [name for name, each in decisions.items() if each.step < step and name not in self._abandoned]
+
+    async def settle(self, step: int) -> None:
+        """Return when the orders of the steps before `step` have ended and are booked. Raises what the calls raise."""
+        state = self._state
+        self._abandoned.intersection_update(state.open_decisions)
+        deadline_s, is_handed_over, idle_polls = self._clock() + self._patience_s, False, 0
+        while pending := self._pending(step):
+            if self._clock() > deadline_s:
+                self._abandon(pending, step)
+                return
+            booked = state.last_report
+            is_watched = await self._orders.until_ended(pending, POLL_S)
+            await self._book_reports()
+            if state.last_report > booked:
+                deadline_s, idle_polls = self._clock() + self._patience_s, 0
+            elif not is_watched and (idle_polls := idle_polls + 1) > 1:
+                # Not for the first empty response, which may belong to an earlier request.
+                if is_handed_over:
+                    await asyncio.sleep(POLL_S)
+                else:
+                    # A predecessor's decision can be committed after this leader's takeover; nobody has sent it.
+                    is_handed_over = True
+                    await self._hand_over()
+
+    def _abandon(self, names: list[str], step: int) -> None:
+        self._abandoned.update(names)
+        self._event(
+            Severity.WARNING,
+            f"step {step} is traded although {len(names)} earlier orders have had no result for {self._patience_s:g} s;"
+            " the strategy sees them as filled, so this run's trades may differ from a backtest's",
+        )

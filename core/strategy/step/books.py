@@ -1,0 +1,129 @@
+"""The account at the start of a step: what a strategy, its sizing and its stops see."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass
+from operator import mul
+from typing import TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.spec import MarketSpec
+from core.state.entries import OpenDecision
+from core.state.portfolio import Portfolio
+from core.state.position_tracks import PositionTracks, Track
+from net.frozen import dataclass as record
+
+Course: TypeAlias = tuple[float, int, float, float]
+"""Entry price, bars held, best price and worst price of a position; prices in ticks."""
+
+_FLAT: Course = (math.nan, 0, math.nan, math.nan)
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """A copy of a portfolio in the form that the limit checks read: int64[n] lots, and cash in quanta."""
+
+    positions: NDArray[np.int64]
+    reserved_buy: NDArray[np.int64]
+    reserved_sell: NDArray[np.int64]
+    cash: int
+
+    @property
+    def instruments(self) -> int:
+        return len(self.positions)
+
+    def equity(self, marks: NDArray[np.int64]) -> int:
+        """Return cash plus the positions at `marks`, in quanta."""
+        return self.cash + _value(self.positions.tolist(), marks.tolist())
+
+
+@record(frozen=True, slots=True)
+class Books:
+    """A copy of the account, so that another thread may read it. Lists are by instrument, in ticks and lots."""
+
+    step: int
+    closes: list[int]
+    held_lots: list[int]
+    buying_lots: list[int]
+    selling_lots: list[int]
+    expected_lots: list[int]
+    """The positions once all orders in flight are filled."""
+    booked_cash: int
+    """Quanta, without the orders in flight."""
+    equity: int
+    """Quanta."""
+    entry_prices: list[float]
+    """Average price of the held lots; 0 where none are held."""
+    tracks: list[Track]
+
+    @property
+    def cash(self) -> int:
+        """The cash in quanta once all orders in flight are filled at the close."""
+        return self.equity - _value(self.expected_lots, self.closes)
+
+    @property
+    def account(self) -> Account:
+        held, buying, selling = np.array((self.held_lots, self.buying_lots, self.selling_lots), np.int64)
+        return Account(held, buying, selling, self.booked_cash)
+
+    def units(self, spec: MarketSpec) -> NDArray[np.float64]:
+        """Return the expected positions in units of each instrument."""
+        return spec.quantity(np.array(self.expected_lots, np.int64))
+
+    def course(self, instrument: int) -> Course:
+        """Return the course of the expected position. One that is only ordered so far counts as opened at the close."""
+        held, expected, close = self.held_lots[instrument], self.expected_lots[instrument], self.closes[instrument]
+        if not expected:
+            return _FLAT
+        if held * expected <= 0:
+            return close, 0, close, close
+        side, entry_step, high, low = self.tracks[instrument].at_close(self.step, close, held)
+        entry = self.entry_prices[instrument]
+        highest, lowest = max(high, entry), min(low, entry)
+        best, worst = (highest, lowest) if side > 0 else (lowest, highest)
+        return entry, self.step - entry_step, best, worst
+
+    def held(self, spec: MarketSpec) -> tuple[NDArray[np.float64], ...]:
+        """Return entry prices, bars held, best prices and worst prices, each float64[n], in the quote currency."""
+        entry, bars, best, worst = np.array([self.course(at) for at in range(len(self.closes))], np.float64).T
+        # Converted like the closes, so that a best price equals the close that set it.
+        return spec.price(entry), bars, spec.price(best), spec.price(worst)
+
+
+def books_at(
+    step: int,
+    closes: list[int],
+    portfolio: Portfolio,
+    tracks: PositionTracks | None = None,
+    unsent: Iterable[OpenDecision] = (),
+) -> Books:
+    """Copy the account at `step`, without the reservations of `unsent`: orders that this step has already decided."""
+    held, buying, selling = (
+        lots.tolist() for lots in (portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell)
+    )
+    for order in unsent:
+        (buying if order.side > 0 else selling)[order.instrument] -= order.quantity
+    expected = held
+    if any(buying) or any(selling):
+        expected = [lots + bought - sold for lots, bought, sold in zip(held, buying, selling, strict=True)]
+    return Books(
+        step,
+        closes,
+        held,
+        buying,
+        selling,
+        expected,
+        portfolio.cash,
+        portfolio.cash + _value(held, closes),
+        [portfolio.average_price(at) if lots else 0.0 for at, lots in enumerate(held)],
+        [Track()] * len(held) if tracks is None else tracks.before(step),
+    )
+
+
+def _value(lots: list[int], prices: list[int]) -> int:
+    value: int = sum(map(mul, lots, prices))
+    return value
