@@ -17,6 +17,7 @@ from core.market.feed import BOOK_LEVELS
 from core.market.live.bar_feed import BarFeed
 from core.market.live.books import LiveBooks
 from core.market.live.live_bars import LiveBars
+from core.market.live.live_market import HISTORY_ROWS
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
 from core.model.market_time import step_time_ns
@@ -127,7 +128,9 @@ class Node(FormerNodeMethods):
         market, bars = live_market(session), data.events
         assert isinstance(bars, LiveBars)
         source = source_for(market, Pause(session.pause_file))
-        feed = BarFeed(market, source, bars, lambda text: self._event(Severity.INFO, text))
+        # A user's strategy is not loaded yet, so fetch as many missed bars as its `history` could ask for.
+        history = HISTORY_ROWS if settings.strategy else data.layout.history_rows
+        feed = BarFeed(market, source, bars, lambda text: self._event(Severity.INFO, text), history=history)
         return LivePrices(
             market,
             feed,
