@@ -9,8 +9,9 @@ from collections.abc import Awaitable, Callable, Iterable
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.cuts import cut_masks
 from core.model.records import CycleRecord
-from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
+from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Agreement, Decided, LeadershipLostError, Traffic
 from core.node.execution import Fence, OrderFlow
@@ -69,6 +70,8 @@ class Cycle:
         self._agreement = agreement
         self._tracer = tracer
         self._overlimit = overlimit
+        self._cuts: dict[int, int] = {}
+        """The cuts of the present step for the log, as a mask by instrument."""
         self._last_end_ns = 0
         self._answered_s = 0.0
         self._numpy_kernels = 0
@@ -110,6 +113,7 @@ class Cycle:
         trader.vote(tracer)
         trader.assess_risk(tracer)
         proposals = trader.propose(tracer)
+        self._cuts = cut_masks(trader.cuts) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
         await self._answer_others()
         proposals = proposals[self._state.decided_step[proposals["instrument"]] < step]
         with tracer.coordination():
@@ -222,7 +226,9 @@ class Cycle:
         if reports and (reported := self._take_reports()) is not None:
             payloads.append(encode_reports(reported, toggles.serialization))
         index, vetoes = self._state.judge_limits(proposals, bars)
-        batch = DecisionBatch(step, self._node, proposals, opinions, index, b"" if overlimit else vetoes, bars)
+        masks = tuple(self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist())
+        cuts = masks if any(masks) else ()
+        batch = DecisionBatch(step, self._node, proposals, opinions, index, b"" if overlimit else vetoes, bars, cuts)
         payloads.append(encode_decisions(batch, toggles.serialization))
         prepare = self._orders.prepare if toggles.optimistic_execution else None
         with self._tracer.span("quic_consensus"):
