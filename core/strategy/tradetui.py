@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
 from functools import cache, lru_cache
 from importlib import import_module
 from importlib.util import find_spec
@@ -19,9 +20,13 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 if TYPE_CHECKING:
+    from datetime import date
+    from pathlib import Path
+
     from core.strategy.inputs import AgentInputs
 
 __all__ = [
+    "BacktestResult",
     "Bars",
     "Book",
     "Forecast",
@@ -31,6 +36,7 @@ __all__ = [
     "Strategy",
     "Switch",
     "Targets",
+    "backtest",
     "parameter",
     "switch",
 ]
@@ -489,3 +495,68 @@ class Strategy:
             yield
         finally:
             self.__dict__.setdefault("_parts", []).append((name, start_ns, time.perf_counter_ns()))
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class BacktestResult:
+    """What `backtest` returns. Printing it shows the summary, and `result["fees"]` reads a field of `summary`."""
+
+    final_equity: float
+    """Equity after the last bar has closed all positions, in the quote currency."""
+    orders: int
+    """Number of orders sent."""
+    max_drawdown: float
+    """Largest fall of equity from an earlier high, as a positive fraction."""
+    sharpe: float
+    """Annualised Sharpe ratio, with no risk-free rate."""
+    summary: dict[str, Any]
+    """Everything that `--json` writes."""
+    times: NDArray[np.datetime64]
+    """Market time of each value of `equity`, in UTC; the last one repeats."""
+    equity: NDArray[np.float64]
+    """Equity at each bar's close, followed by `final_equity`."""
+    order_rows: list[dict[str, Any]]
+    """The orders, with the columns of `--orders`: `pandas.DataFrame(result.order_rows)`."""
+    text: str
+    """The summary that the command prints."""
+
+    def __getitem__(self, name: str) -> Any:
+        return self.summary[name]
+
+    def __repr__(self) -> str:
+        return self.text
+
+
+def backtest(
+    strategy: type[Strategy] | str | Path,
+    data: Any = "us-stocks",
+    *,
+    start: str | date | None = None,
+    until: str | date | None = None,
+    fill: str = "next-open",
+    fee_bps: float | None = None,
+    spread_bps: float | None = None,
+    lot_sizes: str | float | Mapping[str, float] | None = None,
+    parameters: Mapping[str, float] | None = None,
+    grid: str | Mapping[str, Any] | None = None,
+    train_fraction: float | None = None,
+    processes: int | None = None,
+    json: str | Path | None = None,
+    orders: str | Path | None = None,
+    html: str | Path | None = None,
+    **settings: Any,
+) -> BacktestResult:
+    """Run [`tradetui backtest`](backtest.md) in this process: `backtest(MyStrategy, prices, fill="close")`.
+
+    `strategy` is a class or a file. `data` is a path, the name of a bundled data set, or a pandas or Polars DataFrame
+    in any layout that `--data` reads. `start` is `--from`, and the other arguments are the flags of the same name; any
+    setting can be given too, such as `starting_cash=10_000`. `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
+    Raises ValueError for invalid input, and if the strategy fails.
+    """
+    costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
+    given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
+    search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
+    with _borrowed_names():
+        run = import_module("core.backtest.notebook").run_backtest
+        files = {"json": json, "orders": orders, "html": html}
+        return BacktestResult(**run(strategy, data, given, files, start=start, until=until, fill=fill, **search))

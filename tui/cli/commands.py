@@ -24,6 +24,7 @@ from core.commands.watch import add_watch_command
 from core.runtime.consoles import ResultsConsole, print_error, show_every_character
 from core.runtime.disk_trouble import explained
 from core.runtime.settings import ConfigError
+from tui.cli.backtest import add_backtest_command
 from tui.cli.completion import add_completion_command
 from tui.cli.doctor import add_doctor_command
 from tui.cli.measure import add_bench_command, add_experiment_command, add_sim_command
@@ -43,7 +44,7 @@ GROUPS: Final = {
         *("kill", "reduce", "resume", "limits", "parameters", "members"),
     ),
     "prove and compare": (
-        *("experiment", "report", "compare", "sweep", "verify", "pnl", "risk", "mine", "sim", "bench"),
+        *("backtest", "experiment", "report", "compare", "sweep", "verify", "pnl", "risk", "mine", "sim", "bench"),
     ),
     "set up": ("new", "doctor", "node", "gateway", "venue", "exchange", "keys", "completion"),
 }
@@ -72,6 +73,7 @@ def build_parser() -> argparse.ArgumentParser:
     add_run_command(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
     add_stop_command(commands)
+    add_backtest_command(commands)
     add_bench_command(commands)
     add_experiment_command(commands)
     add_serve_command(commands)

@@ -25,6 +25,7 @@ from core.commands.session_argument import (
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
+from tui.cli.backtest import add_backtest_bench
 from tui.cli.parser import Commands
 from tui.cli.settings_flags import add_settings_flags, settings_of
 
@@ -40,6 +41,7 @@ def add_bench_command(commands: Commands) -> None:
     add_kernel_bench(subjects)
     add_transport_benches(subjects)
     add_order_benchmark(subjects)
+    add_backtest_bench(subjects)
     monitor = subjects.add_parser(
         "monitor", help="measure the overhead of an attached monitor, by alternating runs with and without it"
     )

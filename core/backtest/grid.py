@@ -1,0 +1,217 @@
+"""`--grid`: backtests every combination of parameters on the first part of the data, and the best one on the rest."""
+
+from __future__ import annotations
+
+import math
+import os
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import dataclass, replace
+from decimal import Decimal, InvalidOperation
+from functools import lru_cache
+from itertools import product
+from typing import Any, Final
+
+import psutil
+
+from core.backtest.engine import Backtester, Progress
+from core.backtest.outcome import FillRule, Outcome
+from core.backtest.period import BARS_MIN, Period, time_text
+from core.launch.sweep_run import RUNS_MAX
+from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_source import is_parameter
+from core.strategy.load import StrategyError
+from core.strategy.mining_workers import DaskCluster, LocalProcesses, WorkersError
+from net.bounded import shorten
+
+TRAIN_FRACTION: Final = 0.7
+FORM: Final = "expected NAME=FIRST:LAST:STEP or NAME=A/B/C, such as fast=5:50:5,slow=100/200"
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """One combination on the training period: its figures, or the error that stopped it."""
+
+    parameters: dict[str, float]
+    figures: dict[str, Any]
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """A finished search."""
+
+    dates: tuple[str, str]
+    """The first and the last bar of the training period."""
+    trials: tuple[Trial, ...]
+    """By falling Sharpe ratio, then those without orders, then the failed ones. The first was chosen."""
+
+    @property
+    def failed(self) -> tuple[Trial, ...]:
+        return tuple(trial for trial in self.trials if trial.error)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the field `grid` of `--json`."""
+        trials = [{"parameters": each.parameters, **each.figures, "error": each.error} for each in self.trials]
+        start, until = self.dates
+        return {"chosen": self.trials[0].parameters, "from": start, "until": until, "trials": trials}
+
+
+def parse_grid(text: str) -> dict[str, list[float]]:
+    """Parse `fast=5:50:5,slow=100/200` as the values of each parameter; a range includes its end.
+
+    Raises ConfigError, also for more than `RUNS_MAX` combinations.
+    """
+    grid: dict[str, list[float]] = {}
+    for part in filter(None, map(str.strip, text.split(","))):
+        name, _, values = (each.strip() for each in part.partition("="))
+        if not is_parameter(name):
+            raise ConfigError(f"--grid: {shorten(part)!r} names no parameter; {FORM}")
+        if name in grid:
+            raise ConfigError(f"--grid names {name} twice; give all its values once")
+        grid[name] = _values(part, values)
+        if (count := math.prod(map(len, grid.values()))) > RUNS_MAX:
+            raise _too_many(f"{count:,} or more")
+    if not grid:
+        raise ConfigError(f"--grid is empty; {FORM}")
+    return grid
+
+
+def _values(part: str, text: str) -> list[float]:
+    try:
+        numbers = [Decimal(each) for each in text.split(":" if ":" in text else "/")]
+    except InvalidOperation:
+        numbers = []
+    if not numbers or not all(number.is_finite() and abs(number.adjusted()) < 100 for number in numbers):
+        raise ConfigError(f"--grid: cannot read the numbers in {shorten(part)!r}; {FORM}")
+    if ":" not in text:
+        return list(dict.fromkeys(map(float, numbers)))
+    if len(numbers) > 3:
+        raise ConfigError(f"--grid: {shorten(part)!r} has more than three numbers; {FORM}")
+    first, last, step = (*numbers, Decimal(1))[:3]
+    if step <= 0 or last < first:
+        raise ConfigError(f"--grid: the range {shorten(part)!r} is empty; go from low to high with a step above 0")
+    if (last - first) / step >= RUNS_MAX:
+        raise _too_many(f"more than {RUNS_MAX:,}")
+    return [float(first + at * step) for at in range(int((last - first) / step) + 1)]
+
+
+def _too_many(count: str) -> ConfigError:
+    return ConfigError(f"--grid has {count} combinations; the limit is {RUNS_MAX:,}. Use larger steps or fewer values")
+
+
+def combinations(backtester: Backtester, grid: dict[str, list[float]]) -> list[dict[str, float]]:
+    """Return every combination; the last parameter changes fastest. Raises ConfigError for an invalid value."""
+    checked = [[backtester.checked("--grid", name, value) for value in values] for name, values in grid.items()]
+    return [dict(zip(grid, values, strict=True)) for values in product(*checked)]
+
+
+def split(period: Period, train_fraction: float) -> tuple[Period, Period]:
+    """Return the training period and the test period. Raises ConfigError if either is too short."""
+    if not 0.0 < train_fraction < 1.0:
+        raise ConfigError(f"--train-fraction {train_fraction:g}: must be above 0 and below 1, such as {TRAIN_FRACTION}")
+    middle = period.first + round(len(period) * train_fraction)
+    train, test = replace(period, stop=middle), replace(period, first=middle)
+    if min(len(train), len(test)) < BARS_MIN:
+        raise ConfigError(
+            f"--grid would choose on {len(train):,} bars and report on {len(test):,}, but each part needs at least"
+            f" {BARS_MIN}; trade a longer period, or change --train-fraction"
+        )
+    return train, test
+
+
+def search(
+    backtester: Backtester,
+    period: Period,
+    grid: dict[str, list[float]],
+    *,
+    train_fraction: float = TRAIN_FRACTION,
+    processes: int | None = None,
+    scheduler: str = "",
+    progress: Progress = lambda done, total: None,
+) -> tuple[Outcome, Search]:
+    """Choose the combination with the highest Sharpe ratio on the training period, and backtest it on the rest.
+
+    `processes` None uses every core. Raises ConfigError, and StrategyError if no combination ran to the end.
+    """
+    train, test = split(period, train_fraction)
+    every = combinations(backtester, grid)
+    finished: dict[int, Trial] = {}
+    total = len(every) * len(train) + len(test)
+    progress(0, total)
+    try:
+        for number, trial in _trials(backtester, train, every, processes, scheduler):
+            finished[number] = trial
+            progress(len(finished) * len(train), total)
+    except WorkersError as error:
+        raise ConfigError(f"--grid: {error}") from None
+    # Ties go to the earlier combination, so that the choice does not depend on which worker finished first.
+    trials = sorted((finished[number] for number in range(len(every))), key=_rank)
+    if trials[0].error:
+        raise StrategyError(f"every combination of --grid failed; with {in_words(every[0])}: {trials[0].error}")
+    outcome = backtester.run(test, trials[0].parameters, lambda done, _: progress(total - len(test) + done, total))
+    data = backtester.data
+    return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
+
+
+def _rank(trial: Trial) -> tuple[bool, bool, float]:
+    return bool(trial.error), not trial.figures.get("orders"), -trial.figures.get("sharpe", 0.0)
+
+
+def in_words(parameters: dict[str, float]) -> str:
+    """Return parameters in the form of `--strategy-parameters`."""
+    return ",".join(f"{name}={value:.12g}" for name, value in parameters.items())
+
+
+def _trials(
+    backtester: Backtester, train: Period, every: list[dict[str, float]], processes: int | None, scheduler: str
+) -> Iterator[tuple[int, Trial]]:
+    count = min(processes or _processes_that_fit(), len(every))
+    if count == 1 and not scheduler:
+        yield from enumerate(_trial(backtester, train, parameters) for parameters in every)
+        return
+    workers = DaskCluster(scheduler, run=run_task) if scheduler else LocalProcesses(count, run=run_task)
+    settings, fill, search_id = backtester.settings, backtester.fill, uuid.uuid4().hex
+    with closing(workers):
+        yield from workers.results([Task(settings, fill, train, parameters, search_id) for parameters in every])
+
+
+def _processes_that_fit() -> int:
+    """Return the number of cores, or fewer if memory is short: each worker loads the data, as this process has."""
+    cores: Callable[[int], set[int]] | None = getattr(os, "sched_getaffinity", None)
+    fit = int(psutil.virtual_memory().available // psutil.Process().memory_info().rss)
+    return max(1, min(len(cores(0)) if cores else os.cpu_count() or 1, fit))
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """What a worker needs to run one combination. It reads the strategy and the data from their files."""
+
+    settings: Settings
+    fill: FillRule
+    period: Period
+    parameters: dict[str, float]
+    search_id: str
+    """Differs for each search: a Dask worker outlives one, and the files may have changed since."""
+
+
+def run_task(task: Task) -> Trial:
+    """Run one combination in a worker."""
+    try:
+        backtester = _backtester(task.settings, task.fill, task.search_id)
+    except (ConfigError, StrategyError) as error:
+        return Trial(task.parameters, {}, f"in a worker: {error}")
+    return _trial(backtester, task.period, task.parameters)
+
+
+@lru_cache(maxsize=1)
+def _backtester(settings: Settings, fill: FillRule, search_id: str) -> Backtester:
+    return Backtester(settings, fill)
+
+
+def _trial(backtester: Backtester, period: Period, parameters: dict[str, float]) -> Trial:
+    try:
+        return Trial(parameters, backtester.run(period, parameters).figures())
+    except StrategyError as error:
+        return Trial(parameters, {}, str(error))

@@ -1,0 +1,70 @@
+"""Collects the orders of a backtest and values its portfolio at every close."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.backtest.broker import Order
+from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES
+from core.market.events import MarketData
+from core.market.spec import scaled
+from core.model.records import OrderState
+from core.report.profit import EquityCurve
+from core.state.portfolio import Fill, Portfolio, TradingResults
+
+_CLOSES_AT_ONCE: Final = 1 << 18
+"""Bounds the temporary memory for valuing a long stretch without fills."""
+
+
+class Ledger:
+    """The portfolio of one backtest, with its orders and equity curve."""
+
+    def __init__(self, data: MarketData, portfolio: Portfolio) -> None:
+        """`data` is laid out for the traded period."""
+        self.portfolio = portfolio
+        self.results = TradingResults()
+        self._data = data
+        self._orders = array("q")
+        self._money = np.empty((4, data.layout.steps_per_lap + 1))
+        """Equity, exposure, fees and turnover by step, in quanta."""
+        self._valued = 0
+
+    def value_until(self, step: int) -> None:
+        """Value the current holdings at the closes up to and including `step`. Call it before booking its fills."""
+        first_row = self._data.layout.first_trading_row
+        while (first := self._valued) <= step:
+            self._valued = min(step + 1, first + max(1, _CLOSES_AT_ONCE // self.portfolio.instruments))
+            self._value(first, self._data.events.closes(first_row + first, first_row + self._valued))
+
+    def _value(self, step: int, closes: NDArray[np.int64]) -> None:
+        portfolio, money = self.portfolio, self._money[:, step : step + len(closes)]
+        lots = portfolio.positions.astype(np.float64)
+        money[0] = closes @ lots + portfolio.cash
+        money[1] = closes @ np.abs(lots)
+        money[2] = portfolio.fees_paid
+        money[3] = self.results.turnover
+
+    def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
+        """Record an order that has ended, and apply its fills."""
+        lots = value = fee = 0
+        for fill in fills:
+            lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
+        self.results.traded(value, self.portfolio.apply(fills))
+        self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
+
+    def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:
+        """Return the equity curve and the orders, ORDER_DTYPE[k]. Call it once, after the last order."""
+        layout, spec = self._data.layout, self._data.spec
+        self.value_until(layout.steps_per_lap - 1)
+        self._value(layout.steps_per_lap, self._data.events.closes(layout.steps_total - 1, layout.steps_total))
+        for series in self._money:
+            series[:] = scaled(series, spec.quantum)
+        equity, exposure, fees, turnover = self._money
+        steps = np.arange(layout.steps_per_lap + 1)
+        curve = EquityCurve(name, spec.name, steps, equity, exposure, fees, turnover, spec.annualisation)
+        return curve, np.frombuffer(self._orders, ORDER_DTYPE)

@@ -1,0 +1,126 @@
+"""Implements `tradetui.backtest`: takes a strategy class and a DataFrame as well as files."""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from core.backtest.outcome import ORDER_COLUMNS
+from core.backtest.presentation import Outputs, conditions, notes, summary_rows, title, to_dict
+from core.backtest.request import Request, carry_out
+from core.market.errors import MarketDataError
+from core.runtime.consoles import PlainConsole
+from core.runtime.settings import ConfigError, load_settings
+from core.strategy import tradetui
+from core.strategy.load import StrategyError
+
+_FRAME_FILE: Final = "data.csv"
+
+
+def run_backtest(
+    strategy: Any, data: Any, settings: dict[str, Any], files: dict[str, Any], **flags: Any
+) -> dict[str, Any]:
+    """Return the fields of `tradetui.BacktestResult`. `files` are fields of `Outputs`, and `flags` of `Request`.
+
+    Raises ValueError for anything that the command would refuse.
+    """
+    is_class = isinstance(strategy, type)
+    if not (is_class or isinstance(strategy, str | Path | list | tuple)):
+        raise ConfigError(f"strategy must be a class or the path of a file, not a {type(strategy).__name__} object")
+    grid, processes = flags.pop("grid"), flags.pop("processes")
+    # A worker cannot import a class from a notebook, and it would run an unguarded script again.
+    if grid is not None and (is_class or (processes is None and hasattr(sys.modules["__main__"], "__file__"))):
+        processes = 1
+    flags |= {name: str(flags[name] or "") for name in ("start", "until")}
+    values = {name: _plain(value) for name, value in settings.items()}
+    console = PlainConsole(stderr=True)
+    with tempfile.TemporaryDirectory(prefix="tradetui-backtest-") as folder:
+        frame_file = Path(folder).resolve() / _FRAME_FILE
+        if not isinstance(data, str | Path):
+            # The file reader recognises columns, layouts and time zones, and reports what it found.
+            _write_frame(data, frame_file)
+            data = frame_file
+            values["data_reading"] = ",".join(filter(None, ("decimal=point", values.get("data_reading"))))
+        request = Request(
+            load_settings(data=data, strategy=None if is_class else strategy, **values),
+            outputs=Outputs(**{name: Path(path).expanduser() for name, path in files.items() if path is not None}),
+            grid=_grid_text(grid) if isinstance(grid, Mapping) else grid,
+            processes=processes,
+            strategy_class=_adopted(strategy) if is_class else None,
+            **flags,
+        )
+        try:
+            outcome, search = carry_out(request, console)
+        except (ConfigError, MarketDataError, StrategyError) as error:
+            raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from None
+    figures, said = outcome.figures(), notes(outcome, search)
+    for sentence in said:
+        console.print(sentence, style="yellow", highlight=False, soft_wrap=True)
+    lines = [title(outcome), conditions(outcome), *(f"{name:<28}{text:>20}" for name, text in summary_rows(outcome))]
+    return {
+        **{name: figures[name] for name in ("final_equity", "orders", "max_drawdown", "sharpe")},
+        "summary": to_dict(outcome, search),
+        "times": outcome.times_ns.view("datetime64[ns]"),
+        "equity": outcome.curve.equity,
+        "order_rows": [dict(zip(ORDER_COLUMNS, row, strict=True)) for row in outcome.order_rows()],
+        "text": "\n".join((*lines, *said)),
+    }
+
+
+def _plain(value: Any) -> Any:
+    """Convert numpy's numbers, which the settings refuse, to Python's."""
+    if isinstance(value, Mapping):
+        return {name: _plain(each) for name, each in value.items()}
+    return value.item() if isinstance(value, np.generic) else value
+
+
+def _grid_text(grid: Mapping[str, Any]) -> str:
+    return ",".join(
+        f"{name}={values if isinstance(values, str | int | float) else '/'.join(map(str, values))}"
+        for name, values in grid.items()
+    )
+
+
+def _write_frame(frame: Any, path: Path) -> None:
+    if hasattr(frame, "write_csv"):  # Polars
+        frame.write_csv(path)
+    elif hasattr(frame, "to_csv"):
+        # Plain row numbers are not data, but an unnamed index of dates is.
+        is_numbered = frame.index.nlevels == 1 and frame.index.name is None and frame.index.dtype.kind in "iu"
+        if frame.index.nlevels == 1 and frame.index.name is None:
+            frame = frame.rename_axis("date")
+        if frame.ndim == 1:
+            frame = frame.rename("close")
+        frame.to_csv(path, index=not is_numbered)
+    else:
+        raise ConfigError(f"data must be a path or a pandas or Polars DataFrame, not a {type(frame).__name__} object")
+
+
+def _adopted(strategy: type) -> type[tradetui.Strategy]:
+    """Return the class as a subclass of our `Strategy`.
+
+    The wheel installs the API twice, as `tradetui` and as `core.strategy.tradetui`. A class in a notebook inherits
+    from the first, whose `Parameter`, `Switch` and `Targets` the shared code would not recognise.
+    """
+    if issubclass(strategy, tradetui.Strategy):
+        return strategy
+    if not any((base.__module__, base.__name__) == ("tradetui", "Strategy") for base in strategy.__mro__):
+        raise ConfigError(f"the class {strategy.__name__} must inherit from tradetui.Strategy")
+    members: dict[str, Any] = {}
+    for name in dir(strategy):
+        value = getattr(strategy, name, None)
+        if type(value).__module__ == "tradetui" and type(value).__name__ in ("Parameter", "Switch"):
+            members[name] = object.__new__(getattr(tradetui, type(value).__name__))
+            vars(members[name]).update(vars(value))
+
+    def signals(self: Any, market: tradetui.Market) -> Any:
+        answer = strategy.signals(self, market)  # type: ignore[attr-defined]
+        return tradetui.Targets(*answer) if type(answer).__name__ == "Targets" else answer
+
+    signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
+    return type(strategy.__name__, (strategy, tradetui.Strategy), members | {"signals": signals})

@@ -1,0 +1,146 @@
+"""The result of a backtest: its equity curve and orders, and their JSON and CSV forms."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.analysis.equity import largest_drawdown
+from core.backtest.period import Period, time_text
+from core.market.events import MarketData
+from core.market.spec import scaled
+from core.model.proposals import Reason
+from core.model.records import OrderState
+from core.model.trade_changes import ChangeCount, changes_to_dict
+from core.report.profit import EquityCurve
+from core.report.spreadsheet import Cell
+from core.venue.settings import ExchangeSettings
+
+
+class FillRule(StrEnum):
+    NEXT_OPEN = "next-open"
+    CLOSE = "close"
+    """What the swarm does on recorded data."""
+
+
+ORDER_DTYPE: Final = np.dtype(
+    [
+        (name, "<i8")
+        for name in (
+            *("step", "instrument", "side", "quantity_lots", "limit_ticks", "reason"),
+            *("fill_step", "state", "filled_lots", "value_quanta", "fee_quanta"),
+        )
+    ]
+)
+"""One order. `limit_ticks` is 0 for a market order; `state` is an index into `ORDER_STATES`."""
+ORDER_STATES: Final = (OrderState.FILLED, OrderState.EXPIRED, OrderState.REJECTED)
+ORDER_COLUMNS: Final = (
+    *("step", "market_time", "instrument", "side", "quantity", "limit_price"),
+    *("state", "fill_time", "filled_quantity", "average_price", "fee", "reason"),
+)
+FINAL_CLOSE: Final = "final close"
+"""The reason of the orders that close all positions at the last bar."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Outcome:
+    """One finished backtest."""
+
+    exchange: ExchangeSettings
+    strategy: str
+    parameters: dict[str, float]
+    """Every parameter of the strategy, defaults included."""
+    data: MarketData
+    period: Period
+    fill: FillRule
+    curve: EquityCurve
+    """Values at each bar's close, before the orders decided on it, and one more after the final close."""
+    orders: NDArray[np.void]
+    """ORDER_DTYPE[k]: the orders that were sent, in order."""
+    closed_trades: int
+    winning_trades: int
+    changes: tuple[ChangeCount, ...]
+    warnings: tuple[str, ...]
+
+    @property
+    def dates(self) -> tuple[str, str]:
+        """The times of the first and the last traded bar."""
+        return time_text(self.data, self.period.first), time_text(self.data, self.period.stop - 1)
+
+    @property
+    def times_ns(self) -> NDArray[np.int64]:
+        """The market time of each value of `curve`."""
+        times = self.data.ts_ns[self.period.first : self.period.stop]
+        return np.append(times, times[-1])
+
+    @property
+    def fee_bps(self) -> float:
+        return self.exchange.fees.taker_ppm / 100
+
+    def figures(self) -> dict[str, Any]:
+        """Return the figures by name. Money is in the quote currency; return and drawdown are fractions."""
+        curve = self.curve
+        first, last = float(curve.equity[0]), float(curve.equity[-1])
+        return {
+            "final_equity": last,
+            "orders": len(self.orders),
+            "max_drawdown": largest_drawdown(curve.equity).fraction,
+            "sharpe": curve.sharpe_ratio,
+            "starting_equity": first,
+            "return": last / first - 1.0,
+            "turnover": float(curve.turnover[-1]),
+            "fees": float(curve.fees[-1]),
+            "time_in_market": curve.time_in_market,
+            "final_close_orders": int((self.orders["reason"] == Reason.END_OF_LAP.value).sum()),
+            "closed_trades": self.closed_trades,
+            "winning_trades": self.winning_trades,
+        }
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of `--json`. It has no wall-clock time, so equal backtests give equal files."""
+        start, until = self.dates
+        return {
+            **self.figures(),
+            "changes": changes_to_dict(self.changes),
+            "warnings": list(self.warnings),
+            "strategy": self.strategy,
+            "parameters": self.parameters,
+            "data": self.data.spec.name,
+            "from": start,
+            "until": until,
+            "bars": len(self.period),
+            "bars_per_year": self.curve.steps_per_year,
+            "fill": str(self.fill),
+            "fee_bps": self.fee_bps,
+            "spread_bps": self.exchange.liquidity.spread_bps,
+        }
+
+    def order_rows(self) -> Iterator[tuple[Cell, ...]]:
+        """Yield each order with the cells of `ORDER_COLUMNS`, in units and quote currency."""
+        data, first, spec = self.data, self.period.first, self.data.spec
+        symbols = spec.symbols
+        for row in self.orders:
+            step, at, side, lots, limit, reason, fill_step, state, filled, value, fee = row.item()
+            tick, lot = spec.tick_sizes[at], spec.lot_sizes[at]
+            yield (
+                *(step, time_text(data, first + step), symbols[at], "buy" if side > 0 else "sell"),
+                *(_in_units(lots, lot), _in_units(limit, tick) if limit else None, str(ORDER_STATES[state])),
+                *(time_text(data, first + fill_step) if filled else None, _in_units(filled, lot)),
+                *(_in_units(value / filled, tick) if filled else None, _in_units(fee, spec.quantum)),
+                _reason_text(Reason(reason)),
+            )
+
+
+def _in_units(count: float, unit: float) -> float:
+    return float(scaled(np.asarray(count), unit))
+
+
+def _reason_text(reason: Reason) -> str:
+    if reason is Reason.END_OF_LAP:
+        return FINAL_CLOSE
+    return "signal" if reason in (Reason.NONE, Reason.OWN) else reason.name.lower().replace("_", " ")

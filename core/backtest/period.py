@@ -1,0 +1,102 @@
+"""Chooses the bars that a backtest trades, from `--from`, `--until` and the history that the strategy needs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import UTC, date, datetime, timedelta
+from typing import Final
+
+import numpy as np
+
+from core.market.events import MarketData
+from core.market.layout import Layout
+from core.model.market_time import is_date, market_time
+from core.runtime.settings import ConfigError
+from net.bounded import shorten
+
+BARS_MIN: Final = 2
+"""One bar to open a position, and the last bar, which only closes positions."""
+_LESS_HISTORY: Final = "or set `history` in the strategy's class to fewer bars"
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_DAY_NS: Final = 86_400 * 10**9
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """Rows `first` to `stop - 1` of a recording are traded."""
+
+    first: int
+    stop: int
+
+    def __len__(self) -> int:
+        return self.stop - self.first
+
+    def of(self, data: MarketData) -> MarketData:
+        """Return `data` laid out so that its only lap is this period, with step 0 at the first traded bar."""
+        history_rows = min(self.first, data.layout.history_rows)
+        return replace(data, layout=Layout(self.stop, self.first - history_rows, history_rows))
+
+
+def parse_time(flag: str, text: str, *, end_of_day: bool = False) -> int:
+    """Parse an ISO date or time (UTC unless it has an offset) as Unix nanoseconds. Raises ConfigError.
+
+    With `end_of_day`, a date without a time stands for the last instant of that day.
+    """
+    try:
+        time = datetime.fromisoformat(text.strip())
+    except ValueError:
+        raise ConfigError(
+            f"{flag} {shorten(text)!r} is not a date; write it as 2024-01-31, or as 2024-01-31T09:30 (UTC)"
+        ) from None
+    time_ns = (time.replace(tzinfo=time.tzinfo or UTC) - _EPOCH) // timedelta(microseconds=1) * 1_000
+    return time_ns + _DAY_NS - 1 if end_of_day and _has_no_time(text.strip()) else time_ns
+
+
+def _has_no_time(text: str) -> bool:
+    try:
+        date.fromisoformat(text)
+    except ValueError:
+        return False
+    return True
+
+
+def time_text(data: MarketData, row: int) -> str:
+    """Return the time of a bar in UTC, in a form that `--from` accepts: only the date for daily bars."""
+    time_ns = int(data.ts_ns[row])
+    return market_time(time_ns, daily=data.spec.step_label == "day" and is_date(time_ns))
+
+
+def choose_period(
+    data: MarketData, history: int, start: str = "", until: str = "", remedy: str = _LESS_HISTORY
+) -> Period:
+    """Return the bars from `start` to `until`, both included. Raises ConfigError if too few remain.
+
+    Without `start`, trading begins after `history` bars. `remedy` tells the user how to need fewer.
+    """
+    rows = len(data.ts_ns)
+    span = f"the data runs from {time_text(data, 0)} to {time_text(data, rows - 1)}"
+    if rows < history + BARS_MIN:
+        raise ConfigError(
+            f"the data has {rows:,} bars, but the strategy needs {history:,} bars of history and a backtest at least"
+            f" {BARS_MIN} more; give a longer file, {remedy}"
+        )
+    first = _rows_before(data, parse_time("--from", start)) if start else history
+    stop = _rows_before(data, parse_time("--until", until, end_of_day=True) + 1) if until else rows
+    if first > rows - BARS_MIN:
+        raise ConfigError(f"--from {start} leaves no bars to trade: {span}; choose an earlier date")
+    if first < history:
+        raise ConfigError(
+            f"--from {start} leaves {first:,} bars of history, but the strategy needs {history:,}; use --from"
+            f" {time_text(data, history).replace(' ', 'T')} or later, {remedy}"
+        )
+    if stop < first + BARS_MIN:
+        raise ConfigError(
+            f"--until {until} leaves no bars to trade: trading starts at {time_text(data, first)}, and {span}; choose"
+            " a later date"
+        )
+    return Period(first, stop)
+
+
+def _rows_before(data: MarketData, time_ns: int) -> int:
+    bounds = np.iinfo(np.int64)
+    return int(np.searchsorted(data.ts_ns, min(max(time_ns, bounds.min), bounds.max)))

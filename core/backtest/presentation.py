@@ -1,0 +1,151 @@
+"""Presents a backtest: the summary that the command prints, and the JSON, CSV and HTML files."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from core.backtest.grid import Search, in_words
+from core.backtest.outcome import ORDER_COLUMNS, FillRule, Outcome
+from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section, to_html
+from core.report.plots import PlotLibraryError, draw_equity
+from core.report.spreadsheet import as_cell, write_table
+from core.runtime.output_file import output_file, write_json
+from core.runtime.settings import ConfigError
+
+TRIALS_SHOWN: Final = 10
+ORDERS_SHOWN: Final = 200
+_FILLS: Final = {FillRule.NEXT_OPEN: "the next bar's open", FillRule.CLOSE: "the close"}
+
+
+def title(outcome: Outcome) -> str:
+    """Return what was traded, and when."""
+    parameters = f" ({in_words(outcome.parameters)})" if outcome.parameters else ""
+    start, until = outcome.dates
+    return f"{outcome.strategy}{parameters} on {outcome.data.spec.name}, {start} to {until}"
+
+
+def conditions(outcome: Outcome) -> str:
+    """Return the assumptions behind the figures."""
+    recorded = outcome.data.spec.has_depth and outcome.fill is FillRule.CLOSE
+    quotes = (
+        "recorded order books"
+        if recorded
+        else f"modelled liquidity, spread {outcome.exchange.liquidity.spread_bps:g} bps"
+    )
+    return f"{len(outcome.period):,} bars; fills at {_FILLS[outcome.fill]}; fee {outcome.fee_bps:g} bps; {quotes}"
+
+
+def summary_rows(outcome: Outcome) -> tuple[tuple[str, str], ...]:
+    """Return the figures as labels and text."""
+    found = outcome.figures()
+    return (
+        ("final equity", f"{found['final_equity']:,.2f}"),
+        ("return", f"{found['return']:+.2%}"),
+        ("largest drawdown", f"{found['max_drawdown']:.2%}"),
+        ("Sharpe ratio, annualised", outcome.curve.sharpe_ratio_told),
+        ("orders", f"{found['orders']:,}"),
+        ("of which at the final close", f"{found['final_close_orders']:,}"),
+        ("winning / closed trades", f"{found['winning_trades']:,} / {found['closed_trades']:,}"),
+        ("turnover", f"{found['turnover']:,.2f}"),
+        ("fees", f"{found['fees']:,.2f}"),
+    )
+
+
+def notes(outcome: Outcome, search: Search | None) -> list[str]:
+    """Return a sentence for each way in which trades were changed, and for each warning."""
+    found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
+    if search is not None and (failed := search.failed):
+        found.append(
+            f"{len(failed):,} of {len(search.trials):,} combinations failed and were left out; with"
+            f" {in_words(failed[0].parameters)}: {failed[0].error}"
+        )
+    return found
+
+
+def search_table(search: Search) -> ReportTable:
+    """Return the best combinations, with their figures on the training period."""
+    best = [trial for trial in search.trials[:TRIALS_SHOWN] if not trial.error]
+    formats = {"sharpe": ".2f", "return": "+.2%", "max_drawdown": ".2%", "orders": ","}
+    rows = tuple(
+        (in_words(trial.parameters), *(format(trial.figures[name], form) for name, form in formats.items()))
+        for trial in best
+    )
+    caption = (
+        f"The best {len(best)} of {len(search.trials):,} combinations from {search.dates[0]} to {search.dates[1]}."
+        " The first was chosen, and its result is reported on the later bars, which the search did not see."
+    )
+    return ReportTable(("parameters", "Sharpe ratio", "return", "largest drawdown", "orders"), rows, caption)
+
+
+def to_dict(outcome: Outcome, search: Search | None) -> dict[str, Any]:
+    """Return the document of `--json`."""
+    return outcome.to_dict() | ({} if search is None else {"grid": search.to_dict()})
+
+
+def document_of(outcome: Outcome, search: Search | None) -> Document:
+    """Return the content of the HTML report."""
+    found = outcome.figures()
+    result: list[Block] = [
+        Headline(f"Return {found['return']:+.2%}, largest drawdown {found['max_drawdown']:.2%}."),
+        Figure("earned", "Equity in the quote currency, drawdown from its peak, and the value of all positions."),
+        ReportTable(("", ""), summary_rows(outcome), f"{conditions(outcome)}."),
+    ]
+    said = tuple(notes(outcome, search))
+    changed = Items(said) if said else Paragraph("No order was cut, vetoed, denied or left unfilled.")
+    shown = zip(range(ORDERS_SHOWN), outcome.order_rows(), strict=False)
+    rows = tuple(tuple(cell if isinstance(cell, str) else as_cell(cell) for cell in row) for _, row in shown)
+    caption = f"The first {len(rows)} of {found['orders']:,} orders; --orders writes all of them as CSV."
+    orders = ReportTable(ORDER_COLUMNS, rows, caption if len(rows) < found["orders"] else "", text_columns=4)
+    return Document(
+        "Backtest",
+        title(outcome),
+        (
+            Section("Result", tuple(result)),
+            Section("Changed trades and warnings", (changed,)),
+            *(() if search is None else (Section("Parameter search", (search_table(search),)),)),
+            Section("Orders", (orders if rows else Paragraph("The strategy sent no orders."),)),
+        ),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Outputs:
+    """The files to write; each field has the name of its flag."""
+
+    json: Path | None = None
+    orders: Path | None = None
+    html: Path | None = None
+
+    def check(self, inputs: Iterable[Path]) -> None:
+        """Raise ConfigError if a file cannot be written, or would overwrite one of `inputs` or another output."""
+        taken = {path.resolve(): "an input of this backtest" for path in inputs}
+        for flag, path in asdict(self).items():
+            if path is None:
+                continue
+            try:
+                output_file(str(path))
+            except argparse.ArgumentTypeError as error:
+                raise ConfigError(f"--{flag}: {error}") from None
+            if path.resolve() in taken:
+                raise ConfigError(f"--{flag} {path} would overwrite {taken[path.resolve()]}; name another file")
+            taken[path.resolve()] = f"the file of --{flag}"
+
+    def write(self, outcome: Outcome, search: Search | None) -> list[str]:
+        """Write the files, and return what the user should know about them. Raises OSError and SessionError."""
+        if self.json is not None:
+            write_json(self.json, to_dict(outcome, search))
+        if self.orders is not None:
+            write_table(self.orders, ORDER_COLUMNS, outcome.order_rows(), overwrite=True)
+        if self.html is None:
+            return []
+        plots, problems = {}, []
+        try:
+            plots = draw_equity(outcome.curve, outcome.times_ns)
+        except PlotLibraryError as error:
+            problems.append(f"{self.html} was written without its plot: {error}")
+        self.html.write_text(to_html(document_of(outcome, search), plots), encoding="utf-8")
+        return problems

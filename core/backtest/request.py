@@ -1,0 +1,88 @@
+"""Carries out one request for a backtest, from the command line or from a notebook: checks, run, and output files."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rich.console import Console
+from rich.progress import Progress
+
+from core.backtest.engine import Backtester
+from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
+from core.backtest.outcome import FillRule, Outcome
+from core.backtest.period import parse_time, time_text
+from core.backtest.presentation import Outputs
+from core.market.files.summary import unaffordable
+from core.market.load import market_files
+from core.market.shipped import SHIPPED_MARKETS
+from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_source import strategy_sources
+from core.strategy.tradetui import Strategy
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The flags of `tradetui backtest`."""
+
+    settings: Settings
+    start: str = ""
+    until: str = ""
+    fill: str = FillRule.NEXT_OPEN
+    outputs: Outputs = field(default_factory=Outputs)
+    grid: str | None = None
+    train_fraction: float | None = None
+    processes: int | None = None
+    scheduler: str = ""
+    strategy_class: type[Strategy] | None = None
+    """Takes the place of the setting `strategy`."""
+
+
+def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | None]:
+    """Run the backtest and write its files; `console` gets remarks and the progress bar.
+
+    Raises ConfigError, MarketDataError, OSError and SessionError, and StrategyError if the strategy fails.
+    """
+    _check(request)
+    grid = None if request.grid is None else parse_grid(request.grid)
+    backtester = Backtester(request.settings, FillRule(request.fill), request.strategy_class)
+    data = backtester.data
+    for text in filter(None, (data.understood, unaffordable(data, request.settings.starting_cash))):
+        console.print(f"{data.spec.name}: {text}", style="dim", highlight=False)
+    period = backtester.period(request.start, request.until)
+    label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
+    with Progress(console=console, transient=True, disable=not (console.is_interactive or console.is_jupyter)) as bar:
+        task = bar.add_task(label, total=None)
+
+        def progress(done: int, total: int) -> None:
+            bar.update(task, completed=done, total=total)
+
+        if grid is None:
+            outcome, found = backtester.run(period, progress=progress), None
+        else:
+            outcome, found = search(
+                *(backtester, period, grid),
+                train_fraction=TRAIN_FRACTION if request.train_fraction is None else request.train_fraction,
+                processes=request.processes,
+                scheduler=request.scheduler,
+                progress=progress,
+            )
+    for problem in request.outputs.write(outcome, found):
+        console.print(problem, style="yellow", highlight=False)
+    return outcome, found
+
+
+def _check(request: Request) -> None:
+    """Refuse what can be refused before the data is loaded, which may take a while."""
+    if request.fill not in tuple(FillRule):
+        raise ConfigError(f"--fill {request.fill!r} is unknown; choose {' or '.join(FillRule)}")
+    for flag, text in (("--from", request.start), ("--until", request.until)):
+        if text:
+            parse_time(flag, text)
+    if request.grid is None and (request.scheduler or (request.train_fraction, request.processes) != (None, None)):
+        raise ConfigError("--train-fraction, --processes and --scheduler apply only to a search; add --grid")
+    if request.processes is not None and request.processes < 1:
+        raise ConfigError(f"--processes {request.processes}: must be at least 1")
+    settings = request.settings
+    inputs: list[Path] = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
+    request.outputs.check(inputs + ([] if settings.data in SHIPPED_MARKETS else market_files(settings.data)))

@@ -1,0 +1,1 @@
+"""`tradetui bench backtest`: speed against backtesting.py, and time and memory over years of minute bars."""

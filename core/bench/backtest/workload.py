@@ -1,0 +1,53 @@
+"""The strategies and the generated minute bars that the backtest benchmark trades."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+import numpy as np
+from numpy.typing import NDArray
+
+from core.runtime.settings import Settings
+from core.strategy.tradetui import Market, Strategy, Targets
+
+FAST: Final = 20
+SLOW: Final = 60
+SIZE: Final = 0.04
+"""Fraction of equity per position: small enough that no default limit binds with 20 instruments."""
+
+
+class RebalancedCross(Strategy):
+    """The moving-average cross with every default: sizes follow volatility, and are adjusted at every bar."""
+
+    def signals(self, market: Market) -> Any:
+        fast = market.closes[:, -FAST:].mean(axis=1)
+        slow = market.closes[:, -SLOW:].mean(axis=1)
+        return np.where(fast > slow, 1.0, -1.0)
+
+
+class Cross(RebalancedCross):
+    """The cross as backtesting.py trades it: one order at each change of sign."""
+
+    def signals(self, market: Market) -> Any:
+        return Targets(super().signals(market), sizes=SIZE, rebalance=False)
+
+
+def settings_for(file: Path) -> Settings:
+    """Return settings without costs, which would use up the account over years of minute bars."""
+    return Settings(data=str(file), lot_sizes="1", venue_fee_bps=0.0, venue_spread_bps=0.0)
+
+
+def write_minute_bars(file: Path, bars: int, instruments: int = 1, seed: int = 1) -> None:
+    """Write a random walk in cents for each instrument as Parquet, with open, high, low, close and volume."""
+    random = np.random.default_rng(seed)
+    moves = random.normal(0.0, 4e-4, (instruments, bars, 2))
+    prices: NDArray[np.float64] = np.round(100.0 * np.exp(moves.reshape(instruments, -1).cumsum(axis=1)), 2)
+    columns = {"row": np.arange(instruments * bars), "open": prices[:, ::2].ravel(), "close": prices[:, 1::2].ravel()}
+    with duckdb.connect() as connection:
+        connection.register("walk", columns)
+        connection.sql(
+            f"SELECT TIMESTAMP '2015-01-01' + to_minutes(row % {bars}) AS time, 'S' || row // {bars} AS symbol, open,"
+            " greatest(open, close) AS high, least(open, close) AS low, close, 1000 AS volume FROM walk"
+        ).write_parquet(str(file))

@@ -1,0 +1,101 @@
+"""Backtests against backtesting.py and empyrical (extra `peers`), and `tradetui bench backtest`."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from core.backtest.outcome import FillRule, Outcome
+from core.bench.backtest.peer import PeerResult, frames_of, run_peer
+from core.bench.backtest.workload import RebalancedCross
+from core.strategy.tradetui import Market, Targets
+from tests.support.command_line import said
+from tests.support.market.backtests import orders_of, run, write_walk
+
+pytestmark = pytest.mark.prove
+CASH = 1e6
+FEE_BPS = 10
+NO_LIMITS = {
+    **dict.fromkeys(
+        ("order_notional_max", "position_notional_max", "gross_exposure_max", "venue_depth_notional"), 1e12
+    ),
+    "target_var_fraction_max": 10,
+    "var_budget_fraction": 10,
+    "daily_loss_fraction_max": 1,
+}
+POSITION_VALUE = 5_000.0
+
+
+class HalfOfEquity(RebalancedCross):
+    def signals(self, market: Market) -> Any:
+        return Targets(super().signals(market), sizes=0.5, rebalance=False)
+
+
+class FixedValue(RebalancedCross):
+    """backtesting.py gives each instrument its own account, so the quantities must not depend on equity."""
+
+    def signals(self, market: Market) -> Any:
+        closes = market.closes[:, -1]
+        sizes = (POSITION_VALUE // closes + 0.5) * closes / market.equity
+        return Targets(super().signals(market), sizes=sizes, rebalance=False)
+
+
+def assert_same(ours: Outcome, theirs: list[PeerResult]) -> None:
+    assert ours.changes == ()
+    orders = orders_of(ours, "instrument", "step", "side", "filled_quantity")
+    for symbol, result in zip(ours.data.spec.symbols, theirs, strict=True):
+        mine = [(step, lots if side == "buy" else -lots) for name, step, side, lots in orders if name == symbol]
+        assert mine == result.orders
+        assert len(mine) > 20
+    figures = ours.figures()
+    equity = CASH + sum(result.final_equity - CASH for result in theirs)
+    # The promise is one basis point of turnover; only the rounding of fees differs.
+    assert abs(figures["final_equity"] - equity) < 0.001e-4 * figures["turnover"]
+
+
+@pytest.mark.parametrize("fill", FillRule)
+def test_the_shipped_stocks_trade_as_in_backtesting_py(fill: FillRule) -> None:
+    pytest.importorskip("backtesting")
+    ours = run(FixedValue, "us-stocks", fill, venue_fee_bps=FEE_BPS, **NO_LIMITS)
+    frames = frames_of(ours.data, ours.period.first)
+    assert_same(
+        ours, [run_peer(each, lambda _, close: int(POSITION_VALUE // close), fill, CASH, FEE_BPS) for each in frames]
+    )
+
+
+@pytest.mark.parametrize("fill", FillRule)
+def test_an_ohlc_file_trades_as_in_backtesting_py(fill: FillRule, tmp_path: Path) -> None:
+    pytest.importorskip("backtesting")
+    ours = run(HalfOfEquity, write_walk(tmp_path / "a.csv", rows=3_000), fill, venue_fee_bps=FEE_BPS, **NO_LIMITS)
+    (frame,) = frames_of(ours.data, ours.period.first)
+    theirs = run_peer(frame, lambda equity, close: int(0.5 * equity / close), fill, CASH, FEE_BPS)
+    assert_same(ours, [theirs])
+    curve = theirs.statistics["_equity_curve"]["Equity"].to_numpy()
+    assert ours.curve.equity == pytest.approx(curve[-len(ours.curve.equity) :], rel=1e-6)
+
+
+def test_sharpe_ratio_and_drawdown_are_those_of_empyrical() -> None:
+    empyrical = pytest.importorskip("empyrical")
+    ours = run(RebalancedCross, "us-stocks", start="2015-01-01", venue_fee_bps=FEE_BPS)
+    figures, returns = ours.figures(), np.diff(ours.curve.equity) / ours.curve.equity[:-1]
+    assert figures["sharpe"] == pytest.approx(empyrical.sharpe_ratio(returns), rel=1e-9)
+    assert figures["max_drawdown"] == pytest.approx(-empyrical.max_drawdown(returns), rel=1e-9)
+
+
+def test_the_benchmark_compares_and_measures_memory(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    pytest.importorskip("backtesting")
+    file = tmp_path / "bench.json"
+    assert (
+        said(capsys, monkeypatch, "bench", "backtest", "--bars", "1000", "--years", "0.01", "--json", str(file))[0] == 0
+    )
+    rows = {row["name"]: row for row in json.loads(file.read_text(encoding="utf-8"))["rows"]}
+    assert [name for name, row in rows.items() if row["ratio"]] == [
+        f"backtest.{case}.instruments.{count}" for count in (1, 20) for case in ("cross", "rebalanced")
+    ]
+    assert rows["backtest.years.0.01.peak_memory"]["ours"] > 10

@@ -1,0 +1,72 @@
+"""`tradetui backtest` as a user runs it: the summary, the three files, and refusals."""
+
+from __future__ import annotations
+
+import csv
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.command_line import said
+from tests.support.market.backtests import CROSS, day, write_walk
+
+pytestmark = pytest.mark.slow
+COMMAND = ("backtest", "--strategy", "cross.py", "--data", "a.csv")
+SYMBOL = "=1+<b>[red]"
+
+
+@pytest.fixture(autouse=True)
+def _folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("cross.py").write_text(CROSS, encoding="utf-8")
+    write_walk(Path("a.csv"), symbol=SYMBOL)
+
+
+def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    files = [Path("r.json"), Path("o.csv"), Path("r.html")]
+    words = (*COMMAND, "--from", day(50), "--fee-bps", "3", "--json", "r.json", "--orders", "o.csv", "--html", "r.html")
+    code, out, _ = said(capsys, monkeypatch, *words)
+    first = [file.read_text(encoding="utf-8") for file in files]
+    assert (code, said(capsys, monkeypatch, *words)[:2]) == (0, (0, out))
+    assert [file.read_text(encoding="utf-8") for file in files] == first
+    result, orders, page = json.loads(first[0]), list(csv.DictReader(first[1].splitlines())), first[2]
+    assert f"{day(50)} to {day(199)}" in out
+    assert f"final equity\t{result['final_equity']:.2f}" in out
+    assert result["orders"] == len(orders) > 2
+    assert result["fees"] == pytest.approx(3e-4 * result["turnover"], rel=1e-3)
+    assert {"max_drawdown", "sharpe"} < set(result)
+    assert {"cut", "vetoed", "denied", "unfilled"} < set(result["changes"])
+    assert [order["reason"] for order in orders].index("final close") == len(orders) - 1
+    assert {order["instrument"] for order in orders} == {f"'{SYMBOL}"}
+    assert ("<svg" in page, "&lt;b&gt;" in page, "<b>" in page) == (True, True, False)
+
+
+def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    code, out, _ = said(capsys, monkeypatch, *COMMAND, "--grid", "fast=2:4,slow=10/500", "--processes", "1")
+    assert code == 0
+    assert f"The best 3 of 6 combinations from {day(30)} to {day(148)}" in out
+    assert f"{day(149)} to {day(199)}" in out
+    assert "3 of 6 combinations failed" in out
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("backtest",), "needs --strategy FILE"),
+        (("backtest", "--strategy", "none.py"), "none.py: No such file"),
+        ((*COMMAND, "--orders", "a.csv"), "--orders a.csv would overwrite an input"),
+        ((*COMMAND, "--json", "r", "--html", "r"), "--html r would overwrite the file of --json"),
+        ((*COMMAND, "--orders", "no/o.csv"), "there is no folder no"),
+        ((*COMMAND, "--processes", "2"), "add --grid"),
+        ((*COMMAND, "--grid", ""), "--grid is empty"),
+        ((*COMMAND, "--from", "2031-01-01"), "choose an earlier date"),
+        ((*COMMAND, "--strategy-parameters", "slow=99"), f"stopped at {day(30)}: cross.py, line 11: reads 99 bars"),
+    ],
+)
+def test_bad_input_is_refused_with_its_cause(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...], message: str
+) -> None:
+    code, out, error = said(capsys, monkeypatch, *words)
+    assert (code, out) == (2, "")
+    assert message in error

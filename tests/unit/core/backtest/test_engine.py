@@ -1,0 +1,125 @@
+"""Backtests that can be followed by hand: both fill rules, costs, the final close, and the counts of changed trades."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from core.backtest.outcome import Outcome
+from core.runtime.settings import ConfigError
+from core.strategy.load import StrategyError
+from core.strategy.tradetui import Market, Targets
+from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, write_bars, write_walk
+
+pytestmark = pytest.mark.slow
+HOLD = strategy_of(lambda market: Targets([1.0], sizes=0.1, rebalance=False))
+FILL = ("market_time", "side", "filled_quantity", "average_price", "fill_time", "reason")
+
+
+@pytest.fixture(scope="module")
+def gap(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The close is 100 until the first traded bar. The next bar opens at 105, and the price then stays at 110."""
+    closes = [100.0] * (HISTORY + 1) + [110.0] * (ROWS - HISTORY - 1)
+    opens = [105.0 if row == HISTORY + 1 else close for row, close in enumerate(closes)]
+    closes[0] = 100.01  # sets the tick
+    return write_bars(tmp_path_factory.mktemp("bars") / "gap.csv", closes, opens)
+
+
+def changes_of(outcome: Outcome) -> dict[tuple[str, str], int]:
+    return {(each.kind, each.reason): each.count for each in outcome.changes}
+
+
+@pytest.mark.parametrize(("fill", "price", "filled"), [("next-open", 105.0, HISTORY + 1), ("close", 100.0, HISTORY)])
+def test_an_order_fills_by_the_rule_and_the_last_bar_closes_it(gap: Path, fill: str, price: float, filled: int) -> None:
+    outcome = run(HOLD, gap, fill)
+    assert orders_of(outcome, *FILL) == [
+        (day(HISTORY), "buy", 1_000, price, day(filled), "signal"),
+        (day(ROWS - 1), "sell", 1_000, 110.0, day(ROWS - 1), "final close"),
+    ]
+    assert outcome.curve.equity.tolist() == [1e6] + [1e6 + 1_000 * (110.0 - price)] * (ROWS - HISTORY)
+
+
+def test_a_file_of_closes_fills_at_the_next_close(tmp_path: Path) -> None:
+    file = write_bars(tmp_path / "a.csv", [100.0] * (HISTORY + 1) + [103.5] * (ROWS - HISTORY - 1))
+    assert orders_of(run(HOLD, file), "average_price")[0] == (103.5,)
+
+
+def test_spread_and_fee_are_paid_on_both_sides(gap: Path) -> None:
+    outcome = run(HOLD, gap, "close", venue_fee_bps=10, venue_spread_bps=20, until=day(HISTORY + 5))
+    (bought, first_fee), (sold, second_fee) = orders_of(outcome, "average_price", "fee")
+    assert (bought, first_fee, sold, second_fee) == (100.1, 100.1, 109.89, 109.89)
+    assert outcome.figures()["final_equity"] == pytest.approx(1e6 + 1_000 * (sold - bought) - first_fee - second_fee)
+
+
+def test_a_limit_price_is_kept_at_the_next_open_and_the_miss_is_counted(gap: Path) -> None:
+    strategy = strategy_of(lambda market: Targets([1.0], 0.1, market.closes[:, -1] + 0.5, rebalance=False))
+    outcome = run(strategy, gap)
+    assert orders_of(outcome, "limit_price", "state")[:2] == [(100.5, "expired"), (110.5, "filled")]
+    assert changes_of(outcome) == {("unfilled", "no fill"): 1}
+
+
+def test_the_final_close_sells_more_than_the_book_holds(gap: Path) -> None:
+    outcome = run(HOLD, gap, venue_depth_notional=5_000)
+    assert changes_of(outcome)["unfilled", "partial fill"] >= 3
+    assert orders_of(outcome, "filled_quantity", "state")[-1] == (1_000, "filled")
+    assert outcome.curve.exposure[-1] == 0.0
+
+
+def test_a_limit_that_binds_is_named(gap: Path) -> None:
+    outcome = run(strategy_of(lambda market: Targets([1.0], sizes=1.0, rebalance=False)), gap, "close")
+    assert ("cut", "position limit") in changes_of(outcome)
+    assert outcome.to_dict()["changes"]["cut"] >= 1
+
+
+def test_vetoes_and_rejections_are_counted(tmp_path: Path) -> None:
+    file = write_walk(tmp_path / "a.csv")
+    vetoed = run(HOLD, file, var_budget_fraction=1e-6)
+    assert (changes_of(vetoed), len(vetoed.orders)) == ({("vetoed", "var budget"): ROWS - HISTORY - 1}, 0)
+    halted = run(HOLD, file, venue_halts="A:0-2")
+    assert changes_of(halted) == {("denied", "venue: market closed"): 3}
+    assert [state for (state,) in orders_of(halted, "state")] == ["rejected"] * 3 + ["filled"] * 2
+
+
+def test_the_strategy_sees_its_fills_and_no_later_price(gap: Path) -> None:
+    seen = []
+
+    def signals(market: Market) -> Any:
+        seen.append((market.step, str(market.time)[:10], market.closes[0, -1], market.positions[0], market.cash))
+        return Targets([1.0], sizes=0.1, rebalance=False)
+
+    run(strategy_of(signals), gap)
+    assert seen[:2] == [(0, day(HISTORY), 100.0, 0.0, 1e6), (1, day(HISTORY + 1), 110.0, 1_000.0, 1e6 - 105_000)]
+
+
+def test_later_bars_change_no_earlier_order(tmp_path: Path) -> None:
+    strategy = strategy_of(lambda market: np.sign(market.closes[:, -1] - market.closes[:, -10]))
+    file = write_walk(tmp_path / "a.csv")
+    short, whole = (list(run(strategy, file, until=until).order_rows()) for until in (day(120), ""))
+    assert len(short) > 10
+    assert short[:-1] == whole[: len(short) - 1]
+
+
+def test_a_failure_stops_the_backtest_with_its_bar(gap: Path) -> None:
+    with pytest.raises(StrategyError, match=f"stopped at {day(HISTORY + 3)}: .*ZeroDivisionError"):
+        run(strategy_of(lambda market: [0 // (market.step - 3)]), gap)
+    with pytest.raises(StrategyError, match=r"before its first bar: .*ZeroDivisionError"):
+        run(strategy_of(lambda market: [0], start=lambda *_: 1 / 0), gap)
+
+
+def test_ruin_is_reported_and_the_figures_stay_finite(tmp_path: Path) -> None:
+    file = write_bars(tmp_path / "a.csv", [100.0] * 50 + [2_000.0] * (ROWS - 50))
+    outcome = run(strategy_of(lambda market: Targets([-1.0], sizes=0.1, rebalance=False)), file)
+    assert outcome.warnings == (f"the account had lost all its equity on {day(50)}",)
+    assert np.isfinite(list(outcome.figures().values())).all()
+
+
+def test_patterns_come_only_from_bars_before_the_first_traded_one(tmp_path: Path) -> None:
+    file = write_walk(tmp_path / "a.csv", rows=400)
+    strategy = strategy_of(lambda market: np.sign(market.patterns.expected_return), needs=("patterns", "news"))
+    outcome = run(strategy, file, until=day(200))
+    assert (outcome.dates[0], len(outcome.orders) > 2) == (day(160), True)
+    with pytest.raises(ConfigError, match="without `patterns`"):
+        run(strategy, file, start=day(100))

@@ -1,0 +1,82 @@
+"""`from tradetui import backtest`, with classes from the installed copy of the API and with DataFrames."""
+
+from __future__ import annotations
+
+import importlib.util
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from core.strategy import tradetui
+from tests.support.market.backtests import CROSS, day, write_walk
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def installed(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """A second copy of the API, as the wheel installs it."""
+    spec = importlib.util.spec_from_file_location("tradetui", tradetui.__file__)
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    monkeypatch.setitem(sys.modules, "tradetui", module)
+    spec.loader.exec_module(module)
+    return module
+
+
+def cross_in_a_cell(code: str = CROSS) -> Any:
+    names: dict[str, Any] = {"__name__": "__main__"}
+    exec(compile(code, "<cell 3>", "exec"), names)
+    return names["Cross"]
+
+
+def test_a_class_trades_like_its_file(installed: Any, tmp_path: Path) -> None:
+    data, file = write_walk(tmp_path / "a.csv"), tmp_path / "cross.py"
+    file.write_text(CROSS, encoding="utf-8")
+    options = {"start": day(40), "fee_bps": 5, "parameters": {"fast": 3}, "starting_cash": 50_000}
+    result = installed.backtest(cross_in_a_cell(), data, **options)
+    assert result.summary == installed.backtest(file, data, **options).summary | {"strategy": "Cross"}
+    assert (result["parameters"], result["from"], result["fee_bps"]) == ({"fast": 3, "slow": 20}, day(40), 5)
+    assert (result.equity[0], result.equity[-1], len(result.times)) == (50_000, result.final_equity, len(result.equity))
+    assert len(result.order_rows) == result.orders > 2
+    assert f"{result.final_equity:,.2f}" in repr(result)
+
+
+def test_a_grid_may_be_a_dict(installed: Any, tmp_path: Path) -> None:
+    result = installed.backtest(cross_in_a_cell(), write_walk(tmp_path / "a.csv"), grid={"fast": range(2, 8, 2)})
+    assert sorted(each["parameters"]["fast"] for each in result["grid"]["trials"]) == [2, 4, 6]
+
+
+def test_mistakes_raise_value_errors(installed: Any, tmp_path: Path) -> None:
+    data, cross = write_walk(tmp_path / "a.csv"), cross_in_a_cell()
+    failing = cross_in_a_cell(CROSS.replace("sizes=0.05", "sizes=1 / 0"))
+    for arguments, options, message in (
+        ((failing, data), {}, "<cell 3>, line 12: ZeroDivisionError"),
+        ((cross(), data), {}, "must be a class or the path of a file"),
+        ((dict, data), {}, "must inherit from tradetui.Strategy"),
+        ((cross, [1.0, 2.0]), {}, "must be a path or a pandas or Polars DataFrame"),
+        ((cross, tmp_path / "none.csv"), {}, "none.csv"),
+        ((cross, data), {"fill": "open"}, "choose next-open or close"),
+        ((cross, data), {"starting_cahs": 1}, "did you mean starting_cash"),
+        ((cross, data), {"html": tmp_path / "no" / "a.html"}, "there is no folder"),
+    ):
+        with pytest.raises(ValueError, match=message):
+            installed.backtest(*arguments, **options)
+
+
+@pytest.mark.prove
+def test_a_data_frame_trades_like_its_file(installed: Any, tmp_path: Path) -> None:
+    pandas = pytest.importorskip("pandas")
+    file, cross = write_walk(tmp_path / "a.csv"), cross_in_a_cell()
+    long = pandas.read_csv(file, parse_dates=["date"])
+    bars = long.drop(columns="symbol").set_index("date").rename(columns=str.title).rename_axis(None)
+    wide = long.pivot(index="date", columns="symbol", values="close")
+    levels = pandas.concat({"A": bars}, axis=1, names=["Ticker", "Price"]).swaplevel(axis=1).rename_axis("Date")
+    expected = installed.backtest(cross, file, fill="close").equity.tolist()
+    for frame in (long, long.set_index(["date", "symbol"]), bars, bars.tz_localize("UTC"), bars["Close"], wide, levels):
+        assert installed.backtest(cross, frame, fill="close").equity.tolist() == expected
+    with pytest.raises(ValueError, match="the DataFrame"):
+        installed.backtest(cross, bars.iloc[:10])
