@@ -30,7 +30,8 @@ def add_compare_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
     compare = commands.add_parser(
         "compare",
-        help="compare two sessions span by span, or by profit; exit code 1 if the second is significantly worse",
+        help="compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
+        "is significantly worse",
     )
     compare.add_argument(
         "before",
@@ -50,7 +51,8 @@ def add_compare_command(commands: Any) -> None:
         "--by",
         choices=("time", "profit"),
         default="time",
-        help="compare the time of each span, or the profit over the same market steps",
+        help="what to compare between the sessions: the time of each span (a stage of the cycle), or the profit over "
+        "the same market steps",
     )
     compare.add_argument(
         "--threshold", type=float, default=5.0, metavar="%", help="ignore slowdowns smaller than this percentage"
@@ -83,7 +85,7 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     if not 0.0 <= arguments.threshold < 1_000.0:
         raise ConfigError(f"--threshold {arguments.threshold:g}: must be a percentage, 0 or more")
     if arguments.after is None and arguments.keep is None:
-        raise ConfigError("compare needs two sessions or profiles, or one and --keep FILE")
+        raise ConfigError("compare needs two sessions or profiles, or one session and --keep FILE to save its profile")
     wanted = toggles_of(arguments.toggles)
     sides = [load_series(path) for path in (arguments.before, arguments.after) if path is not None]
     chosen = choose(sides, wanted)

@@ -164,7 +164,9 @@ def performance(
         elif replay is not None:
             replay.take(event, owner)
         elif isinstance(event, StepAdvanced):
-            raise ValueError("the journal has a market event from before the account was opened")
+            raise ValueError(
+                "the venue's journal is inconsistent: it has a market event from before the account was opened"
+            )
     if replay is None:
         raise ValueError(f"the venue's journal shows that account {owner} was never opened")
     return replay.result()

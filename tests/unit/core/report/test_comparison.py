@@ -211,7 +211,10 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
 @pytest.mark.slow
 def test_the_command_says_what_it_cannot_compare(tmp_path, run):
     session = recorded_session(tmp_path / "session")
-    assert run(session.directory) == (2, "tradetui: compare needs two sessions or profiles, or one and --keep FILE")
+    assert run(session.directory) == (
+        2,
+        "tradetui: compare needs two sessions or profiles, or one session and --keep FILE to save its profile",
+    )
     code, said = run(session.directory, session.directory, "--toggles", "optimised,b=off")
     assert code == 2
     assert "no toggle setting has enough cycles" in said

@@ -112,7 +112,9 @@ def test_a_session_keeps_its_instruments_and_their_units_whatever_its_data_becom
     assert load_market(path).spec.tick_size == 0.001
     assert load_market(path, traded).spec.traded == traded
     panel(symbols=("AAA", "CCC")).write(path)
-    with pytest.raises(MarketDataError, match=r"it holds AAA, CCC, the session trades AAA, BBB\. Restore the data"):
+    with pytest.raises(
+        MarketDataError, match=r"the market data holds AAA, CCC, the session trades AAA, BBB\. Restore the data"
+    ):
         load_market(path, traded)
 
 
