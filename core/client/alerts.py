@@ -79,6 +79,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, text, "venue"))
     if not snapshot.gateway_connected:
         found.append(Alert(Severity.ERROR, "gateway is unreachable: no order can be sent until it is back", "gateway"))
+    found += _orders(snapshot)
     found += _disagreements(snapshot)
     found += _nodes(snapshot)
     found += _prices(snapshot)
@@ -93,6 +94,23 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.WARNING, f"drift: {drift.text}", "drift"))
     found += [Alert(Severity.WARNING, plain(text)) for text in strategy_warnings(snapshot.nodes)]
     return tuple(found)
+
+
+def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
+    """Return alerts about orders in doubt, and about cycles in which every order is denied."""
+    found = []
+    if count := snapshot.orders_to_resolve or snapshot.orders_in_doubt:
+        what = "1 order is in doubt, so its instrument is"
+        what = what if count == 1 else f"{count:,} orders are in doubt, so their instruments are"
+        if snapshot.orders_to_resolve:
+            found.append(Alert(Severity.ERROR, f"{what} not traded: run `tradetui resolve`", "orders in doubt"))
+        else:
+            text = f"{what} not traded until the venue's records settle it"
+            found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
+    denied = next((node.denied_cycles for node in snapshot.nodes if node.node == snapshot.leader), "")
+    if denied and snapshot.trading != TradingState.HALTED:
+        found.append(Alert(Severity.ERROR, plain(denied), "denied cycles"))
+    return found
 
 
 def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:

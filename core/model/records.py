@@ -325,6 +325,8 @@ class NodeStatus:
     """The user's own; none where the built-in agents trade."""
     market: MarketStatus | None = None
     """None where the market is recorded."""
+    denied_cycles: str = ""
+    """A sentence while cycle after cycle is denied entirely; otherwise empty."""
 
     @property
     def lag_entries(self) -> int | None:
@@ -423,6 +425,10 @@ class SwarmSnapshot:
     """None before a node was heard, and in recordings of older builds."""
     denials: tuple[tuple[str, int], ...] = ()
     """Why decisions were denied and how often, since the node that tells of it started; the most frequent first."""
+    orders_in_doubt: int = 0
+    """Orders that the venue may or may not have received; their instruments are not traded."""
+    orders_to_resolve: int = 0
+    """Those of them that have no deadline at the venue, and so may need `tradetui resolve`."""
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:

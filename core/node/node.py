@@ -39,6 +39,8 @@ from core.node.live_prices import LivePrices
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
+from core.node.resignation import ResignationPolicy
+from core.node.resigner import resign_when_unfit
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
@@ -121,6 +123,8 @@ class Node(FormerNodeMethods):
         accusations = Accusations(folder / "evidence.jsonl")
         self._trade()
         self._follow(accusations)
+        self._resignation = ResignationPolicy(node)
+        self._observer.on_applied = lambda applied: self._resignation.applied(applied, time.monotonic())
         self._answer(session, accusations)
 
     def _live_prices(self, session: Session, settings: Settings, data: MarketData) -> LivePrices:
@@ -233,6 +237,7 @@ class Node(FormerNodeMethods):
             gossip=self._gossip,
             accusations=accusations,
             claims=self._claims,
+            resignation=self._resignation,
             denials=self._observer.denials,
             results=self._results,
             prices=self._prices,
@@ -354,6 +359,9 @@ class Node(FormerNodeMethods):
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())
+        self._spawn(
+            resign_when_unfit(self._resignation, self._state, self._agreement, self._gossip, self._leader, self._event)
+        )
         if self._prices is not None:
             self._spawn(self._prices.run())
             if self._trader.needs_books:

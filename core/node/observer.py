@@ -23,7 +23,14 @@ from core.node.opinions import Opinions
 from core.node.results import NodeResults
 from core.runtime.process_care import end_process
 from core.runtime.session import GATEWAY_ID
-from core.state.entries import CODEC_OF, DecisionBatch, encode_limits_change, encode_trading_change, payload_kind
+from core.state.entries import (
+    CODEC_OF,
+    Applied,
+    DecisionBatch,
+    encode_limits_change,
+    encode_trading_change,
+    payload_kind,
+)
 from core.state.machine import SwarmState
 from core.state.signed_changes import (
     CONSENSUS_OF,
@@ -89,6 +96,8 @@ class ConsensusObserver:
         self._certify = certify
         self._event = event
         self._chart = chart
+        self.on_applied: Callable[[Applied], None] = lambda applied: None
+        """Called for each newly committed entry, but not for those recovered from the log."""
         self._operators_entries: dict[type, Committed] = {}
         self.progress = LogProgress(state)
         self.denials: Counter[int] = Counter()
@@ -128,6 +137,7 @@ class ConsensusObserver:
             )
         if recovered:
             return
+        self.on_applied(applied)
         if self._prices is not None and applied.vetoes:
             self._prices.decided()
         if order is not None and entry.entry.kind in ENDS_EPOCH and not denied:

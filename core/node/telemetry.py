@@ -22,6 +22,7 @@ from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.operators import ControlClaims
+from core.node.resignation import ResignationPolicy
 from core.node.results import NodeResults
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
@@ -169,6 +170,7 @@ class NodeReporter:
     prices: LivePrices | None = None
     """The node's live prices; None for a recorded market."""
     results: NodeResults | None = None
+    resignation: ResignationPolicy | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         """The state now, around these events."""
@@ -220,6 +222,7 @@ class NodeReporter:
             disagreements=tuple(sorted(self.gossip.disagreements.items())),
             turned_away=self.endpoint.turned_away(),
             rules_known=NEWEST_RULES,
+            denied_cycles="" if self.resignation is None else self.resignation.denied_cycles,
             strategies=self.trader.strategies,
             market=None if self.prices is None else self.prices.status,
         )
