@@ -37,7 +37,7 @@ from core.model.records import (
     VenueState,
 )
 from core.model.toggles import parse_toggles
-from core.model.trade_changes import TradeChanges
+from core.model.trade_changes import BY_GATEWAY, UNFILLED, TradeChanges
 from core.runtime.masking import mask_text
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -313,9 +313,14 @@ def _results(
             if keeps_up and report.results is not None and report.results.is_drawdown_exact:
                 results = report.results
                 break
-    if gateway is None or not gateway.changes:
+    if gateway is None or results.step < 0:
         return results
-    return replace(results, changes=TradeChanges((*results.changes, *gateway.changes)).counts())
+    changes = TradeChanges((*results.changes, *gateway.changes))
+    # A gateway that restarted or took over knows how many earlier orders ended unfilled, but not always why.
+    explained = sum(each.count for each in gateway.changes if not each.reason.startswith(BY_GATEWAY))
+    if gateway.orders_rejected > explained:
+        changes.add(UNFILLED, "reason unknown", gateway.orders_rejected - explained)
+    return replace(results, changes=changes.counts())
 
 
 def _progress(report: NodeReport) -> tuple[int, int]:

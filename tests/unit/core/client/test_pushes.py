@@ -9,7 +9,8 @@ import pytest
 from core.client.alerts import alerts, voters
 from core.client.pushes import STALE_AFTER_S, OrderChanges, SwarmNews
 from core.model.messages import GatewayReport, Telemetry, cycle_to_dict, pack, report_message
-from core.model.records import EventRow, Fault, InControl, LogEnd, OrderRow, Severity
+from core.model.records import EventRow, Fault, InControl, LogEnd, OrderRow, ResultsRow, Severity
+from core.model.trade_changes import ChangeCount
 from core.runtime.session import GATEWAY_ID
 from tests.support.sessions.node_reports import SESSION, report
 
@@ -260,3 +261,17 @@ def test_a_node_that_only_monitors_hear_is_named() -> None:
     nodes[2] = replace(nodes[2], news=(replace(nodes[2].news[0], age_s=25.0),))
     (alert,) = alerts(replace(snapshot, nodes=tuple(nodes)), snapshot.taken_ns)
     assert alert.text.startswith("node 0 runs, but the leader has had no message from it for 25")
+
+
+def test_results_come_from_a_node_that_missed_nothing_and_include_the_gateways(heard: tuple[SwarmNews, Clock]) -> None:
+    news, _ = heard
+    cut, expired = ChangeCount("cut", "cash", 3), ChangeCount("unfilled", "no fill", 2)
+    partial = ResultsRow(0.0, 0.0, 1.0, 0.01, 0, 0, step=29)
+    whole = replace(partial, drawdown=5.0, is_drawdown_exact=True, changes=(cut,), are_changes_complete=True)
+    for node in range(4):
+        news.hear(node, Telemetry.STATUS, report(node, results=whole if node == 3 else partial))
+    gateway = GatewayReport(1, "connected", 9, 6, 3, (), changes=(expired,))
+    news.hear(GATEWAY_ID, Telemetry.GATEWAY, report_message(gateway).body)
+    assert news.snapshot().results == replace(
+        whole, changes=(cut, expired, ChangeCount("unfilled", "reason unknown", 1))
+    )

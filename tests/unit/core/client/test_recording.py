@@ -408,6 +408,9 @@ def test_parquet_is_plain_to_read(tmp_path):
     name = str(files[0]).replace("'", "''")
     walls = duckdb.sql(f"SELECT wall_ms, quic_consensus_exclusive_ms FROM '{name}' ORDER BY cycle").fetchnumpy()
     assert np.array_equal(walls["wall_ms"], [record.wall_ms for record in live[-1].cycles])
+    name = str(files[3]).replace("'", "''")
+    days = duckdb.sql(f"SELECT DISTINCT market_time::DATE - DATE '1970-01-01' - step FROM '{name}'").fetchall()
+    assert days == [(0,)], "the fake session's step N is day N"
 
 
 def test_what_is_no_recording_is_refused(tmp_path):
