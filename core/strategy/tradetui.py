@@ -49,9 +49,10 @@ _ATR_BARS = 14
 
 
 class Bars(NamedTuple):
-    """Prices and volume per step. Each field is float64[n, t], oldest first; the last column is the latest.
+    """`Bars` holds prices and volume per step. Each field is float64[n, t], oldest first; the last column is the
+    latest.
 
-    If the data has only closing prices, all four prices equal the close and the volume is 0.
+    If the data has only closing prices, a bar's open, high and low equal its close and the volume is 0.
     """
 
     open: NDArray[np.float64]
@@ -62,7 +63,9 @@ class Bars(NamedTuple):
 
 
 class Indicators(NamedTuple):
-    """Technical indicators at the current step. Each field is float64[n], NaN while the history is too short."""
+    """`Indicators` holds technical indicators at the current step. Each field is float64[n], NaN while the history
+    is too short.
+    """
 
     ema_fast: NDArray[np.float64]
     """Exponential moving average of the close, with a span of 12 steps."""
@@ -97,7 +100,9 @@ class Indicators(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """The returns that followed the library patterns most similar to the latest prices. Each field is float64[n]."""
+    """`Forecast` holds the returns that followed the library patterns most similar to the latest prices. Each field
+    is float64[n].
+    """
 
     expected_return: NDArray[np.float64]
     """Expected return of the next step, as a fraction."""
@@ -108,7 +113,9 @@ class Forecast(NamedTuple):
 
 
 class Book(NamedTuple):
-    """The top levels of an order book. Each side is float64[k, 2]: price and quantity, best price first."""
+    """`Book` holds the top levels of an order book. Each side is float64[k, 2]: price and quantity, best price
+    first.
+    """
 
     bids: NDArray[np.float64]
     asks: NDArray[np.float64]
@@ -128,9 +135,10 @@ class Past(Protocol):
 
 
 class Market:
-    """The data available for n instruments at one market step. It contains nothing from later steps.
+    """`Market` holds the data available for n instruments at one market step. It contains nothing from later steps.
 
-    All arrays are read-only. Prices and cash are in the quote currency; quantities are in units of the instrument.
+    All arrays of a `Market` are read-only. Prices and cash are in the quote currency; quantities are in units of the
+    instrument.
     """
 
     def __init__(
@@ -151,11 +159,12 @@ class Market:
         held: Callable[[], Sequence[ArrayLike]] | None = None,
         past: Past | None = None,
     ) -> None:
-        """To test a strategy, pass only `closes`: float64[n, t], oldest first.
+        """To test a strategy, build a `Market` from only the closing prices, `closes`: float64[n, t], oldest first.
 
-        `bars` is called when the bars are first used. Pass `inputs` if they are already computed for these closes.
-        Without `times`, the steps are one day apart. `held` returns `entry_prices`, `bars_held`, `best_prices` and
-        `worst_prices`. tradetui itself passes `past` in place of `bars` and `times`.
+        The argument `bars` is a function that `Market` calls when a strategy first reads the bars. Pass `inputs` only
+        if the built-in agents' inputs are already computed for these closes. Without `times`, the steps are one day
+        apart. `held` returns `entry_prices`, `bars_held`, `best_prices` and `worst_prices`. tradetui itself passes
+        `past` in place of `bars` and `times`.
         """
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
@@ -300,7 +309,8 @@ class Market:
     def book(self, instrument: int) -> Book:
         """Return the order book of the instrument at this index of `symbols`.
 
-        Raises LookupError if `needs` does not contain `"book"`, or if there is no book for the instrument.
+        `book` raises LookupError if the strategy's `needs` does not contain `"book"`, or if there is no book for the
+        instrument.
         """
         if self._make_book is None:
             raise LookupError('to read order books, the strategy class must set needs = ("book",)')
@@ -358,7 +368,9 @@ def _locked(values: ArrayLike) -> NDArray[np.float64]:
 
 
 class Switch:
-    """A strategy attribute that reads as True or False: `if self.fast:`. Create it with `switch`; tests may set it."""
+    """A `Switch` is a strategy attribute that reads as True or False: `if self.fast:`. Create it with `switch`;
+    tests may assign to it.
+    """
 
     def __init__(self, name: str, off: str, on: str) -> None:
         self.name = name
@@ -385,14 +397,16 @@ class Switch:
 def switch(name: str, *, off: str = "off", on: str = "on") -> Switch:
     """Declare a switch in a strategy class: `fast = switch("vectorised", off="loop", on="numpy")`.
 
-    Each switch is assigned a key (t, u, v or w) that toggles it in the monitor, and experiments can measure its effect.
-    `off` and `on` are the labels of its two positions.
+    Each switch of a strategy is assigned a key (t, u, v or w) that toggles it in the monitor, and experiments can
+    measure its effect. `off` and `on` are the labels of its two positions.
     """
     return Switch(name, off, on)
 
 
 class Parameter(Generic[Number]):
-    """A strategy attribute that reads as a number: `self.steps`. Create it with `parameter`; tests may set it."""
+    """A `Parameter` is a strategy attribute that reads as a number, such as `self.steps`. Create it with
+    `parameter`; tests may assign to it.
+    """
 
     def __init__(self, default: Number, low: float, high: float, name: str = "") -> None:
         self.default = default
@@ -419,7 +433,8 @@ class Parameter(Generic[Number]):
     def checked(self, value: float) -> Number:
         """Return `value` converted to the type of this parameter's default, int or float.
 
-        Raises ValueError if it is not finite, is out of range, or has a fraction although the default is an integer.
+        `checked` raises ValueError if the value is not finite, is out of range, or has a fraction although the
+        parameter's default is an integer.
         """
         kind = type(self.default)
         if not (math.isfinite(value) and self.low <= value <= self.high and kind(value) == value):
@@ -431,8 +446,9 @@ class Parameter(Generic[Number]):
 def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf) -> Parameter[Number]:
     """Declare a numeric parameter in a strategy class: `steps = parameter(20, low=2, high=200)`.
 
-    The setting `strategy_parameters` overrides the default, and `tradetui parameters` changes the value while the swarm
-    trades. If `default` is an integer, only integers are accepted. Raises ValueError if `default` is out of range.
+    The setting `strategy_parameters` overrides a parameter's default, and `tradetui parameters` changes the value while
+    the swarm trades. If `default` is an integer, only integers are accepted. Raises ValueError if `default` is out of
+    range.
     """
     made = Parameter(default, low, high, "default")
     made.checked(default)
@@ -475,7 +491,7 @@ class Strategy:
     def start(self, market: Market) -> None:
         """Prepare the strategy, for example by fitting a model. Called once, with all prices before the first step.
 
-        Parameters have the values with which the session started.
+        In `start`, the strategy's parameters have the values with which the session started.
         """
 
     def signals(self, market: Market) -> Any:
@@ -489,7 +505,9 @@ class Strategy:
 
     @contextmanager
     def span(self, name: str) -> Iterator[None]:
-        """Time a part of `signals`: `with self.span("features"):`. The span appears in tables, reports and traces."""
+        """Measure the time of a part of a strategy's `signals` method: `with self.span("features"):`. The span
+        appears in tables, reports and traces.
+        """
         start_ns = time.perf_counter_ns()
         try:
             yield
