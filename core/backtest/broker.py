@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from core.market.spec import MarketSpec
 from core.state.portfolio import Fill, Portfolio
 from core.venue.account import Account
 from core.venue.exchange import RecordedBook
-from core.venue.liquidity import Level, ladder
+from core.venue.liquidity import Level, ladder_side
 from core.venue.settings import ExchangeSettings
 
 
@@ -59,12 +59,13 @@ class Broker:
         step, instrument, side, left, limit = order
         self._orders += 1
         if recorded_book is None:
-            levels: Sequence[Level] = ladder(price_ticks, self._quantum, self._settings.liquidity)[side > 0]
+            levels: Iterable[Level] = ladder_side(side, price_ticks, self._quantum, self._settings.liquidity)
         else:
             levels = recorded_book(instrument)[side > 0]
         least = self._order_lots[instrument]
         if is_final:
-            levels = [*levels, (levels[-1][0] if levels else price_ticks, left + least)]
+            levels = list(levels)
+            levels.append((levels[-1][0] if levels else price_ticks, left + least))
         fills = []
         for price, offered in levels:
             if not left or (limit and side * (price - limit) > 0):

@@ -6,6 +6,7 @@ import inspect
 import math
 from collections.abc import Callable, Mapping
 from functools import partial
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -17,6 +18,7 @@ from core.backtest.period import Period, choose_period, time_text
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.load import load_market
+from core.model.cuts import TradeCut
 from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES
@@ -31,7 +33,7 @@ from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
 from core.strategy.load import StrategyError, check_classes, history_of, load_strategy
 from core.strategy.market_view import market_before
-from core.strategy.step.books import books_at
+from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.strategy.step.planner import Planner
 from core.strategy.tradetui import Market, Strategy
@@ -161,19 +163,26 @@ class _Run:
         toggles, symbols, quantum = parse_toggles(settings.toggles), spec.symbols, spec.quantum
         window, last_row = backtester.data.layout.history_rows, period.stop - 1
         extras: dict[str, Any] = {}
+        books: Books | None = None
         for first in range(period.first, period.stop, BARS_PER_BLOCK):
             stop = min(first + BARS_PER_BLOCK, period.stop)
             block = zip(data.events.closes(first, stop).tolist(), data.ts_ns[first:stop].tolist(), strict=True)
+            cuts: list[TradeCut] = []
             for row, (closes, time_ns) in enumerate(block, first):
                 step, past = row - period.first, self._bars.at(row)
                 recent = past.closes(min(window, row + 1))
-                books = books_at(step, closes, portfolio, tracks)
+                if books is None:
+                    books = books_at(step, closes, portfolio, tracks)
+                    positions = books.units(spec)
+                    positions.flags.writeable = False
+                else:
+                    books = books.later(step, closes, tracks)
                 if self._extras is not None:
                     extras = self._extras.at(step)
                 market = Market(
                     recent,
                     symbols,
-                    positions=books.units(spec),
+                    positions=positions,
                     cash=books.cash * quantum,
                     step=step,
                     time_ns=time_ns,
@@ -187,11 +196,12 @@ class _Run:
                 plan = planner.plan(books, said, limits, recent, last_of_lap=row == last_row)
                 planner.open_step(books, recent, time_ns)
                 tracks.decided(plan.rows, closes, books.held_lots)
-                if plan.cuts:
-                    self._changes.add_cuts([each.cut for each in plan.cuts])
+                cuts += plan.cuts
                 if plan.has_orders:
                     vetoes = planner.vetoes(plan, books, limits, recent, time_ns, int(data.ts_ns[row - 1]))
                     self._execute(plan, vetoes.tolist(), said, step, closes)
+                    books = None
+            self._changes.add_cuts(map(itemgetter(1), cuts))
             if progress is not None:
                 progress(stop - period.first, len(period))
         return self._outcome()

@@ -34,12 +34,12 @@ class Track(NamedTuple):
 
     def at_close(self, step: int, close: int, held: int) -> tuple[int, int, int, int]:
         """Return side, entry step, high and low at a later step, at which `held` lots are held."""
-        side = (held > 0) - (held < 0)
-        if not side:
+        if not held:
             return 0, 0, 0, 0
-        if side != self.side:
-            return side, self.step if self.step >= 0 else step, close, close
-        return side, self.entry_step, max(self.high, close), min(self.low, close)
+        last_step, _, _, _, _, side, entry_step, high, low = self
+        if side * held <= 0:
+            return 1 if held > 0 else -1, last_step if last_step >= 0 else step, close, close
+        return side, entry_step, close if close > high else high, close if close < low else low
 
 
 class PositionTracks:
@@ -63,14 +63,16 @@ class PositionTracks:
     def decided(self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int]) -> None:
         """Record decisions, also denied ones. `closes` has one price per row, `positions` one per instrument."""
         self._is_used = True
+        latest, previous = self._latest, self._previous
         for (step, _, _, target, _, instrument, side, reason), close in zip(rows, closes, strict=True):
-            track = self._previous[instrument] = self._latest[instrument]
-            course = track.at_close(step, close, positions[instrument])
+            track = previous[instrument] = latest[instrument]
+            held_side, entry_step, high, low = track.at_close(step, close, positions[instrument])
             if reason not in STOP_REASONS:
-                signal, reason_of_stop = (target > 0) - (target < 0), 0
+                signal, reason_of_stop = 1 if target > 0 else -1 if target else 0, 0
             else:
-                signal, reason_of_stop = track.signal if track.stop else -side or course[0], reason
-            self._latest[instrument] = Track(step, close, signal, target, reason_of_stop, *course)
+                signal, reason_of_stop = track.signal if track.stop else -side or held_side, reason
+            values = (step, close, signal, target, reason_of_stop, held_side, entry_step, high, low)
+            latest[instrument] = tuple.__new__(Track, values)  # half the time of `Track(...)`
 
     def to_row(self) -> tuple[tuple[int, ...], ...]:
         """Return plain values for the state hash and for snapshots; nothing before the first decision."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import zip_longest
 
 import numpy as np
@@ -19,7 +20,8 @@ from core.strategy.inputs import LEAST
 from core.strategy.load import AGENTS_MAX, WEIGHT, with_prefixes
 from core.strategy.sizing import position_sizing
 from core.strategy.tradetui import Market, Strategy
-from core.strategy.user.answers import Answer, Options, unset
+from core.strategy.user.answers import Answer, Options, constant, unset
+from net.frozen import dataclass
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,9 +145,11 @@ class Ensemble:
 
     def ask_now(self, question: Question) -> Said | None:
         """Run `ask` directly on the event loop. Return None if a strategy needs longer; then await `ask`."""
-        if self.is_quick and all(member.ask_now(question) for member in self._members):
-            return self._together(question)
-        return None
+        if len(self._members) == 1:  # the usual case, and at every bar of a backtest
+            answered = self._members[0].is_quick and self._members[0].ask_now(question)
+        else:
+            answered = self.is_quick and all(member.ask_now(question) for member in self._members)
+        return self._together(question) if answered else None
 
     def no_opinion(self, n: int) -> Said:
         """In place of an answer where nobody was asked."""
@@ -193,12 +197,12 @@ class Ensemble:
         """Return what `_together` would for a single strategy that answered, at a fraction of the cost."""
         votes = answer.signals.reshape(len(answer.signals), -1)
         columns = votes.shape[1]
-        sizes = answer.sizes[:, None].repeat(columns, axis=1)
+        sizes = answer.sizes[:, None] if columns == 1 else answer.sizes[:, None].repeat(columns, axis=1)
         self._last[0], self._options = (votes, sizes), answer.options
         none = unset(len(votes))
         return Said(
             votes=votes,
-            weights=np.ones(columns),
+            weights=constant(columns, 1.0),
             sizes=None if answer.sizes is none else _unless_all_nan(sizes),
             limit_prices=None if answer.limit_prices is none else _unless_all_nan(answer.limit_prices),
             is_silent=False,
@@ -228,4 +232,4 @@ def _held_beside(
 
 
 def _unless_all_nan(values: NDArray[np.float64]) -> NDArray[np.float64] | None:
-    return None if np.isnan(values).all() else values
+    return None if math.isnan(values.item(0)) and np.isnan(values).all() else values

@@ -22,8 +22,8 @@ from core.strategy.agents import price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import AgentInputs
 from core.strategy.memory import ReasoningBank, VerdictConfig, record_of_side, verdict
+from core.strategy.sizing import value_at_risk_or_floor
 from core.strategy.step.books import Account
-from kernels.risk import portfolio_var_es
 
 VAR_LEVEL: Final = 0.975
 _DAY_NS: Final = 86_400_000_000_000
@@ -197,17 +197,18 @@ class PreTradeRisk:
         returns: NDArray[np.float64],
         room: int,
     ) -> NDArray[np.uint8]:
-        orders = proposals["side"] != Side.HOLD.value
+        orders = [row for row, side in enumerate(proposals["side"].tolist()) if side]
         veto = np.zeros(len(proposals), np.uint8)
-        veto[orders & (np.cumsum(orders) > room)] = Veto.ORDER_RATE
-        adds = orders & (veto == 0) & ~reduces_only(proposals, portfolio)
-        if adds.any():
+        for row in orders[max(room, 0) :]:
+            veto[row] = Veto.ORDER_RATE
+        reduces = reduces_only(proposals, portfolio).tolist()
+        if adds := [row for row in orders[: max(room, 0)] if not reduces[row]]:
             equity = portfolio.equity(marks)
             loss = 1.0 - equity / self._day_equity if self._day_equity > 0 else 1.0
             if loss > self.limits.daily_loss_fraction_max:
                 veto[adds] = Veto.DAILY_LOSS
             else:
-                self._check_var(proposals, np.flatnonzero(adds), veto, portfolio, marks, returns, equity)
+                self._check_var(proposals, adds, veto, portfolio, marks, returns, equity)
         return veto
 
     def _room(self, now_ns: int) -> int:
@@ -219,7 +220,7 @@ class PreTradeRisk:
     def _check_var(
         self,
         proposals: NDArray[Any],
-        rows: NDArray[np.intp],
+        rows: list[int],
         veto: NDArray[np.uint8],
         portfolio: Portfolio | Account,
         marks: NDArray[np.int64],
@@ -230,23 +231,23 @@ class PreTradeRisk:
         if equity <= 0:
             veto[rows] = Veto.VAR_BUDGET
             return
-        instruments = proposals["instrument"][rows].astype(np.int64)
-        signed = proposals["side"][rows].astype(np.int64) * proposals["quantity"][rows]
+        terms = map(proposals.item, rows)
+        changes = [(instrument, side * quantity) for _, quantity, _, _, _, instrument, side, _ in terms]
         lots = portfolio.positions.copy()
-        np.add.at(lots, instruments, signed)
-        if self._value_at_risk(lots, marks, returns, equity) <= self.limits.var_budget_fraction:
+        for instrument, quantity in changes:
+            lots[instrument] += quantity
+        if not self._exceeds_budget(lots, marks, returns, equity):
             return
         lots = portfolio.positions.copy()
-        for row, instrument, quantity in zip(rows.tolist(), instruments.tolist(), signed.tolist(), strict=True):
+        for row, (instrument, quantity) in zip(rows, changes, strict=True):
             lots[instrument] += quantity
-            if self._value_at_risk(lots, marks, returns, equity) > self.limits.var_budget_fraction:
+            if self._exceeds_budget(lots, marks, returns, equity):
                 lots[instrument] -= quantity
                 veto[row] = Veto.VAR_BUDGET
 
-    @staticmethod
-    def _value_at_risk(
-        lots: NDArray[np.int64], marks: NDArray[np.int64], returns: NDArray[np.float64], equity: int
-    ) -> float:
-        """The larger of the historical and the normal one, as a fraction of equity."""
-        values = portfolio_var_es(returns, lots.astype(np.float64) * marks / equity, VAR_LEVEL)
-        return max(float(values[0]), float(values[2]))
+    def _exceeds_budget(
+        self, lots: NDArray[np.int64], marks: NDArray[np.int64], returns: NDArray[np.float64], equity: int
+    ) -> bool:
+        """Return whether the historical or the normal value at risk of `lots` is above its budget."""
+        budget = self.limits.var_budget_fraction
+        return value_at_risk_or_floor(returns, lots.astype(np.float64) * marks / equity, budget, VAR_LEVEL) > budget

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.state.limits import Limits, total, worst_exposure
 from core.state.portfolio import Portfolio
-from core.strategy.inputs import AgentInputs
-from kernels.risk import kelly_fraction, portfolio_var_es, volatility_target_weights
+from core.strategy.inputs import LEAST, AgentInputs
+from kernels.indicator_table import BAND_PERIOD
+from kernels.risk import portfolio_var_es
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +30,10 @@ class RiskConfig:
     """Fraction of full Kelly."""
     weight_max: float = 0.15
     """Largest position of one instrument, fraction of equity."""
+
+
+_DEFAULTS: Final = RiskConfig()
+_ONE: Final = np.ones(1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,13 +85,40 @@ def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Si
     """Stage `risk_position_sizing`: volatility target, capped by fractional Kelly and by the largest weight; 0 for an
     instrument that does not move. The scale is 1 until `within_value_at_risk` sets it.
     """
-    chosen = config or RiskConfig()
-    # The slower and the faster estimate, whichever is more cautious.
-    volatility = np.maximum(inputs.volatility, inputs.long_volatility)
-    target = chosen.volatility_target_step / np.sqrt(len(volatility))
-    by_volatility = volatility_target_weights(volatility, target, chosen.weight_max)
-    kelly = kelly_fraction(chosen.sharpe_step * volatility, np.square(volatility), 1.0 / chosen.kelly_multiplier)
-    return Sizing(np.where(inputs.moves, np.minimum(by_volatility, chosen.kelly_multiplier * kelly), 0.0), 1.0)
+    return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS), 1.0)
+
+
+def default_sizes(returns: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the weights of `position_sizing`, float64[n], from simple returns float64[n, t], without indicators."""
+    steps = returns.shape[1]
+    volatility = long_volatility = np.sqrt(np.vecdot(returns, returns) / steps)
+    if steps >= BAND_PERIOD:
+        recent = np.log1p(returns[:, -BAND_PERIOD:])
+        volatility = np.sqrt(np.vecdot(recent, recent) / BAND_PERIOD)
+    return _full_weights(volatility, long_volatility, _DEFAULTS)
+
+
+def _full_weights(
+    volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig
+) -> NDArray[np.float64]:
+    # Both the volatility target and the Kelly fraction, mean / variance, are a constant divided by the volatility.
+    risk = min(config.volatility_target_step / math.sqrt(len(volatility)), config.kelly_multiplier * config.sharpe_step)
+    # The slower or the faster estimate, whichever is more cautious.
+    weights = np.minimum(risk / np.maximum(np.maximum(volatility, long_volatility), LEAST), min(config.weight_max, 1.0))
+    weights[long_volatility <= LEAST] = 0.0
+    return weights
+
+
+def value_at_risk_or_floor(
+    returns: NDArray[np.float64], weights: NDArray[np.float64], floor: float, level: float = _DEFAULTS.level
+) -> float:
+    """Return the largest of `floor` and the historical and normal value at risk; `returns` is float64[t, n], t >= 2."""
+    portfolio = returns @ weights
+    # Neither exceeds the root mean square over sqrt(1 - level) (Chebyshev). This bound settles most intraday steps.
+    if float(portfolio @ portfolio) < floor * floor * (1.0 - level) * len(portfolio):
+        return floor
+    historical, _, normal, _ = portfolio_var_es(portfolio[:, None], _ONE, level).tolist()
+    return max(float(historical), float(normal), floor)
 
 
 def within_value_at_risk(sizing: Sizing, wanted: ValueAtRisk, config: RiskConfig | None = None) -> Sizing:

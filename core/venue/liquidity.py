@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 BPS = 10_000
@@ -47,14 +48,15 @@ def ladder(close_ticks: int, quantum_value: float, settings: LiquiditySettings) 
     The best bid is the close less half the spread rounded down, the best ask the close plus half rounded up; no level
     is below one tick, so a very low price has fewer bids than asks.
     """
+    bids, asks = (list(ladder_side(side, close_ticks, quantum_value, settings)) for side in (-1, 1))
+    return bids, asks
+
+
+def ladder_side(direction: int, close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> Iterator[Level]:
+    """Yield the asks of `ladder` if `direction` is 1, or its bids if it is -1."""
     half = close_ticks * settings.spread_bps / BPS / 2
     best_bid = int(close_ticks - half)
-    best_ask = max(-int(-(close_ticks + half) // 1), best_bid + settings.spread_ticks_min)
-    spacing = max(1, round(close_ticks * settings.level_spacing_bps / BPS))
-    bids = [(best_bid - i * spacing, 0) for i in range(settings.levels) if best_bid - i * spacing >= 1]
-    asks = [(best_ask + i * spacing, 0) for i in range(settings.levels)]
-    return _with_depth(bids, quantum_value, settings), _with_depth(asks, quantum_value, settings)
-
-
-def _with_depth(levels: Sequence[Level], quantum_value: float, settings: LiquiditySettings) -> list[Level]:
-    return [(price, max(1, int(settings.depth_per_level / (price * quantum_value)))) for price, _ in levels]
+    best = best_bid if direction < 0 else max(math.ceil(close_ticks + half), best_bid + settings.spread_ticks_min)
+    spacing = direction * max(1, round(close_ticks * settings.level_spacing_bps / BPS))
+    for price in range(best, max(best + settings.levels * spacing, 0), spacing):
+        yield price, max(1, int(settings.depth_per_level / (price * quantum_value)))

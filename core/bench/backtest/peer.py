@@ -52,13 +52,13 @@ def run_peer(
     last_step = len(frame) - SLOW - 2
 
     class PeerCross(library.Strategy):  # type: ignore[misc]
-        side = 0
+        side, step = 0, -1
 
         def init(self) -> None:
             self.fast, self.slow = (self.I(_moving_average, self.data.Close, bars) for bars in (FAST, SLOW))
 
         def next(self) -> None:
-            step = len(self.data) - SLOW - 1
+            step = self.step = self.step + 1
             side = 0 if step >= last_step else 1 if self.fast[-1] > self.slow[-1] else -1
             if side != self.side:
                 self.side = side

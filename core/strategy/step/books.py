@@ -63,7 +63,15 @@ class Books:
     @property
     def cash(self) -> int:
         """The cash in quanta once all orders in flight are filled at the close."""
+        if self.expected_lots is self.held_lots:
+            return self.booked_cash
         return self.equity - _value(self.expected_lots, self.closes)
+
+    def later(self, step: int, closes: list[int], tracks: PositionTracks) -> Books:
+        """Return what `books_at` would at a later step, if the portfolio has not changed since."""
+        lots = self.held_lots, self.buying_lots, self.selling_lots, self.expected_lots
+        equity = self.booked_cash + _value(self.held_lots, closes)
+        return Books(step, closes, *lots, self.booked_cash, equity, self.entry_prices, tracks.before(step))
 
     @property
     def account(self) -> Account:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import compress
+from operator import add, mul, sub
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -22,6 +25,12 @@ HEADROOM: Final = 0.95
 """Targets stay this far inside hard limits, so that a limit price a little off the mark is not vetoed."""
 ROUNDING_REPORTED_FRACTION: Final = 0.01
 """Nearly every quantity is rounded; a loss of less than this is not reported."""
+_LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
+"""From this quantity on, losing part of a lot is never reported."""
+_SCALE_CUTS: Final = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
+_BAND: Final = Cut.BAND
+_TRADE_CUT: Final = partial(tuple.__new__, TradeCut)
+"""`TradeCut._make` without its Python frame: the band cuts nearly every instrument at every step."""
 
 
 @dataclass(slots=True)
@@ -70,8 +79,7 @@ class Orders:
         self._scale, self._equity = var_scale * gross_scale, min(max(equity, 0), equity_max)
         self._is_risk_scaled = var_scale < 1.0
         applies = (self._is_risk_scaled, gross_scale < 1.0, equity > equity_max, equity <= 0)
-        causes = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
-        self._shared_cuts = [cut for cut, is_cut in zip(causes, applies, strict=True) if is_cut]
+        self._shared_cuts = list(compress(_SCALE_CUTS, applies))
 
     def lots_of(self, at: int, weight: float) -> int:
         """Return the target of instrument `at` for a signed fraction of equity, within the position limits."""
@@ -88,9 +96,10 @@ class Orders:
         if -value > self._short_max:
             value = -self._short_max
             self._cuts[at, Cut.SHORT_LIMIT] = None
-        lots = int(value / close)
-        self._note_rounding(at, value / close, lots)
-        return lots
+        wanted = value / close
+        if -_LOTS_UNREPORTED < wanted < _LOTS_UNREPORTED:
+            self._note_rounding(at, wanted, int(wanted))
+        return int(wanted)
 
     def whole_lots(self, at: int, lots: int) -> int:
         """Round signed lots towards zero, to a quantity that can be ordered."""
@@ -125,19 +134,20 @@ class Orders:
         at = len(self._targets)
         self._targets.append(target)
         expected = self._books.expected_lots[at]
-        gap = target - expected
+        gap = abs(target - expected)
         if not gap:
             return
         if self._is_risk_scaled and signal * expected > 0 and abs(target) < abs(expected):
             self._shrunk_by_risk.add(at)
-        full_lots = min(size * self._scale * self._equity, self._position_max) / self._books.closes[at]
-        lots = abs(gap) - round(self._config.rebalance_fraction * full_lots)
-        if lots < round(self._config.order_fraction_min * full_lots):
+        full_value = size * self._scale * self._equity
+        full_lots = (full_value if full_value < self._position_max else self._position_max) / self._books.closes[at]
+        lots = gap - round(self._config.rebalance_fraction * full_lots)
+        if lots > 0 and lots < round(self._config.order_fraction_min * full_lots):
             lots = 0
-        if lots < abs(gap) and abs(gap) >= self._order_lots[at]:
-            self._cuts[at, Cut.BAND] = None
+        if lots < gap and gap >= self._order_lots[at]:
+            self._cuts[at, _BAND] = None
         if lots > 0:
-            self._order(at, lots if gap > 0 else -lots, 0)
+            self._order(at, lots if target > expected else -lots, 0)
 
     def reach(self, target: int) -> None:
         """Trade the next instrument all the way to `target`. The order limit exempts closing, so that is not split."""
@@ -179,14 +189,16 @@ class Orders:
         if not self._changes:
             return
         books = self._books
-        prices = [max(close, track.close) for close, track in zip(books.closes, books.tracks, strict=True)]
-        each = zip(books.held_lots, books.buying_lots, books.selling_lots, strict=True)
-        extremes = [(held + buying, selling - held) for held, buying, selling in each]
-        used = sum(max(pair) * price for pair, price in zip(extremes, prices, strict=True))
+        each = zip(books.closes, books.tracks, strict=True)
+        prices = [close if close > track.close else track.close for close, track in each]
+        longest = list(map(add, books.held_lots, books.buying_lots))
+        shortest = list(map(sub, books.selling_lots, books.held_lots))
+        worst = [long if long > short else short for long, short in zip(longest, shortest, strict=True)]
+        used = sum(map(mul, worst, prices))
         room = max(int(HEADROOM * self._limits.gross_exposure_max) - used, 0)
         for at, change in self._changes.items():
             # Up to this quantity the order does not raise the instrument's worst case.
-            free_lots = max(extremes[at]) - extremes[at][change < 0]
+            free_lots = worst[at] - (shortest if change < 0 else longest)[at]
             lots = min(abs(change), free_lots + room // prices[at])
             if lots < abs(change):
                 self._changes[at] = lots if change > 0 else -lots
@@ -211,7 +223,10 @@ class Orders:
         if last_of_lap:
             reasons = [Reason.END_OF_LAP.value] * len(reasons)
         each = enumerate(zip(books.closes, self._targets, confidences, reasons, strict=True))
-        rows = [(step, 0, max(close, 1), target, sure, at, 0, reason) for at, (close, target, sure, reason) in each]
+        rows = [
+            (step, 0, close if close > 0 else 1, target, sure, at, 0, reason)
+            for at, (close, target, sure, reason) in each
+        ]
         offset_bps = config.closing_offset_bps if last_of_lap else config.limit_offset_bps
         has_orders = False
         for at, wanted in self._changes.items():
@@ -234,4 +249,4 @@ class Orders:
                 reason = Reason.REDUCE_RISK.value
             rows[at] = (step, abs(change), max(close + side * offset, 1), target, sure, at, side, reason)
             has_orders = True
-        return Plan(rows, tuple(map(TradeCut._make, self._cuts)), has_orders)
+        return Plan(rows, tuple(map(_TRADE_CUT, self._cuts)), has_orders)

@@ -8,30 +8,31 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
+from operator import mul
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
-from core.model.proposals import Reason
+from core.model.proposals import PROPOSAL_DTYPE, Reason
 from core.runtime.settings import Settings
 from core.state.limits import Limits, check
 from core.strategy.decide import OWN_DECISION, combine
-from core.strategy.inputs import LEAST, agent_inputs
+from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
-from core.strategy.sizing import RiskConfig, position_sizing
+from core.strategy.sizing import default_sizes, value_at_risk_or_floor
 from core.strategy.step.books import Books
 from core.strategy.step.orders import HEADROOM, Orders, Plan
-from kernels.risk import portfolio_var_es
+from core.strategy.user.answers import unset
 from net.frozen import dataclass
 
 if TYPE_CHECKING:
     from core.strategy.ensemble import Said
 
-_LEVEL: Final = RiskConfig().level
 _TOLERANCE: Final = 1e-12
 """A close exactly at a stop's level triggers it, however the division rounds."""
+_SIDE: Final = list(PROPOSAL_DTYPE.fields or ()).index("side")
 _NONE, _OWN = Reason.NONE.value, Reason.OWN.value
 
 
@@ -63,6 +64,7 @@ class Planner:
         self._order_lots = list(spec.order_lots)
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
+        self._known_returns: tuple[object, NDArray[np.float64]] = (None, np.empty(0))
         self.risk = PreTradeRisk(
             PreTradeLimits(
                 settings.order_rate_max_s,
@@ -88,33 +90,51 @@ class Planner:
         if len(said.weights) == 1:
             signals = said.votes[:, 0].tolist()
         else:
-            signals, sizes = _combined(said, history, memory)
+            signals, sizes = _combined(said, self._sizes(said, history), memory)
         stops, rebalances, needs_sizes = [0] * n, [True] * n, not said.is_silent
         if said.options is not None or said.is_silent:
             if said.is_silent:
                 signals = [float(track.signal) for track in books.tracks]
             stops = _stops(books, said, signals)
-            signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
+            if any(stops):
+                signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
         if said.options is not None and needs_sizes:
             rebalances = said.options.rebalance.tolist()
             each = zip(signals, rebalances, books.tracks, strict=True)
             needs_sizes = any(signal and (always or signal * track.signal <= 0) for signal, always, track in each)
         if needs_sizes and sizes is None:
-            sizes = _sizes(said, history)[:, 0].tolist()
+            sizes = self._sizes(said, history)[:, 0].tolist()
         prices = None
         if said.limit_prices is not None:
             named = zip(said.limit_prices.tolist(), self._tick_sizes, stops, strict=True)
             prices = [math.nan if stop else price / tick for price, tick, stop in named]
         return Wishes(signals, sizes if needs_sizes else None, stops, rebalances, prices, said.is_silent)
 
+    def _returns(self, history: NDArray[np.float64]) -> NDArray[np.float64]:
+        """Return the simple returns, float64[n, t - 1]. Up to three stages of a step need those of one window."""
+        known, returns = self._known_returns
+        if known is not history or history.flags.writeable:
+            returns = np.divide(history[:, 1:], history[:, :-1], order="C")
+            returns -= 1.0
+            self._known_returns = history, returns
+        return returns
+
+    def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
+        """Return the size of each agent's full position, float64[n, k] or [n, 1]: its own, else the default."""
+        if said.sizes is not None and not math.isnan(said.sizes.sum()):
+            return said.sizes
+        usual = default_sizes(self._returns(history))[:, None]
+        return usual if said.sizes is None else np.where(np.isnan(said.sizes), usual, said.sizes)
+
     def var_scale(self, wishes: Wishes, history: NDArray[np.float64]) -> float:
         """Return the factor, at most 1, that brings the targets' value at risk within its limit."""
         gross = _gross(wishes)
         if not gross:
             return 1.0
-        weights = np.multiply(wishes.signals, wishes.sizes or ()) * min(1.0, self._config.gross_max / gross)
-        historical, _, normal, _ = portfolio_var_es(_returns(history), weights, _LEVEL).tolist()
-        return self._var_max / max(float(historical), float(normal), self._var_max)
+        weights = np.array(list(map(mul, wishes.signals, wishes.sizes or ())))
+        if gross > self._config.gross_max:
+            weights *= self._config.gross_max / gross
+        return self._var_max / value_at_risk_or_floor(self._returns(history).T, weights, self._var_max)
 
     def orders(
         self, books: Books, wishes: Wishes, var_scale: float, limits: Limits, *, last_of_lap: bool = False
@@ -126,12 +146,13 @@ class Planner:
             equity_max = HEADROOM * limits.gross_exposure_max / max(gross * gross_scale * var_scale, LEAST)
             orders.set_scale(var_scale, gross_scale, equity_max)
         reasons = []
-        for at, signal in enumerate(wishes.signals):
-            track, expected, reason = books.tracks[at], books.expected_lots[at], _OWN if signal else _NONE
-            size = wishes.sizes[at] if wishes.sizes else 0.0
-            if last_of_lap or wishes.stops[at]:
+        sizes = wishes.sizes or [0.0] * len(wishes.signals)
+        each = zip(wishes.signals, sizes, wishes.stops, books.tracks, books.expected_lots, strict=True)
+        for at, (signal, size, stop, track, expected) in enumerate(each):
+            reason = _OWN if signal else _NONE
+            if last_of_lap or stop:
                 orders.reach(0)
-                reason = wishes.stops[at]
+                reason = stop
             elif wishes.is_silent:
                 orders.hold(track.target if track.step >= 0 else expected)
                 reason = _NONE
@@ -147,7 +168,11 @@ class Planner:
             reasons.append(reason)
         orders.fit_cash()
         orders.fit_exposure()
-        confidences = [0.0] * len(reasons) if wishes.is_silent else [min(abs(each), 1.0) for each in wishes.signals]
+        confidences = (
+            [0.0] * len(reasons)
+            if wishes.is_silent
+            else [abs(signal) if -1.0 < signal < 1.0 else 1.0 for signal in wishes.signals]
+        )
         return orders.plan(confidences, reasons, wishes.limit_prices, last_of_lap=last_of_lap)
 
     def open_step(self, books: Books, history: NDArray[np.float64], time_ns: int, lap: int = 0) -> None:
@@ -167,38 +192,30 @@ class Planner:
         previous_time_ns: int,
     ) -> NDArray[np.uint8]:
         """Return the `Veto` code of each row of a step of a recording: the limits, then the risk checks."""
-        rows, account, marks = plan.proposals, books.account, np.array(books.closes, np.int64)
-        vetoes = check(rows, account, marks, limits)
-        passed = vetoes == 0
+        orders = [at for at, row in enumerate(plan.rows) if row[_SIDE]]
+        rows = np.array([plan.rows[at] for at in orders], PROPOSAL_DTYPE)
+        account, marks = books.account, np.array(books.closes, np.int64)
+        codes = check(rows, account, marks, limits)
+        passed = codes == 0 if any(codes.tolist()) else slice(None)
         step_s = (time_ns - previous_time_ns) / 1e9
-        vetoes[passed] = self.risk.check_step(rows[passed], account, marks, _returns(history), step_s)
+        codes[passed] = self.risk.check_step(rows[passed], account, marks, self._returns(history).T, step_s)
+        vetoes = np.zeros(len(plan.rows), np.uint8)
+        vetoes.put(orders, codes)
         return vetoes
 
 
 def _gross(wishes: Wishes) -> float:
     if wishes.sizes is None:
         return 0.0
-    return math.fsum([abs(signal) * size for signal, size in zip(wishes.signals, wishes.sizes, strict=True)])
-
-
-def _returns(history: NDArray[np.float64]) -> NDArray[np.float64]:
-    return np.ascontiguousarray((history[:, 1:] / history[:, :-1] - 1.0).T)
-
-
-def _sizes(said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the size of each agent's full position, float64[n, k] or [n, 1]: its own, else that of the risk stage."""
-    if said.sizes is not None and not math.isnan(said.sizes.sum()):
-        return said.sizes
-    usual = position_sizing(agent_inputs(history)).weight[:, None]
-    return usual if said.sizes is None else np.where(np.isnan(said.sizes), usual, said.sizes)
+    return math.fsum(map(mul, map(abs, wishes.signals), wishes.sizes))
 
 
 def _combined(
-    said: Said, history: NDArray[np.float64], memory: NDArray[np.float64] | None
+    said: Said, sizes: NDArray[np.float64], memory: NDArray[np.float64] | None
 ) -> tuple[list[float], list[float]]:
     """Return the common signal and size of several agents; each counts by its weight and its size."""
     weights = (np.ones_like(said.votes) if memory is None else memory) * said.weights
-    sized = weights * _sizes(said, history)
+    sized = weights * sizes
     signals = combine(said.votes, weights if said.sizes is None else sized, OWN_DECISION).signal
     return signals.tolist(), (sized.sum(axis=1) / np.maximum(weights.sum(axis=1), LEAST)).tolist()
 
@@ -206,10 +223,11 @@ def _combined(
 def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
     """Return the `Reason` of each instrument's stop: one that triggers now, or an earlier one whose signal persists."""
     stops = [
-        track.stop if signal * track.signal > 0 else 0 for signal, track in zip(signals, books.tracks, strict=True)
+        track.stop if track.stop and signal * track.signal > 0 else 0
+        for signal, track in zip(signals, books.tracks, strict=True)
     ]
     options = said.options
-    if options is None:
+    if options is None or options.stop_loss is options.take_profit is options.trailing_stop is unset(len(stops)):
         return stops
     levels = zip(options.stop_loss.tolist(), options.take_profit.tolist(), options.trailing_stop.tolist(), strict=True)
     for at, (loss, profit, trail) in enumerate(levels):

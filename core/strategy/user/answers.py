@@ -61,6 +61,14 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
     )
 
 
+@lru_cache(maxsize=32)
+def constant(n: int, value: float) -> NDArray[np.float64]:
+    """Return a shared, read-only array of n equal numbers."""
+    values = np.full(n, value, np.float64)
+    values.flags.writeable = False
+    return values
+
+
 @lru_cache(maxsize=8)
 def unset(n: int) -> NDArray[np.float64]:
     """Return the shared, read-only array of n NaNs."""
@@ -79,7 +87,7 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
         raise AnswerError(
             f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
         )
-    if not np.abs(signals).max() <= 1.0:  # NaN fails too
+    if not np.maximum.reduce(np.abs(signals), None) <= 1.0:  # NaN fails too
         at = tuple(np.argwhere(~(np.abs(signals) <= 1.0))[0])
         raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1")
     return signals
@@ -136,7 +144,7 @@ def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = ma
     if value is math.nan and name != "rebalance":
         return unset(n)
     if isinstance(value, (float, int)) and not _is_invalid(name, value):
-        return unset(n) if math.isnan(value) else np.full(n, float(value))
+        return unset(n) if math.isnan(value) else constant(n, float(value))
     values = _numbers(_aligned(name, value, symbols, missing))
     if values is None or values.shape not in ((), (n,)) or _is_invalid(name, values).any():
         raise AnswerError(
