@@ -1,0 +1,125 @@
+"""A user's strategy makes the same trades in a backtest and in swarms, whatever the toggles, timing or leader."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from core.backtest.engine import Backtester
+from core.backtest.outcome import FillRule
+from core.backtest.period import Period
+from core.model.proposals import Reason
+from core.runtime.session import Session
+from core.runtime.settings import load_settings
+from core.venue.events import OrderAccepted, Traded
+from core.venue.journal import read_events
+from core.venue.process import journal_path
+from tests.support.market.recordings import Sheet
+from tests.support.processes.books import check_books
+from tests.support.processes.swarm import running_swarm, until
+
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
+
+STRATEGY = """\
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class Tested(Strategy):
+    def signals(self, market):
+        closes, kind = market.closes, np.array({kinds})
+        cross = np.sign(closes[:, -3:].mean(axis=1) - closes[:, -8:].mean(axis=1))
+        now, before = closes[:, -1], closes[:, -6:-1]
+        kept = np.sign(market.positions) * (market.bars_held < 6)
+        breakout = np.where(now > before.max(axis=1), 1.0, np.where(now < before.min(axis=1), -1.0, kept))
+        return Targets(
+            np.where(kind == "breakout", breakout, cross),
+            sizes=0.12 + 0.02 * market.cash / market.equity,
+            trailing_stop=np.where(kind == "trailing", 0.02, np.nan),
+            rebalance=kind != "trailing",
+        )
+"""
+KINDS = ("cross", "breakout", "trailing")
+SYMBOLS = ("AA", "BB", "CC", "DD", "EE", "FF")
+TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
+
+Orders = list[tuple[int, ...]]
+
+
+def written(folder: Path, kinds: tuple[str, ...]) -> dict[str, object]:
+    """Write 400 days of random walks and a strategy that trades them in these ways; return the settings."""
+    walks = 100 * np.exp(np.cumsum(np.random.default_rng(1).normal(0, 0.02, (400, len(SYMBOLS))), axis=0))
+    first = datetime.date(2020, 1, 1)
+    rows = [[first + datetime.timedelta(day), *closes] for day, closes in enumerate(walks.round(2).tolist())]
+    strategy = folder / "tested.py"
+    strategy.write_text(STRATEGY.format(kinds=list(kinds) * (len(SYMBOLS) // len(kinds))), encoding="utf-8")
+    data = Sheet(["date", *SYMBOLS], rows).write(folder / "walks.csv")
+    # Low enough to bind when several positions reverse at once.
+    return {"data": str(data), "strategy": str(strategy), "gross_exposure_max": 750_000}
+
+
+def backtest_orders(settings: dict[str, object], steps: int, *, has_stops: bool) -> Orders:
+    backtester = Backtester(load_settings(**settings), FillRule.CLOSE)
+    layout = backtester.data.layout
+    orders = backtester.run(Period(layout.first_trading_row, layout.steps_total)).orders
+    orders = orders[orders["step"] < steps]
+    assert (Reason.TRAILING_STOP in orders["reason"]) is has_stops
+    return sorted(orders[list(TERMS)].tolist())
+
+
+def venue_orders(session: Session) -> Orders:
+    """Return the orders as the venue recorded them, with the sums of their fills."""
+    events = list(read_events(journal_path(session.folder("venue"))))
+    lots, value, fees = Counter[int](), Counter[int](), Counter[int]()
+    for trade in (event for event in events if isinstance(event, Traded)):
+        lots[trade.order_id] += trade.quantity_lots
+        value[trade.order_id] += trade.quantity_lots * trade.price_ticks
+        fees[trade.order_id] += trade.fee_quanta
+    return sorted(
+        (
+            *(order.step, order.instrument, order.side, order.quantity_lots, order.price_ticks),
+            *(sums[order.order_id] for sums in (lots, value, fees)),
+        )
+        for order in events
+        if isinstance(order, OrderAccepted)
+    )
+
+
+async def swarm_orders(folder: Path, settings: dict[str, object], steps: int, toggles: str, *, rough: bool) -> Orders:
+    """Trade `steps` steps. A `rough` run has a jittery venue and loses its leader."""
+    flags = {"toggles": toggles, "cycles": steps, "venue_jitter_ms": 20 * rough, **settings}
+    async with running_swarm(folder, cold=False, **flags) as swarm:
+        if rough:
+            swarm.kill(f"node-{swarm.client.cycles[-1].leader}")
+        await until(lambda: swarm.last_cycle >= steps, 120, "the last step")
+        await swarm.rest()
+        if rough:
+            assert any(each.term != swarm.client.cycles[0].term for each in swarm.client.cycles), "killed too late"
+    check_books(swarm.session)
+    return venue_orders(swarm.session)
+
+
+@pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
+    settings, steps = written(tmp_path, KINDS), 40 if toggles == "baseline" else 100
+    expected = backtest_orders(settings, steps, has_stops=True)
+    assert len(expected) > steps
+    assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
+
+
+@pytest.mark.prove
+@pytest.mark.parametrize("kind", KINDS)
+def test_two_swarms_with_all_toggles_off_and_two_with_all_on_trade_like_the_backtest(tmp_path: Path, kind: str) -> None:
+    settings, steps = written(tmp_path, (kind,)), 119
+    expected = backtest_orders(settings, steps, has_stops=kind == "trailing")
+    assert len(expected) > 50
+    for toggles in ("baseline", "optimised"):
+        for rough in (False, True):
+            folder = tmp_path / f"{toggles}-{rough}"
+            folder.mkdir()
+            assert asyncio.run(swarm_orders(folder, settings, steps, toggles, rough=rough)) == expected, folder.name

@@ -1,0 +1,65 @@
+"""The leader waits for earlier orders, sends those that nobody sent, and gives up on those in doubt."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from core.model.proposals import Side
+from core.node.lockstep.settlement import Settlement
+from tests.support.state.machine import committed, encoded, judged, make_state, proposals
+
+
+class Gateway:
+    """Ends one sent order at every `polls`-th request for reports; each request takes a second."""
+
+    def __init__(self, polls: int, *, sent: bool = True) -> None:
+        self.state = make_state()
+        rows = proposals(4, (0, Side.BUY, 1, 100), (1, Side.BUY, 1, 100))
+        self.state.apply(committed(1, encoded(judged(self.state, rows))))
+        self.polls, self.sent, self.now_s, self.handed_over = polls, sent, 0, 0
+        self.events: list[str] = []
+        orders = cast(Any, SimpleNamespace(until_ended=self.until_ended))
+        self.settlement = Settlement(self.state, orders, self.book, self.hand_over, self.event, 10, lambda: self.now_s)
+
+    async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool:
+        return self.sent
+
+    async def book(self) -> None:
+        self.now_s += 1
+        if self.sent and self.now_s % self.polls == 0:
+            self.state.open_decisions.popitem()
+            self.state.last_report += 1
+
+    async def hand_over(self) -> None:
+        self.sent, self.handed_over = True, self.handed_over + 1
+
+    def event(self, _: object, text: str) -> None:
+        self.events.append(text)
+
+
+@pytest.mark.parametrize("sent", [True, False])
+def test_the_wait_lasts_while_reports_keep_coming(sent: bool) -> None:
+    gateway = Gateway(polls=8, sent=sent)
+    asyncio.run(gateway.settlement.settle(5))
+    assert (gateway.now_s, gateway.state.open_decisions, gateway.events) == (16, {}, [])
+    assert gateway.handed_over == (not sent)
+
+
+def test_orders_of_the_same_step_are_not_awaited() -> None:
+    gateway = Gateway(polls=1)
+    asyncio.run(gateway.settlement.settle(4))
+    assert gateway.now_s == 0
+
+
+def test_an_order_without_a_result_delays_one_step_only_and_is_reported() -> None:
+    gateway = Gateway(polls=1_000)
+    for step in (5, 6):
+        asyncio.run(gateway.settlement.settle(step))
+    assert gateway.now_s == 11
+    (warning,) = gateway.events
+    assert "step 5 is traded although 2 earlier orders have had no result for 10 s" in warning
