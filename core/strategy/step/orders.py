@@ -184,7 +184,8 @@ class Orders:
         """Cut orders, in the order of the instruments, until they pass the gross exposure limit in any grouping.
 
         The log checks each batch against those before it, and values an instrument that is not decided yet at its
-        previous close. Which order it would deny therefore depends on the toggles, unless it has none to deny.
+        previous close. The gateway sees only entries with orders, so its price for a position may be any close since
+        the entry. What either would deny depends on the toggles, unless the orders fit at the highest of those prices.
         """
         if not self._changes:
             return
@@ -194,7 +195,11 @@ class Orders:
         longest = list(map(add, books.held_lots, books.buying_lots))
         shortest = list(map(sub, books.selling_lots, books.held_lots))
         worst = [long if long > short else short for long, short in zip(longest, shortest, strict=True)]
-        used = sum(map(mul, worst, prices))
+        highest = [
+            max(price, int(entry), track.high) if track.side * held > 0 else price
+            for price, entry, track, held in zip(prices, books.entry_prices, books.tracks, books.held_lots, strict=True)
+        ]
+        used = sum(map(mul, worst, highest))
         room = max(int(HEADROOM * self._limits.gross_exposure_max) - used, 0)
         for at, change in self._changes.items():
             # Up to this quantity the order does not raise the instrument's worst case.

@@ -12,6 +12,7 @@ import pytest
 
 from core.model.cuts import Cut
 from core.model.proposals import Reason, Veto
+from core.state.limits import check
 from core.state.portfolio import ClosedTrade
 from tests.support.state.desk import DAY_NS, Desk
 
@@ -148,6 +149,18 @@ def test_orders_at_the_exposure_limit_pass_one_by_one_as_in_a_batch(desk_of: Mak
         assert desk.vetoes == []
         held.append(desk.state.portfolio.positions.tolist())
     assert held == [[480, 0], [480, 0]]
+
+
+def test_orders_at_the_exposure_limit_pass_a_gateway_that_last_saw_a_higher_price(desk_of: MakeDesk) -> None:
+    desk = desk_of(fixed("np.array([market.step == 3, 1])"), [[100, 100], [100, 50], [100, 50], [100, 50]])
+    for step in range(3):
+        desk.trade(step)
+    quanta = 140_000 * 100
+    desk.state.limits = replace(desk.state.limits, gross_exposure_max=quanta, gross_exposure_soft=quanta)
+    order = desk.propose(3)[:1]
+    last_order_prices = np.array([10_020, 10_020])
+    assert order["quantity"].tolist() == [330]
+    assert check(order, desk.state.portfolio, last_order_prices, desk.state.limits).tolist() == [Veto.NONE]
 
 
 def test_a_hedged_pair_passes_the_risk_budget_one_by_one_as_in_a_batch(desk_of: MakeDesk) -> None:
