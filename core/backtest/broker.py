@@ -41,8 +41,9 @@ class Broker:
         `prices` are those of all instruments, in ticks.
         """
         step, instrument, side, lots, limit = order
-        if any(halt.instrument == instrument and halt.first <= step <= halt.last for halt in self._settings.halts):
-            return "venue: market closed"
+        for halt in self._settings.halts:
+            if halt.instrument == instrument and halt.first <= step <= halt.last:
+                return "venue: market closed"
         value = lots * (limit or prices[instrument])
         return (
             "" if self._account.can_afford(instrument, side, lots, value, prices, self._settings) else "venue: balance"

@@ -10,13 +10,16 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
+import numpy as np
+from numpy.typing import NDArray
+
 from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
 from core.backtest.ledger import Ledger
 from core.backtest.outcome import FillRule, Outcome
 from core.backtest.period import Period, choose_period, time_text
 from core.market.errors import MarketDataError
-from core.market.events import MarketData
+from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
 from core.model.cuts import TradeCut
 from core.model.proposals import STOP_REASONS
@@ -213,7 +216,7 @@ class _Run:
         """
         is_final = step == len(self._period) - 1
         at_open = self._backtester.fill is FillRule.NEXT_OPEN and not is_final
-        prices = self._data.events.bars(self._period.first + step + 1).open.tolist() if at_open else closes
+        prices = _opens(self._data, self._period.first + step + 1).tolist() if at_open else closes
         self._ledger.value_until(step)
         if self._books is not None:
             self._books.advance_to(step)
@@ -261,6 +264,13 @@ class _Run:
             changes=self._changes.counts(),
             warnings=tuple(warnings),
         )
+
+
+def _opens(data: MarketData, row: int) -> NDArray[np.int64]:
+    events = data.events
+    if isinstance(events, PanelEvents) and events.rest is not None:
+        return events.rest[row, :, 0]  # without copying the whole bar
+    return events.bars(row).open
 
 
 def _has_own_limit(said: Said, instrument: int, reason: int) -> bool:

@@ -136,7 +136,8 @@ def _value(lots: NDArray[np.int64], marks: NDArray[np.int64]) -> NDArray[np.int6
 
 def total(values: NDArray[np.int64]) -> int:
     """The exact sum of amounts of 0 or more, whatever it comes to."""
-    return int(values.sum()) if float(values.sum(dtype=np.float64)) < _EXPOSURE_MAX else sum(values.tolist())
+    exact: int = sum(values.tolist())
+    return exact
 
 
 def price_band(marks: NDArray[np.int64], limits: Limits) -> NDArray[np.int64]:
@@ -241,8 +242,9 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
 
     `proposals` PROPOSAL_DTYPE rows of known instruments, at most one an instrument.
     """
-    instruments, side, quantity = proposals["instrument"], proposals["side"], proposals["quantity"]
-    held = portfolio.positions[instruments]
-    in_flight = np.where(side > 0, portfolio.reserved_buy[instruments], portfolio.reserved_sell[instruments])
-    result: NDArray[np.bool_] = (held * side < 0) & (quantity + in_flight <= np.abs(held))
-    return result
+    reduces = []
+    for _, quantity, _, _, _, instrument, side, _ in proposals.tolist():
+        held = portfolio.positions.item(instrument)
+        in_flight = (portfolio.reserved_buy if side > 0 else portfolio.reserved_sell).item(instrument)
+        reduces.append(held * side < 0 and quantity + in_flight <= abs(held))
+    return np.array(reduces, np.bool_)

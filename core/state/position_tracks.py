@@ -36,10 +36,10 @@ class Track(NamedTuple):
         """Return side, entry step, high and low at a later step, at which `held` lots are held."""
         if not held:
             return 0, 0, 0, 0
-        last_step, _, _, _, _, side, entry_step, high, low = self
+        side, high, low = self.side, self.high, self.low
         if side * held <= 0:
-            return 1 if held > 0 else -1, last_step if last_step >= 0 else step, close, close
-        return side, entry_step, close if close > high else high, close if close < low else low
+            return 1 if held > 0 else -1, self.step if self.step >= 0 else step, close, close
+        return side, self.entry_step, close if close > high else high, close if close < low else low
 
 
 class PositionTracks:
@@ -50,6 +50,7 @@ class PositionTracks:
         self._previous = [Track()] * instruments
         """The tracks one decision earlier: a leader that takes over a half-decided step must see how it began."""
         self._is_used = False
+        self._newest_step = -1
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, PositionTracks) and self.to_row() == other.to_row()
@@ -58,6 +59,8 @@ class PositionTracks:
 
     def before(self, step: int) -> list[Track]:
         """Return the tracks without the decisions of `step`."""
+        if step > self._newest_step:
+            return self._latest.copy()
         return [now if now.step < step else then for now, then in zip(self._latest, self._previous, strict=True)]
 
     def decided(self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int]) -> None:
@@ -65,6 +68,8 @@ class PositionTracks:
         self._is_used = True
         latest, previous = self._latest, self._previous
         for (step, _, _, target, _, instrument, side, reason), close in zip(rows, closes, strict=True):
+            if step > self._newest_step:
+                self._newest_step = step
             track = previous[instrument] = latest[instrument]
             held_side, entry_step, high, low = track.at_close(step, close, positions[instrument])
             if reason not in STOP_REASONS:
@@ -87,4 +92,5 @@ class PositionTracks:
             if len(tracks) != 2 * instruments:
                 raise ValueError(f"the snapshot has {len(tracks)} position tracks; expected {2 * instruments}")
             made._latest, made._previous, made._is_used = tracks[:instruments], tracks[instruments:], True
+            made._newest_step = max(track.step for track in tracks)
         return made

@@ -195,7 +195,7 @@ class Ensemble:
 
     def _alone(self, answer: Answer) -> Said:
         """Return what `_together` would for a single strategy that answered, at a fraction of the cost."""
-        votes = answer.signals.reshape(len(answer.signals), -1)
+        votes = answer.signals[:, None] if answer.signals.ndim == 1 else answer.signals
         columns = votes.shape[1]
         sizes = answer.sizes[:, None] if columns == 1 else answer.sizes[:, None].repeat(columns, axis=1)
         self._last[0], self._options = (votes, sizes), answer.options

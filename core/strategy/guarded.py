@@ -20,7 +20,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import cached_property, partial
 from types import FrameType
 from typing import Any, Final, TypeAlias
@@ -48,6 +47,7 @@ from core.strategy.user.answers import Answer, AnswerError, checked_answer, unse
 from core.strategy.user.history import strict_window
 from core.strategy.user.state_watch import StateWatch, state_warning
 from core.tracing.sampling import sampled_thread
+from net.frozen import dataclass
 
 START_MAX_S: Final = 120.0
 """For the import of the file, and again for `Strategy.start`; nodes wait for both before they trade."""

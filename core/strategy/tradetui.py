@@ -181,7 +181,7 @@ class Market:
         """Number of the market step, counted from 0 over the whole session."""
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
         """Time at which the current step ended, in UTC."""
-        self.patterns: Forecast = Forecast._make(map(_locked, patterns) if patterns else (_zeros(n),) * 3)
+        self.patterns: Forecast = Forecast._make(map(_locked, patterns)) if patterns else _no_forecast(n)
         """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"` and this node is the leader."""
         self.news: NDArray[np.float64] = _zeros(n) if news is None else _locked(news)
         """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
@@ -356,6 +356,11 @@ def _own_packages() -> Any:
 @lru_cache(maxsize=8)
 def _zeros(n: int) -> NDArray[np.float64]:
     return _locked(np.zeros(n))
+
+
+@lru_cache(maxsize=8)
+def _no_forecast(n: int) -> Forecast:
+    return Forecast(_zeros(n), _zeros(n), _zeros(n))
 
 
 def _locked(values: ArrayLike) -> NDArray[np.float64]:

@@ -163,7 +163,7 @@ class Account:
 
     def _growth(self, instrument: int, side: int, lots: int) -> int:
         """By how many lots a new order would raise the worst exposure of its instrument."""
-        base, buy, sell = (each[instrument] for each in (self.base, self._open_lots[BUY], self._open_lots[SELL]))
+        base, buy, sell = self.base[instrument], self._open_lots[BUY][instrument], self._open_lots[SELL][instrument]
         worst_before = max(abs(base + buy), abs(base - sell))
         buy, sell = (buy + lots, sell) if side == BUY else (buy, sell + lots)
         return max(abs(base + buy), abs(base - sell)) - worst_before

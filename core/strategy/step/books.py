@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass
 from operator import mul
 from typing import TypeAlias
 
@@ -15,7 +14,7 @@ from core.market.spec import MarketSpec
 from core.state.entries import OpenDecision
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks, Track
-from net.frozen import dataclass as record
+from net.frozen import dataclass
 
 Course: TypeAlias = tuple[float, int, float, float]
 """Entry price, bars held, best price and worst price of a position; prices in ticks."""
@@ -41,7 +40,7 @@ class Account:
         return self.cash + _value(self.positions.tolist(), marks.tolist())
 
 
-@record(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class Books:
     """A copy of the account, so that another thread may read it. Lists are by instrument, in ticks and lots."""
 
@@ -69,14 +68,24 @@ class Books:
 
     def later(self, step: int, closes: list[int], tracks: PositionTracks) -> Books:
         """Return what `books_at` would at a later step, if the portfolio has not changed since."""
-        lots = self.held_lots, self.buying_lots, self.selling_lots, self.expected_lots
-        equity = self.booked_cash + _value(self.held_lots, closes)
-        return Books(step, closes, *lots, self.booked_cash, equity, self.entry_prices, tracks.before(step))
+        held, cash = self.held_lots, self.booked_cash
+        return Books(
+            step,
+            closes,
+            held,
+            self.buying_lots,
+            self.selling_lots,
+            self.expected_lots,
+            cash,
+            cash + _value(held, closes),
+            self.entry_prices,
+            tracks.before(step),
+        )
 
     @property
     def account(self) -> Account:
-        held, buying, selling = np.array((self.held_lots, self.buying_lots, self.selling_lots), np.int64)
-        return Account(held, buying, selling, self.booked_cash)
+        lots = np.array(self.held_lots + self.buying_lots + self.selling_lots, np.int64).reshape(3, -1)
+        return Account(lots[0], lots[1], lots[2], self.booked_cash)
 
     def units(self, spec: MarketSpec) -> NDArray[np.float64]:
         """Return the expected positions in units of each instrument."""
@@ -110,9 +119,8 @@ def books_at(
     unsent: Iterable[OpenDecision] = (),
 ) -> Books:
     """Copy the account at `step`, without the reservations of `unsent`: orders that this step has already decided."""
-    held, buying, selling = (
-        lots.tolist() for lots in (portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell)
-    )
+    held = portfolio.positions.tolist()
+    buying, selling = portfolio.reserved_buy.tolist(), portfolio.reserved_sell.tolist()
     for order in unsent:
         (buying if order.side > 0 else selling)[order.instrument] -= order.quantity
     expected = held

@@ -101,7 +101,11 @@ class Planner:
         if said.options is not None and needs_sizes:
             rebalances = said.options.rebalance.tolist()
             each = zip(signals, rebalances, books.tracks, strict=True)
-            needs_sizes = any(signal and (always or signal * track.signal <= 0) for signal, always, track in each)
+            needs_sizes = False
+            for signal, always, track in each:
+                if signal and (always or signal * track.signal <= 0):
+                    needs_sizes = True
+                    break
         if needs_sizes and sizes is None:
             sizes = self._sizes(said, history)[:, 0].tolist()
         prices = None
@@ -140,6 +144,8 @@ class Planner:
         self, books: Books, wishes: Wishes, var_scale: float, limits: Limits, *, last_of_lap: bool = False
     ) -> Plan:
         """Return the orders that move the positions to their targets. The last step of a lap closes everything."""
+        if wishes.sizes is None and not (wishes.is_silent or last_of_lap) and (plan := _unchanged(books, wishes)):
+            return plan
         orders = Orders(books, limits, self._config, self._order_lots)
         if gross := _gross(wishes):
             gross_scale = min(1.0, self._config.gross_max / gross)
@@ -202,6 +208,18 @@ class Planner:
         vetoes = np.zeros(len(plan.rows), np.uint8)
         vetoes.put(orders, codes)
         return vetoes
+
+
+def _unchanged(books: Books, wishes: Wishes) -> Plan | None:
+    """Return the plan of a step without a new target if every position is at its target, as at most steps."""
+    step, rows = books.step, []
+    each = zip(wishes.signals, wishes.stops, books.tracks, books.expected_lots, books.closes, strict=False)
+    for at, (signal, stop, track, expected, close) in enumerate(each):
+        if expected != (track.target if signal else 0):
+            return None
+        confidence = abs(signal) if -1.0 < signal < 1.0 else 1.0
+        rows.append((step, 0, close, expected, confidence, at, 0, _OWN if signal else stop))
+    return Plan(rows, (), False)
 
 
 def _gross(wishes: Wishes) -> float:

@@ -53,12 +53,25 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
     if not isinstance(result, Targets):
         none = unset(len(symbols))
         return Answer(_signals(result, symbols, agents), none, none)
+    signals, others = _signals(result.signals, symbols, agents), result[1:]
+    if _SCALARS.issuperset(map(type, others)):
+        return Answer(signals, *_constant_fields(len(symbols), *others))
     return Answer(
-        _signals(result.signals, symbols, agents),
+        signals,
         _for_each("sizes", result.sizes, symbols),
         _for_each("limit_prices", result.limit_prices, symbols),
         _options(result, symbols),
     )
+
+
+@lru_cache(maxsize=8)
+def _constant_fields(
+    n: int, size: float, limit_price: float, *options: float
+) -> tuple[NDArray[np.float64], NDArray[np.float64], Options | None]:
+    """Check the fields of `Targets` after `signals` once, if each is one number: most strategies never change them."""
+    symbols = ("",) * n
+    sizes, limit_prices = _for_each("sizes", size, symbols), _for_each("limit_prices", limit_price, symbols)
+    return sizes, limit_prices, _constant_options(n, *options)
 
 
 @lru_cache(maxsize=32)
@@ -87,7 +100,7 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
         raise AnswerError(
             f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
         )
-    if not np.maximum.reduce(np.abs(signals), None) <= 1.0:  # NaN fails too
+    if np.count_nonzero(np.abs(signals) <= 1.0) < signals.size:  # NaN fails too
         at = tuple(np.argwhere(~(np.abs(signals) <= 1.0))[0])
         raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1")
     return signals
