@@ -23,6 +23,9 @@ SHOWN = {
     "tradetui compare": r"venue_latency_ms: 0.0, then 100.0.* mostly from .*quic_consensus \+.*slower by 5% or more: ",
     "tradetui experiment": r"s serialization capnp→msgpack-columns: \w+",
     "tradetui export": r"cycles\.parquet",
+    "tradetui new": r"wrote crossing\.py",
+    "tradetui backtest": r"crossing\.py \(steps=20\) on us-stocks, 2021-01-04 to .*final equity",
+    "tradetui exchange": r"paper orders .*10 cycles of .*, 20 decisions, [1-9]\d* of \d+ orders filled",
 }
 """What each prints, here and on the page."""
 
@@ -36,6 +39,8 @@ def test_every_command_runs_as_written(tmp_path: Path) -> None:
     for each in ran:
         pattern = next((text for name, text in SHOWN.items() if each.command.startswith(name)), None)
         assert pattern is None or re.search(pattern, " ".join(each.output.split())), f"{each.command}\n{each.output}"
+    written = (tmp_path / "crossing.py").read_bytes()
+    assert [(tmp_path / name / "strategy/crossing.py").read_bytes() for name in ("crossing", "paper")] == [written] * 2
     is_whole(json.loads((tmp_path / "first.json").read_text(encoding="utf-8")))
     assert (tmp_path / "first.html").read_text(encoding="utf-8").startswith("<!doctype html>")
     assert (tmp_path / "parquet" / "cycles.parquet").stat().st_size > 0

@@ -14,8 +14,6 @@ from tests.support.paths import REPOSITORY
 
 PAGE = REPOSITORY / "docs" / "tutorial.md"
 BLOCK = re.compile(r"```sh\n(?P<command>.*?)```\n(?:\n```text\n(?P<output>.*?)```\n)?", re.DOTALL)
-FILE = re.compile(r"```python\n# (\S+\.py)\n(.*?)```\n", re.DOTALL)
-"""Code that the page has people save, with its name in the first line."""
 COLUMNS = 110
 
 
@@ -44,8 +42,6 @@ def run_all(page: str, folder: Path) -> list[Ran]:
         "TERM": "dumb",
         "TTY_COMPATIBLE": "1",
     }
-    for name, code in FILE.findall(page):
-        (folder / name).write_text(code, encoding="utf-8")
     done = []
     for command in commands(page):
         ran = subprocess.run(
