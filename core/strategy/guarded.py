@@ -54,13 +54,8 @@ START_MAX_S: Final = 120.0
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """Above the limit of the check before the start, so that a strategy which passed there is not stopped here."""
 CPU_POLL_S: Final = 0.25
-COMPILERS: Final = (
-    "numba.core.dispatcher",
-    "numba.np.ufunc",
-    "jax._src.compiler",
-    "torch._dynamo.convert_frame",
-    "importlib._bootstrap",
-)
+_IMPORTER: Final = "importlib._bootstrap"
+COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", _IMPORTER)
 """Modules that are on a thread's stack while it compiles or imports. A step's time limit excludes that time."""
 QUICK_S: Final = 0.005
 """Processor time of a call below which the next one runs on the event loop, unless it waited for something."""
@@ -150,25 +145,37 @@ class _Thread(threading.Thread):
 
     def line(self, source: StrategySource) -> int | None:
         """The line of the strategy that runs now."""
-        return next((frame.f_lineno for frame in self._frames() if is_of(source, frame.f_code.co_filename)), None)
+        frames = _stack(sys._current_frames().get(self.ident or 0))
+        return next((frame.f_lineno for frame in frames if is_of(source, frame.f_code.co_filename)), None)
 
     def is_compiling(self) -> bool:
         """Return whether the running call compiles a function or imports a module, which happens only once."""
-        return any(str(frame.f_globals.get("__name__")).startswith(COMPILERS) for frame in self._frames())
+        return _is_in(COMPILERS, sys._current_frames().get(self.ident or 0))
 
-    def _frames(self) -> Iterator[FrameType]:
-        frame = sys._current_frames().get(self.ident or 0)
-        while frame is not None:
-            yield frame
-            frame = frame.f_back
+
+def _stack(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _is_in(modules: str | tuple[str, ...], frame: FrameType | None) -> bool:
+    """Return whether `frame` or one of its callers belongs to a module whose name begins with one of `modules`."""
+    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in _stack(frame))
 
 
 @contextlib.contextmanager
 def _alarm(seconds: float) -> Iterator[None]:
-    """Raise `_StoppedError` in the main thread after so long, unless the block has ended."""
+    """Raise `_StoppedError` in the main thread if the block is still running after `seconds`.
 
-    def stop(*_: object) -> None:
-        raise _StoppedError
+    A running import may finish first: modules with compiled parts cannot be imported again after an interruption.
+    """
+    began_s = time.monotonic()
+
+    def stop(_: int, frame: FrameType | None) -> None:
+        if not (_is_in(_IMPORTER, frame) and time.monotonic() - began_s < IMPORT_CPU_MAX_S):
+            raise _StoppedError
+        signal.setitimer(signal.ITIMER_REAL, seconds)
 
     handler = signal.signal(signal.SIGALRM, stop)
     timer = signal.setitimer(signal.ITIMER_REAL, seconds)

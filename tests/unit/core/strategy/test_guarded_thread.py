@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import uvloop
 from core.model.toggles import BASELINE
 from core.runtime.strategy_source import strategy_source
 from core.strategy.guarded import GuardedStrategy, Question
+from core.strategy.tradetui import Market
 from core.tracing.sampling import profile_loop, render
 from core.tracing.stacks import self_times_us
 from tests.support.state.own_strategy import HEAD, THREE, run_strategy, write_strategy
@@ -51,6 +53,19 @@ def test_compiling_does_not_count_towards_the_time_limit(tmp_path: Path) -> None
     body = "def signals(self, market):\n    return [rising(market.closes)] * 3\n"
     strategy, signals = run_strategy(write_strategy(tmp_path, body, COMPILED + HEAD), limit_s=1.0)
     assert (signals, strategy.status.fault) == ([[1.0] * 3], "")
+
+
+def test_an_import_at_a_later_step_is_not_interrupted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("QUICK_S", "WAITS_S"):  # the second call runs on the event loop, however slow the machine is
+        monkeypatch.setattr(f"core.strategy.guarded.{name}", 60.0)
+    module = "import sys, time\nsys.imports_begun += 1\ntime.sleep(0.3)\n"
+    (tmp_path / "slow_to_import.py").write_text(module, encoding="utf-8")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "imports_begun", 0, raising=False)
+    body = "def signals(self, market):\n    if market.step:\n        import slow_to_import\n    return [0] * 3\n"
+    _, signals = run_strategy(write_strategy(tmp_path, body), [THREE, Market(THREE.closes, step=1)])
+    del sys.modules["slow_to_import"]
+    assert (signals, sys.imports_begun) == ([[0.0] * 3] * 2, 1)
 
 
 def test_a_slow_function_heads_the_profile(tmp_path: Path) -> None:
