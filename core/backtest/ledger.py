@@ -10,9 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.backtest.broker import Order
-from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES
+from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES, in_units
 from core.market.events import MarketData
-from core.market.spec import scaled
 from core.model.records import OrderState
 from core.report.profit import EquityCurve
 from core.state.portfolio import Fill, Portfolio, TradingResults
@@ -63,7 +62,7 @@ class Ledger:
         self.value_until(layout.steps_per_lap - 1)
         self._value(layout.steps_per_lap, self._data.events.closes(layout.steps_total - 1, layout.steps_total))
         for series in self._money:
-            series[:] = scaled(series, spec.quantum)
+            series[:] = in_units(series, spec.quantum)
         equity, exposure, fees, turnover = self._money
         steps = np.arange(layout.steps_per_lap + 1)
         curve = EquityCurve(name, spec.name, steps, equity, exposure, fees, turnover, spec.annualisation)

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike, NDArray
 
 from core.analysis.equity import largest_drawdown
 from core.backtest.period import Period, time_text
@@ -129,15 +129,20 @@ class Outcome:
             tick, lot = spec.tick_sizes[at], spec.lot_sizes[at]
             yield (
                 *(step, time_text(data, first + step), symbols[at], "buy" if side > 0 else "sell"),
-                *(_in_units(lots, lot), _in_units(limit, tick) if limit else None, str(ORDER_STATES[state])),
-                *(time_text(data, first + fill_step) if filled else None, _in_units(filled, lot)),
-                *(_in_units(value / filled, tick) if filled else None, _in_units(fee, spec.quantum)),
+                *(_amount(lots, lot), _amount(limit, tick) if limit else None, str(ORDER_STATES[state])),
+                *(time_text(data, first + fill_step) if filled else None, _amount(filled, lot)),
+                *(_amount(value / filled, tick) if filled else None, _amount(fee, spec.quantum)),
                 _reason_text(Reason(reason)),
             )
 
 
-def _in_units(count: float, unit: float) -> float:
-    return float(scaled(np.asarray(count), unit))
+def in_units(counts: ArrayLike, unit: float) -> NDArray[np.float64]:
+    """Convert counts of ticks, lots or quanta, which may have fractions, to the decimals that they stand for."""
+    return scaled(np.asarray(counts), unit)
+
+
+def _amount(count: float, unit: float) -> float:
+    return float(in_units(count, unit))
 
 
 def _reason_text(reason: Reason) -> str:

@@ -50,6 +50,8 @@ def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | Non
     for text in filter(None, (data.understood, unaffordable(data, request.settings.starting_cash))):
         console.print(f"{data.spec.name}: {text}", style="dim", highlight=False)
     period = backtester.period(request.start, request.until)
+    if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
+        console.print(f"the data ends at {time_text(data, -1)}, before --until", style="yellow", highlight=False)
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
     with Progress(console=console, transient=True, disable=not (console.is_interactive or console.is_jupyter)) as bar:
         task = bar.add_task(label, total=None)
@@ -85,4 +87,5 @@ def _check(request: Request) -> None:
         raise ConfigError(f"--processes {request.processes}: must be at least 1")
     settings = request.settings
     inputs: list[Path] = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
+    inputs += [Path(settings.patterns)] if settings.patterns else []
     request.outputs.check(inputs + ([] if settings.data in SHIPPED_MARKETS else market_files(settings.data)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import multiprocessing
+import signal
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from concurrent.futures.process import BrokenProcessPool
@@ -145,7 +146,9 @@ class LocalProcesses:
         self._pool = self._start() if count > 1 else None
 
     def _start(self) -> ProcessPoolExecutor:
-        return ProcessPoolExecutor(self._count, mp_context=multiprocessing.get_context("spawn"))
+        # Ctrl+C must end a worker at once: after a KeyboardInterrupt it would go on to the next queued task.
+        context = multiprocessing.get_context("spawn")
+        return ProcessPoolExecutor(self._count, context, signal.signal, (signal.SIGINT, signal.SIG_DFL))
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
         if self._pool is None:

@@ -50,6 +50,11 @@ def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeyp
     assert "3 of 6 combinations failed" in out
 
 
+def test_it_says_when_the_data_ends_early(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    code, _, error = said(capsys, monkeypatch, *COMMAND, "--until", "2031-01-01")
+    assert (code, f"the data ends at {day(199)}, before --until" in error) == (0, True)
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [
