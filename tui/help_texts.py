@@ -245,6 +245,8 @@ REFUSALS: Final[dict[str, str]] = {
     "daily loss": "the day's loss exceeds its limit",
     "clock skew": "the clocks of two nodes are too far apart",
     "short sale": "the order would sell more than may be sold short",
+    "replaced gateway": "another gateway took over while the order was being decided",
+    "in doubt": "an earlier order of this instrument may or may not have reached the venue",
     "bar differs": "the node received different prices from the exchange",
 }
 """Why a node or the swarm's rules deny a decision, keyed by the name of each `core.model.proposals.Veto`."""
@@ -267,7 +269,7 @@ GLOSSARY: Final[Rows] = (
     ("epoch", "a period with the same voting nodes and the same protocol"),
     ("equity", "cash plus all positions at their last prices"),
     ("equivocate", "to sign two statements that contradict each other"),
-    ("gateway", "the only process that holds the venue's keys and sends orders"),
+    ("gateway", "the only process that holds the venue's keys and sends orders; a standby can take over"),
     ("inclusive time", "a span's time including its nested spans"),
     ("interval", "the 95 % confidence interval: the range that contains the true value 95 times out of 100"),
     ("lag", "the number of log entries by which a node is behind the leader"),

@@ -79,6 +79,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, text, "venue"))
     if not snapshot.gateway_connected:
         found.append(Alert(Severity.ERROR, "gateway is unreachable: no order can be sent until it is back", "gateway"))
+    else:
+        for away in (each.name for each in snapshot.gateways if each.state == "away"):
+            text = f"{away} is unreachable: there is no standby gateway until it is back"
+            found.append(Alert(Severity.WARNING, text, "standby"))
     found += _orders(snapshot)
     found += _disagreements(snapshot)
     found += _nodes(snapshot)

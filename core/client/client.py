@@ -14,13 +14,23 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Unpack
 
-from core.client.link import FOLLOW_INTERVAL_S, REPLY_TIMEOUT_S, LinkOptions, SwarmLink, is_to_be_repeated, obeyed
+from core.client.gateways import confirms, reply_text
+from core.client.link import (
+    FOLLOW_INTERVAL_S,
+    REPLY_TIMEOUT_S,
+    LinkOptions,
+    NotTaken,
+    SwarmLink,
+    is_to_be_repeated,
+    obeyed,
+)
 from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
 from core.model.records import Fault, Severity
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
-from core.runtime.session import GATEWAY_ID, Session, SessionError, stop_session
+from core.runtime.endpoints import peer_name
+from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name, stop_session
 from core.runtime.settings import Settings
 from core.state.limits import Limits
 from core.state.signed_changes import (
@@ -45,6 +55,9 @@ READ_ONLY = "this monitor is read-only"
 
 GATEWAY_TIMEOUT_S = 5.0
 
+GATEWAY_LINK_S = 1.0
+"""How long to wait for the link to one of several gateways: a command starts as soon as the first is connected."""
+
 CLAIM_TIMEOUT_S = 5.0
 
 DATES_TIMEOUT_S = 1.0
@@ -61,6 +74,8 @@ class TradingAnswer:
     swarm: str
     orders_sent: int | None
     """Orders that the gateway had sent when it answered; None where it did not."""
+    unconfirmed: tuple[str, ...] | None = None
+    """Names of the gateways that did not confirm the change; None if the session has only one gateway."""
 
 
 class SwarmClient(SwarmLink):
@@ -213,24 +228,37 @@ class SwarmClient(SwarmLink):
     async def change_trading(
         self, state: TradingState, reason: str, on_gateway: Callable[[str], None] | None = None
     ) -> TradingAnswer:
-        """Sign a change of the trading state; gateway and leader are told at the same moment.
+        """Sign a change of the trading state, and send it to every gateway and the leader at once.
 
-        `on_gateway` hears the gateway's answer as it comes: the swarm's may take longer. Raises SessionError before the
-        monitor has connected, and when it is read-only.
+        `on_gateway` gets each gateway's answer as it comes: the swarm's may take longer. Raises SessionError before
+        the monitor has connected, and when it is read-only.
         """
         if self.read_only:
             raise SessionError(READ_ONLY)
         to_gateway = self._signed_trading(state, reason)
         committing = asyncio.create_task(self._commit_trading(state, reason))
-        gateway = await self._ask(GATEWAY_ID, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
-        heard = isinstance(gateway, dict)
-        if on_gateway is not None:
-            on_gateway(str(gateway["text"]) if heard else str(gateway))
+        gateways = self._news.gateways.known
+        is_alone = len(gateways) == 1
+
+        async def tell(gateway: int) -> Any:
+            deadline = time.monotonic() + (0.0 if is_alone else GATEWAY_LINK_S)
+            reply = await self._ask(gateway, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
+            while isinstance(reply, NotTaken) and time.monotonic() < deadline:
+                await asyncio.sleep(0.02)
+                reply = await self._ask(gateway, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
+            if on_gateway is not None:
+                on_gateway(reply_text(gateway, reply, is_alone=is_alone))
+            return reply
+
+        replies = dict(zip(gateways, await asyncio.gather(*map(tell, gateways)), strict=True))
+        sent = [int(reply["orders_sent"]) for reply in replies.values() if isinstance(reply, dict)]
+        unconfirmed = tuple(gateway_name(gateway) for gateway, reply in replies.items() if not confirms(reply, state))
         swarm = await committing
         return TradingAnswer(
-            gateway=str(gateway["text"]) if heard else str(gateway),
+            gateway="; ".join(reply_text(gateway, reply, is_alone=is_alone) for gateway, reply in replies.items()),
             swarm=str(swarm["text"]) if isinstance(swarm, dict) else str(swarm),
-            orders_sent=int(gateway["orders_sent"]) if heard else None,
+            orders_sent=sum(sent) if sent else None,
+            unconfirmed=None if is_alone else unconfirmed,
         )
 
     def _signed_trading(self, state: TradingState, reason: str) -> dict[str, Any]:
@@ -281,15 +309,15 @@ class SwarmClient(SwarmLink):
     # Faults
 
     async def kill_node(self, node: int) -> str:
-        """SIGKILL the node's process; the supervisor will restart it. Returns what happened, in a sentence.
+        """SIGKILL a node or gateway; the supervisor will restart it. Returns what happened, in a sentence.
 
         Raises SessionError when no such process runs on this machine.
         """
         self._signal(node, signal.SIGKILL)
-        self._place.add_event(Severity.WARNING, f"injected fault: node {node} was killed")
+        self._place.add_event(Severity.WARNING, f"injected fault: {peer_name(node)} was killed")
         if self._news.faults.get(node) is Fault.PAUSED:
             self._note_fault(node, Fault.NONE)
-        return f"node {node} was killed; the supervisor will restart it"
+        return f"{peer_name(node)} was killed; the supervisor will restart it"
 
     async def set_fault(self, node: int, fault: Fault) -> str:
         """Have a node do wrong on purpose, or right again; every caption says so meanwhile. Returns what happened.

@@ -21,7 +21,7 @@ from core.model.messages import Control, Telemetry, application, unpack
 from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
-from core.runtime.endpoints import monitor_transport_settings
+from core.runtime.endpoints import monitor_transport_settings, peer_name
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
@@ -64,13 +64,13 @@ class Questions:
         """Question or answer may have gone with the link: whoever asked `peer` need not wait any longer."""
         for asked, future in self._replies.values():
             if asked == peer and not future.done():
-                future.set_result(LinkLost(f"the link to {_name(peer)} was lost before it answered"))
+                future.set_result(LinkLost(f"the link to {peer_name(peer)} was lost before it answered"))
 
     async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
         """The answer of a node or the gateway, a dict, or a sentence that says why there is none."""
         if self.endpoint is None:
             return "not connected yet"
-        name = _name(peer)
+        name = peer_name(peer)
         number = next(self._numbers)
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._replies[number] = (peer, future)
@@ -99,10 +99,6 @@ def is_to_be_repeated(kind: Control, reply: Any) -> bool:
     if isinstance(reply, LinkLost):
         return kind in REPEATABLE
     return isinstance(reply, NotTaken) or (isinstance(reply, dict) and bool(reply.get("again")))
-
-
-def _name(peer: int) -> str:
-    return "the gateway" if peer == GATEWAY_ID else f"node {peer}"
 
 
 FOLLOW_INTERVAL_S = 0.25
@@ -173,6 +169,7 @@ class SwarmLink:
         """
         self._identity, roster = self._place.open()
         peers = self._place.first_peers()
+        self._news.gateways.known = tuple(entry.id for entry in roster.of_role("gateway")) or (GATEWAY_ID,)
         self._endpoint = Endpoint(
             self._identity,
             roster,
@@ -251,7 +248,7 @@ class SwarmLink:
     async def _ask_traces(self, marks: Mapping[int, int]) -> list[dict[str, Any]]:
         snapshot = self.snapshot()
         reached = [node.node for node in snapshot.nodes if node.reachable]
-        reached += [GATEWAY_ID] if snapshot.gateway_connected else []
+        reached += [self._news.gateway_id] if snapshot.gateway_connected else []
         bodies = ((peer, {"after_ns": marks.get(peer, 0)}) for peer in reached)
         asked = (self._ask(peer, Control.TRACE, body, TRACE_TIMEOUT_S) for peer, body in bodies)
         answers = await asyncio.gather(*asked)
@@ -260,7 +257,9 @@ class SwarmLink:
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
         """The venue's book, own orders marked. Raises SessionError where it cannot be had."""
         body = {"instrument": instrument, "levels": levels}
-        return BookLadder.from_dict(obeyed(await self._ask(GATEWAY_ID, Control.LADDER, body, LADDER_TIMEOUT_S)))
+        return BookLadder.from_dict(
+            obeyed(await self._ask(self._news.gateway_id, Control.LADDER, body, LADDER_TIMEOUT_S))
+        )
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
         """Its last prices with equity and our fills. Raises SessionError where they cannot be had."""
@@ -272,7 +271,7 @@ class SwarmLink:
 
     async def order_history(self, order: str) -> OrderHistory:
         """What became of an order, by its client order id. Raises SessionError where the gateway cannot tell."""
-        told = obeyed(await self._ask(GATEWAY_ID, Control.ORDER, {"order": order}, ORDER_TIMEOUT_S))
+        told = obeyed(await self._ask(self._news.gateway_id, Control.ORDER, {"order": order}, ORDER_TIMEOUT_S))
         place = {name: told[name] for name in ("epoch", "index", "position")}
         reply = await self.ask_leader(Control.ORDER, {"order": order, **place}, ORDER_TIMEOUT_S)
         if isinstance(reply, dict) and "proposer" in reply:

@@ -16,15 +16,17 @@ import platformdirs
 from core.analysis.experiment_log import read_experiments
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
+from core.runtime.endpoints import peer_name
 from core.runtime.session import (
-    GATEWAY_ID,
     OBSERVER_ID,
     OBSERVERS,
     OPERATOR_ID,
     OPERATORS,
     Session,
     SessionError,
+    gateway_name,
     is_alive,
+    is_gateway,
 )
 from core.runtime.settings import Settings
 from net.bounded import shorten
@@ -138,7 +140,7 @@ class LocalPlace:
         )
 
     def first_peers(self) -> dict[int, Address | None]:
-        return dict.fromkeys((*self.session.wanted_nodes(), GATEWAY_ID))
+        return dict.fromkeys((*self.session.wanted_nodes(), *self.session.gateways()))
 
     def read_news(self) -> PlaceNews:
         phase, ready = "", False
@@ -172,9 +174,10 @@ class LocalPlace:
     def signal(self, node: int, number: int) -> None:
         state = self.session.running()
         processes = state.processes if state is not None else ()
-        pid = next((process.pid for process in processes if process.name == f"node-{node}"), 0)
+        name = gateway_name(node) if is_gateway(node) else f"node-{node}"
+        pid = next((process.pid for process in processes if process.name == name), 0)
         if not pid or not is_alive(pid, str(self.session.directory)):
-            raise SessionError(f"no process of node {node} runs on this machine")
+            raise SessionError(f"no process of {peer_name(node)} runs on this machine")
         os.kill(pid, number)
 
     def keep_experiment(self, values: dict[str, Any]) -> None:

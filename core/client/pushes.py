@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Any
 
 from core.client.dates import SwarmDates
+from core.client.gateways import GatewayNews
 from core.model.messages import (
     GatewayReport,
     NodeReport,
@@ -39,7 +40,6 @@ from core.model.records import (
 from core.model.toggles import parse_toggles
 from core.model.trade_changes import BY_GATEWAY, UNFILLED, TradeChanges
 from core.runtime.masking import mask_text
-from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
 
 CYCLES_KEPT = 2_000
@@ -105,7 +105,7 @@ class SwarmNews:
         self._awaited: dict[int, float] = {}
         self._heard_ns = 0
         self._since_ns = time.time_ns()
-        self._gateway: GatewayReport | None = None
+        self.gateways = GatewayNews()
         self._orders: OrderedDict[str, OrderRow] = OrderedDict()
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
         self._events_by_time: tuple[EventRow, ...] = ()
@@ -146,7 +146,7 @@ class SwarmNews:
         elif kind == Telemetry.GATEWAY:
             gateway = gateway_report(body)
             self._add_events(sender, gateway.events)
-            self._hear_gateway(gateway)
+            self._hear_gateway(sender, gateway)
         return None
 
     def _add_cycle(self, sender: int, record: CycleRecord) -> None:
@@ -186,10 +186,14 @@ class SwarmNews:
         """Whether each of them has told something."""
         return self._heard.keys() >= set(peers)
 
-    def _hear_gateway(self, gateway: GatewayReport) -> None:
-        self._gateway = gateway
-        self.dates.gateway_ns = gateway.signed_ns
-        for order in gateway.orders:
+    @property
+    def gateway_id(self) -> int:
+        """Return the roster id of the active gateway."""
+        return self.gateways.active(self.connected)
+
+    def _hear_gateway(self, sender: int, gateway: GatewayReport) -> None:
+        self.dates.gateway_ns = max(gateway.signed_ns, self.dates.gateway_ns)
+        for order in gateway.orders if self.gateways.hear(sender, gateway) else ():
             self._orders[order.client_order_id] = order
             self._orders.move_to_end(order.client_order_id)
             if self._order_changes is not None:
@@ -224,8 +228,7 @@ class SwarmNews:
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
         leader = _leader(reachable)
         heard = [self._log_ends.beside_leader(report, leader) for report in shown]
-        gateway = self._gateway
-        known = gateway is not None and GATEWAY_ID in self.connected
+        gateway, linked = self.gateways.trading, self.gateways.report(self.connected)
         settings = self.settings if self.settings is not None else Settings.model_construct()
         return SwarmSnapshot(
             taken_ns=self._heard_ns or time.time_ns(),
@@ -233,8 +236,9 @@ class SwarmNews:
             market=newest.market if newest is not None else settings.market or settings.data,
             nodes=tuple(sorted([*heard, *self._unheard(members, now)], key=attrgetter("node"))),
             leader=leader,
-            venue=VenueState(gateway.venue) if known and gateway is not None else VenueState.UNKNOWN,
-            gateway_connected=GATEWAY_ID in self.connected,
+            venue=VenueState(linked.venue) if linked else VenueState.UNKNOWN,
+            gateway_connected=self.gateway_id in self.connected,
+            gateways=self.gateways.rows(self.connected),
             toggles=newest.toggles if newest else parse_toggles(settings.toggles),
             cycles=tuple(self.cycles),
             cycles_total=max((report.cycles_total for report in reports), default=0),
@@ -251,8 +255,8 @@ class SwarmNews:
             events=self._events_by_time,
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
-            trading=gateway.trading if known and gateway else newest.trading if newest else "active",
-            trading_reason=gateway.trading_reason if known and gateway else newest.trading_reason if newest else "",
+            trading=linked.trading if linked else newest.trading if newest else "active",
+            trading_reason=linked.trading_reason if linked else newest.trading_reason if newest else "",
             limits=newest.limits if newest else {},
             settings=self._dumped(settings),
             in_control=_in_control(reachable),

@@ -17,6 +17,9 @@ def add_process_commands(commands: Any) -> None:
     add_session_argument(node)
     _add_listen_flag(node)
     gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
+    gateway.add_argument(
+        "--id", type=int, choices=(0, 1), default=0, metavar="N", help="1 runs the second gateway of --gateways 2"
+    )
     add_session_argument(gateway)
     add_live_flag(gateway)
     _add_listen_flag(gateway)
@@ -44,10 +47,12 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.process import run_process
+    from core.runtime.session import GATEWAY_ID, gateway_name
 
     name = f"node-{arguments.id}" if arguments.command == "node" else arguments.command
     session = running_session(arguments.session)
     if name == "gateway":
+        name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
         confirm_live(session.settings(), arguments.live)
         give_leave(session, session.settings(), arguments.live)
     run_process(name, session, owned=False, listen=getattr(arguments, "listen", None))

@@ -34,11 +34,20 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     finally:
         await client.close()
     console.print(f"swarm: {answer.swarm}", highlight=False)
+    if answer.unconfirmed and state is not TradingState.ACTIVE:
+        names = " and ".join(answer.unconfirmed)
+        if is_obeyed(answer, state):
+            console.print(f"{names} did not confirm, but the swarm's decision binds every gateway", highlight=False)
+        else:
+            console.print(f"{names} did not confirm and may still send orders; repeat this command", highlight=False)
     return is_obeyed(answer, state)
 
 
 def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
-    """Whether the gateway, which alone sends orders, is in this state, or the swarm has committed it."""
+    """Return whether every gateway is in this state, or the swarm has committed it."""
+    if answer.unconfirmed is not None:
+        by_gateways = not answer.unconfirmed and state is not TradingState.ACTIVE
+        return by_gateways or answer.swarm.endswith(f" is {state}")
     return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
 
 

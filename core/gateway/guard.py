@@ -24,13 +24,14 @@ from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInFor
 from core.model.proposals import Side, Veto, tally
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, PayloadError, decode
+from core.state.handover import Handover
 from core.state.limits import Limits, check, reduces_only
 from core.state.machine import CLOSED_STATES, JUDGED_INDICES_MAX
 from core.state.portfolio import Fill, Portfolio
 from core.state.signed_changes import TradingState
 from net.consensus.certificate import FIRST_RULES, CertificateError, Verifier, verify_committed
 from net.consensus.membership import Membership
-from net.consensus.payload_batch import PayloadBatchError, payloads_of
+from net.consensus.payload_batch import PAYLOADS_MAX, PayloadBatchError, payloads_of
 from net.messages import Committed, Mode
 
 VERIFIED_MAX = 64
@@ -79,8 +80,18 @@ class OrderGuard:
         self._portfolio = portfolio
         self._marks: NDArray[np.int64] = np.zeros(portfolio.instruments, np.int64)
         self.trading = TradingState.ACTIVE
+        self.generation = 0
+        """The gateway generation that this guard serves."""
         self.decided = DecidedSteps()
         self._verified: dict[tuple[int, int], Committed] = {}
+
+    def start_from(self, handover: Handover) -> None:
+        """Serve a newly appointed generation, with the books that the voters confirmed."""
+        self.generation = handover.generation.number
+        self._portfolio = handover.books()
+        self._marks = np.array(handover.marks, np.int64)
+        for instrument, step in enumerate(handover.decided_steps):
+            self.decided.take(instrument, (handover.generation.index, PAYLOADS_MAX), step)
 
     def set_members(
         self, membership: Membership, modes: Mapping[int, Mode], rules: Mapping[int, int] = MappingProxyType({})
@@ -187,6 +198,10 @@ class OrderGuard:
             )
         return payloads[part]
 
+    def decisions(self, committed: Committed, part: int) -> DecisionBatch:
+        """Return the decisions in one payload of an entry. Raises GuardError if it holds none."""
+        return self._decisions(self.payload(committed, part))
+
     def requests_at(self, committed: Committed, positions: list[int], part: int = 0) -> list[OrderRequest]:
         """The orders of some rows of a decided entry. Raises GuardError for a row that is none."""
         payload = self.payload(committed, part)
@@ -203,7 +218,7 @@ class OrderGuard:
 
         Raises GuardError where the state machine denied one: no honest leader brings it.
         """
-        batch = self._decisions(self.payload(committed, part))
+        batch = self.decisions(committed, part)
         self._refuse_denied(committed.entry.index, part, batch, requests)
         rows = batch.proposals
         positions = [request.position for request in requests]
@@ -350,6 +365,7 @@ def _requests(epoch: int, index: int, payload: bytes) -> tuple[OrderRequest, ...
             epoch=epoch,
             index=index,
             position=position,
+            deadline_ms=batch.deadline_ms,
         )
         for position, instrument, side, quantity, limit, step in zip(positions.tolist(), *columns, strict=True)
     )

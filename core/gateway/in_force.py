@@ -14,6 +14,7 @@ from typing import Final
 
 import msgpack
 
+from core.runtime.session import is_gateway
 from core.state.entries import PayloadError, decode
 from core.state.limits import Limits
 from core.state.signed_changes import (
@@ -49,6 +50,9 @@ class TradingGate:
         """The date of the latest change that was obeyed."""
         self.uncommitted: TradingChange | None = None
         """What was obeyed at once, until the swarm has committed it or a later change."""
+        self._before_own_halt: TradingChange | None = None
+        """The state that this gateway's own uncommitted halt replaced, as an unsigned change."""
+        self._uncommitted_before: TradingChange | None = None
         self._read()
 
     def hear(self, change: TradingChange) -> bool:
@@ -60,11 +64,39 @@ class TradingGate:
         """
         if not change.is_signed(self._keys):
             raise ValueError(f"refused a change of the trading state by {change.signer}, who may not make such changes")
+        is_own = change.signer == self._gateway_id
+        if self._before_own_halt is not None and not is_own and change.state is not TradingState.ACTIVE:
+            # The operator's change must outlast this gateway's own halt, should that be withdrawn.
+            if change.state is TradingState.HALTED:
+                self._before_own_halt = None
+                self.uncommitted = change
+                self._obey(change)
+                self._keep(change)
+            elif self._before_own_halt.state is TradingState.ACTIVE:
+                self._before_own_halt = self._uncommitted_before = change
         if STRICTNESS[change.state] <= STRICTNESS[self.state]:
             return False
+        if is_own:
+            self._before_own_halt = TradingChange(
+                self.state, self.pressed_ns, change.signer, self.reason, change.signature
+            )
+            self._uncommitted_before = self.uncommitted
         self.uncommitted = change
         self._obey(change)
         self._keep(change)
+        return True
+
+    def withdraw_own_halt(self) -> bool:
+        """Undo an uncommitted halt by this gateway, because it was replaced and the swarm ignores that halt.
+
+        Returns whether the state changed. Raises OSError as `hear`.
+        """
+        before, self._before_own_halt = self._before_own_halt, None
+        if before is None:
+            return False
+        self.state, self.reason, self.pressed_ns = before.state, before.reason, before.pressed_ns
+        self.uncommitted = self._uncommitted_before
+        self._keep(before)
         return True
 
     def committed(self, committed: Committed) -> bool:
@@ -93,11 +125,13 @@ class TradingGate:
         before, obeyed, strangers = self.state, None, []
         for change in changes:
             loosens = STRICTNESS[change.state] < STRICTNESS[self.state]
-            if not change.is_signed(self._keys) or (loosens and change.signer == self._gateway_id):
+            if not change.is_signed(self._keys) or (loosens and is_gateway(change.signer)):
                 strangers.append(change.signer)
                 continue
             if self.uncommitted is not None and change.pressed_ns >= self.uncommitted.pressed_ns:
-                self.uncommitted = None
+                self.uncommitted = self._before_own_halt = None
+            if self._before_own_halt is not None and change.pressed_ns > self._before_own_halt.pressed_ns:
+                self._before_own_halt, self._uncommitted_before = change, None
             if change.pressed_ns > self.pressed_ns:
                 self._obey(change)
                 obeyed = change
@@ -150,6 +184,11 @@ class LimitsGate:
                     f"{file} is damaged ({error}); remove it and set the limits again with `tradetui limits`"
                 ) from error
             self.limits, self._signed_ns = change.limits, change.signed_ns
+
+    def confirmed(self, limits: Limits) -> None:
+        """Take the limits of a handover in place of this host's first limits, unless a change was obeyed."""
+        if not self._signed_ns:
+            self.limits = limits
 
     def committed(self, change: LimitsChange) -> bool:
         """A change whose certificate was checked, or that f + 1 voters have applied: obeyed where it is the latest.

@@ -15,10 +15,13 @@ from core.model.messages import Control, OrderKind, application, unpack
 from core.model.records import Severity, VenueState
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import decode as decode_payload
+from core.state.handover import Handover
+from core.state.limits import Limits
 from core.state.signed_changes import (
     LimitsChange,
     TradingChange,
     TradingState,
+    decode_limits,
     decode_trading,
     encode_trading,
     sign_trading,
@@ -43,7 +46,7 @@ class KillSwitch:
         self,
         gate: TradingGate,
         limits: LimitsGate,
-        gateway: Gateway[Committed],
+        gateway: Gateway[Committed] | None,
         guard: OrderGuard,
         feed: MonitorFeed,
         wire: Wire,
@@ -52,10 +55,12 @@ class KillSwitch:
         nodes: Callable[[], Sequence[int]],
         voters: Callable[[], Sequence[int]],
         link_loss_s: float,
+        gateway_id: int = GATEWAY_ID,
     ) -> None:
         """`sign` is the gateway's own; `nodes` hear of a halt by it, f + 1 `voters` are believed. It halts
-        `link_loss_s` after the venue's link went (0: never).
+        `link_loss_s` after the venue's link went (0: never). `gateway` is None on a standby.
         """
+        self._gateway_id = gateway_id
         self._gate = gate
         self._limits = limits
         self._gateway = gateway
@@ -77,6 +82,32 @@ class KillSwitch:
         if self._link_loss is not None:
             self._link_loss.cancel()
 
+    def attach(self, gateway: Gateway[Committed], handover: Handover | None) -> None:
+        """Control a gateway that is about to start, after applying the handover's trading state and limits.
+
+        Raises ValueError or OSError if those cannot be applied; the gateway must not start then.
+        """
+        self._gateway = gateway
+        if handover is not None:
+            self._limits.confirmed(Limits(*handover.limits))
+            if handover.limits_change:
+                self._limits.committed(decode_limits(handover.limits_change))
+            self._guard.set_limits(self._limits.limits)
+            if handover.trading_change:
+                self._take(lambda: self._gate.agreed(decode_trading(handover.trading_change)))
+            before = handover.predecessor
+            # A standby that cannot reach the venue halts in time, as its predecessor would have.
+            self._was_connected = before.number > 0 and before.gateway != self._gateway_id
+            self.watch_link(gateway.state)
+        self.obey()
+
+    def detach(self, *, is_replaced: bool) -> None:
+        """Go on as a standby, which follows the trading state without a venue."""
+        self.close()
+        self._gateway, self._link_loss, self._was_connected = None, None, False
+        if is_replaced:
+            self._take(self._gate.withdraw_own_halt)
+
     def on_operator(self, sender: int, message: Application) -> None:
         """An operator's change: obeyed at once where it is stricter; a looser one is the swarm's to commit."""
         try:
@@ -89,7 +120,8 @@ class KillSwitch:
         except (ValueError, KeyError, TypeError) as error:
             text = f"refused: {error}"
         gateway = self._gateway
-        body = {"text": text, "orders_sent": gateway.orders_sent, "cancels_sent": gateway.cancels_sent}
+        orders, cancels = (0, 0) if gateway is None else (gateway.orders_sent, gateway.cancels_sent)
+        body = {"text": text, "orders_sent": orders, "cancels_sent": cancels}
         answer = application(Channel.CONTROL, Control.REPLY, body, request_id=message.request_id)
         self._wire.send(sender, answer)
 
@@ -137,12 +169,17 @@ class KillSwitch:
         except ValueError as error:
             self._refused(sender, error)
 
-    def remind(self, leader: int) -> None:
-        """`leader` brings orders: tell it of a change that the swarm missed, as where it had no quorum at the time."""
+    def remind(self, *nodes: int) -> None:
+        """Send `nodes` a change that the swarm has missed, for example because it had no quorum at the time."""
         change, now_s = self._gate.uncommitted, time.monotonic()
         if change is not None and now_s - self._taken_s >= REMIND_AFTER_S:
             self._taken_s = now_s
-            self._wire.send(leader, application(Channel.ORDER, OrderKind.TRADING, {"change": encode_trading(change)}))
+            self._ask_to_commit(change, nodes)
+
+    def _ask_to_commit(self, change: TradingChange, nodes: Sequence[int]) -> None:
+        body = {"change": encode_trading(change), "generation": self._guard.generation}
+        for node in nodes:
+            self._wire.send(node, application(Channel.ORDER, OrderKind.TRADING, body))
 
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)
@@ -186,7 +223,7 @@ class KillSwitch:
         self._feed.signed_ns = self._gate.pressed_ns
         if state is TradingState.HALTED:
             self._halt(reason)
-        else:
+        elif self._gateway is not None:
             self._gateway.resume()
         if self._told != (state, reason):
             self._told = state, reason
@@ -194,6 +231,8 @@ class KillSwitch:
             self._feed.event(severity, f"trading is {state}{': ' if reason else ''}{reason}")
 
     def _halt(self, reason: str) -> None:
+        if self._gateway is None:
+            return
         try:
             self._gateway.halt(f"kill switch: {reason}")
         except Exception as error:
@@ -221,11 +260,8 @@ class KillSwitch:
         """Halt as an operator does; one of them has to resume."""
         # Behind every change obeyed before, even where this clock was set back: else the swarm would trade on.
         pressed_ns = max(time.time_ns(), self._gate.pressed_ns + 1)
-        change = sign_trading(TradingState.HALTED, pressed_ns, GATEWAY_ID, reason, self._sign)
+        change = sign_trading(TradingState.HALTED, pressed_ns, self._gateway_id, reason, self._sign)
         before = self._gate.state
         self._take(lambda: self._gate.hear(change))
-        if self._gate.state is before:
-            return
-        body = {"change": encode_trading(change)}
-        for node in self._nodes():
-            self._wire.send(node, application(Channel.ORDER, OrderKind.TRADING, body))
+        if self._gate.state is not before:
+            self._ask_to_commit(change, self._nodes())

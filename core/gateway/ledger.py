@@ -18,6 +18,7 @@ from core.gateway.journal import Cost, OrderJournal
 from core.gateway.trade_numbers import number_by_time
 from core.model.orders import FINAL, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
 from core.model.records import OrderState as S
+from core.state.generations import CountedFills
 
 RECENT_MAX: Final = 4_096
 """Finished orders kept in memory; older ones are read from the journal."""
@@ -49,6 +50,8 @@ class OrderLedger:
         self._holdings = Holdings(journal.rests())
         self._costs: list[Cost] = []
         self._sequence = journal.last_sequence()
+        self.counted: dict[str, CountedFills] = {}
+        """Fills of inherited orders that the log has booked already. They are reported again with 0 lots."""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -123,6 +126,10 @@ class OrderLedger:
         if order is None:
             raise KeyError(update.client_order_id)
         skipped = 0
+        counted = self.counted.get(update.client_order_id, {})
+        if update.value_quanta is not None:
+            # This venue reports only totals, so the counted fills cannot be recognised by their trade ids.
+            order = self._with_counted(order, counted, update)
         for trade in (*update.trades, *_untold(order, update)):
             if self._is_taken(order, trade):
                 skipped += trade.quantity_lots
@@ -130,14 +137,15 @@ class OrderLedger:
             after = _filled(order, trade, update.venue_order_id)
             if after is not None:
                 request = order.request
-                lots, fee = self._holdings.book(request.instrument, request.side, trade)
+                is_counted = trade.trade_id in counted
+                lots, fee = (0, 0) if is_counted else self._holdings.book(request.instrument, request.side, trade)
                 order = replace(after, fee_quanta=after.fee_quanta + fee)
                 self.stage(order)
                 self._traded[request.instrument, trade.trade_id] = request.client_order_id
                 last = self._last_trade[request.instrument]
                 self._last_trade[request.instrument] = max(last, trade.trade_id)
                 self._report(order, trade.ts_ns, trade.trade_id, lots, trade.price_ticks, fee)
-                if trade.settlement is not None:
+                if trade.settlement is not None and not is_counted:
                     self._costs.append(Cost(request.instrument, trade.trade_id, trade.fee_quanta, trade.settlement))
         if update.cumulative_quantity - skipped > order.cumulative_quantity:
             return order
@@ -152,6 +160,15 @@ class OrderLedger:
             self.stage(after)
             self._report(after, update.ts_ns)
         return None
+
+    def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
+        """Return the order with the fills that the log has booked, and report those that the journal lacks."""
+        for trade_id, (lots, price_ticks) in counted.items():
+            if lots and (after := fill(order, trade_id, lots, price_ticks, 0, update.venue_order_id)) is not None:
+                order = after
+                self.stage(order)
+                self._report(order, update.ts_ns, trade_id, 0, price_ticks)
+        return order
 
     def _is_taken(self, order: Order, trade: VenueTrade) -> bool:
         """Whether the trade is another order's: an instrument's trade counts once, and the journal refuses it twice."""

@@ -42,8 +42,11 @@ class Wire(Protocol):
 class MonitorFeed:
     """Keeps the newest orders and the totals; pushes to each subscriber what it has not had."""
 
-    def __init__(self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0) -> None:
-        """`market_ns` returns the Unix time of a market step."""
+    def __init__(
+        self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0, name: str = "gateway"
+    ) -> None:
+        """`market_ns` returns the Unix time of a market step. `name` is the source of this gateway's events."""
+        self._name = name
         self._market_ns = market_ns
         self._changes = TradeChanges()
         self._wire = wire
@@ -53,6 +56,10 @@ class MonitorFeed:
         self.trading_reason = ""
         self.signed_ns = 0
         """The date of the change of the trading state that was obeyed last."""
+        self.generation = 0
+        self.is_standby = False
+        self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
+        """Returns how many orders are in doubt, and how many of them may need an operator."""
         self._sent: set[str] = set()
         self._totals = {"sent": 0, "filled": 0, "unfilled": 0}
         self._rows: OrderedDict[str, tuple[int, Order]] = OrderedDict()
@@ -83,12 +90,22 @@ class MonitorFeed:
 
     def event(self, severity: Severity, text: str) -> None:
         self._number += 1
-        self._events.append((self._number, EventRow(time.time_ns(), severity, "gateway", mask_text(text))))
+        self._events.append((self._number, EventRow(time.time_ns(), severity, self._name, mask_text(text))))
 
     def sent(self, request: OrderRequest) -> None:
         """An order that goes to the venue now."""
         self._sent.add(request.client_order_id)
         self._totals["sent"] += 1
+
+    def clear_orders(self) -> None:
+        """Forget the orders of an earlier generation, before those of the journal are restored."""
+        self._sent.clear()
+        self._rows.clear()
+        self._changes = TradeChanges()
+
+    def set_totals(self, filled: int, unfilled: int) -> None:
+        """Count on from these numbers of ended orders."""
+        self._totals = {"sent": filled + unfilled, "filled": filled, "unfilled": unfilled}
 
     def restored(self, order: Order) -> None:
         """An order of the journal, after a restart: count it once."""
@@ -140,12 +157,17 @@ class MonitorFeed:
         if lost := self._untold.pop(operator, 0):
             self.event(Severity.WARNING, f"{lost:,} order updates were dropped because a monitor could not keep up")
         had = self._had[operator]
+        in_doubt, to_resolve = self.count_doubts()
         report = GatewayReport(
+            orders_in_doubt=in_doubt,
+            orders_to_resolve=to_resolve,
             pid=os.getpid(),
             venue=self.venue.value,
             trading=str(self.trading),
             trading_reason=self.trading_reason,
             signed_ns=self.signed_ns,
+            generation=self.generation,
+            standby=self.is_standby,
             orders_sent=self._totals["sent"],
             orders_filled=self._totals["filled"],
             orders_rejected=self._totals["unfilled"],

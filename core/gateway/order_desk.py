@@ -12,6 +12,7 @@ from collections import deque
 from typing import Any, Protocol
 
 from core.gateway.gateway import Gateway
+from core.gateway.generations.permit import doubt_denials, refuse_other_generation
 from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
@@ -99,6 +100,8 @@ class OrderDesk:
         closed = [name for name in names if self._is_closed(name)]
         if closed:
             self._tell_closed(sender, closed)
+        if in_doubt := self._in_doubt(names):
+            self._tell_placed(sender, in_doubt)
         self._trace.add(Stage.EXECUTE, start_ns, step, names)
 
     def _refuse(self, sender: int, names: list[str], error: Exception) -> None:
@@ -131,6 +134,7 @@ class OrderDesk:
         office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])
         self._gateway.refuse_in_flight(in_flight)
         self._guard.verify(committed)
+        refuse_other_generation(self._guard.decisions(committed, part), self._guard.generation)
         requests = self._guard.requests_at(committed, positions, part)
         if [request.client_order_id for request in requests] != names:
             raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
@@ -139,6 +143,8 @@ class OrderDesk:
         if not fresh:
             return
         denials = self._guard.check(committed, fresh, part)
+        if self._guard.generation:
+            denials = doubt_denials(fresh, self._gateway.open_orders()) | denials
         if self._quotes is not None:
             denials = self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]
@@ -215,10 +221,23 @@ class OrderDesk:
             mine = {name: state for asked, name, state in outcomes if asked == node}
             placed = [name for name, state in mine.items() if state not in CLOSED_STATES]
             if placed:
-                self._wire.send(node, application(Channel.ORDER, OrderKind.PLACED, {"ids": placed}))
+                self._tell_placed(node, placed)
             closed = [name for name, state in mine.items() if state in CLOSED_STATES]
             if closed:
                 self._tell_closed(node, closed)
+
+    def _tell_placed(self, node: int, names: list[str]) -> None:
+        body = {"ids": names, "in_doubt": self._in_doubt(names)}
+        self._wire.send(
+            node, application(Channel.ORDER, OrderKind.PLACED, body if body["in_doubt"] else {"ids": names})
+        )
+
+    def _in_doubt(self, names: list[str]) -> list[str]:
+        """Return the orders that the leader must not wait for. Under rules 1 and 2 it has to wait for all: nothing
+        else keeps it from trading their instruments again.
+        """
+        orders = map(self._gateway.order, names if self._guard.generation else ())
+        return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]
 
     def _tell_closed(self, node: int, names: list[str]) -> None:
         orders = [self._gateway.order(name) for name in names]

@@ -3,75 +3,69 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Callable
-
-import numpy as np
+from pathlib import Path
+from typing import Any
 
 from core.gateway.adapters.factory import make_connector
-from core.gateway.gateway import Gateway
+from core.gateway.generations.lost_journal import JOURNAL_LOST, JournalCheck
+from core.gateway.generations.office import Office
+from core.gateway.generations.term import REPORTS_MAX as REPORTS_MAX
+from core.gateway.generations.term import TermParts
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
-from core.gateway.journal import JOURNAL_NAME
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import LiveQuotes
-from core.gateway.monitors import Ladders, MonitorFeed
-from core.gateway.order_desk import OrderDesk
-from core.gateway.order_history import OrderHistories
+from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace, TraceAnswers, VenueTimes
-from core.gateway.reconcile import Difference
 from core.gateway.settings import GatewaySettings
 from core.market.live.books import LiveBooks
 from core.market.live.opening import source_for, source_of
 from core.market.live.pause import Pause
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
-from core.model.orders import TRANSFER
 from core.model.records import Severity, VenueState
+from core.model.rules import RULES_OF_GENERATIONS
 from core.model.scale import scale_of
 from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
 from core.runtime.push_schedule import LAST_WORD_S
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
-from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.membership import MembershipError
-from net.consensus.payload_batch import PAYLOADS_MAX
 from net.consensus.replica.warrant import Warrants
 from net.identity import Identity
-from net.messages import Application, Channel, Committed, Message, Mode
+from net.messages import Application, Channel, Message, Mode
 from net.transport.endpoint import Endpoint
 from net.transport.loopback import host_port, loopback
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
-REPORTS_MAX = 3_000
-"""Reports of one answer. While it trades a leader asks once a cycle, and an order has two: with fewer of them it would
-fall ever further behind the orders of 2,000 instruments."""
+_NOT_ACTIVE = "this gateway is a standby, or is waiting for the swarm to appoint it"
 
 
 class GatewayProcess:
-    """Translates between the swarm's messages and `Gateway`."""
+    """Dispatches the swarm's messages to the parts of a gateway, which is either active or a standby."""
 
-    def __init__(self, session: Session, listen: str | None = None) -> None:
+    def __init__(self, session: Session, listen: str | None = None, gateway_id: int = GATEWAY_ID) -> None:
         settings = session.settings(to_run=True)
         roster = session.roster()
-        entry = roster.get(GATEWAY_ID)
-        assert entry is not None
+        entry, name = roster.get(gateway_id), gateway_name(gateway_id)
+        if entry is None:
+            raise SessionError(f"this session has no {name}; start a session with --gateways 2 to get a standby")
+        folder = session.folder(name)
         data = market_data(session, settings)
-        scale = scale_of(data.spec)
-        self._identity = Identity.load_or_create(session.key_file("gateway"), GATEWAY_ID)
+        self._identity = Identity.load_or_create(session.key_file(name), gateway_id)
         state = genesis_state(settings, data.spec, roster)
         first_mode = MODE_OF[parse_toggles(settings.toggles).consensus]
-        members_file = session.folder("gateway") / "members"
         operators = {each.id: each.public_key for each in roster.of_role("operator")}
         warrants = Warrants(operators, fast_path=settings.fast_path)
-        self._members = GatewayMembers(state.membership, first_mode, members_file, settings.rules, warrants)
-        limits = LimitsGate(operators, state.limits, session.folder("gateway") / "limits")
+        self._members = GatewayMembers(state.membership, first_mode, folder / "members", settings.rules, warrants)
+        limits = LimitsGate(operators, state.limits, folder / "limits")
         members = self._members
         self._guard = OrderGuard(members.membership, members.modes, limits.limits, state.portfolio, members.rules)
         self._endpoint = Endpoint(
@@ -81,44 +75,13 @@ class GatewayProcess:
             transport_settings(settings),
             self._on_message,
             self._on_peer,
-            tickets=session.folder("gateway") / "tickets",
+            tickets=folder / "tickets",
         )
-        self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step))
-        chosen = GatewaySettings(
-            session.folder("gateway"),
-            synchronous="FULL" if settings.durability == "strict" else "NORMAL",
-            in_flight_max=settings.orders_in_flight,
-            answer_timeout_ms=settings.answer_timeout_ms,
-            reconcile_interval_s=settings.reconcile_interval_s,
-            # Another's venue is asked less often: it counts, and is further away.
-            backoff_max_ms=10_000.0 if settings.venue_address else 1_000.0,
-            heartbeat_ms=5_000.0 if settings.venue_address else 1_000.0,
-        )
-        connector = make_connector(session, settings, scale, chosen)
-        trace = OrderTrace()
-        self._gateway: Gateway[Committed] = Gateway(
-            chosen,
-            scale,
-            connector,
-            verify=lambda committed, payload: self._guard.verify(committed),
-            on_report=lambda report: self._desk.reported(report),
-            on_venue_state=self._on_venue_state,
-            on_difference=self._on_difference,
-            on_error=lambda text: self._feed.event(Severity.ERROR, text),
-            on_answer=trace.answered,
-        )
-        self._quotes = self._live_quotes(session, settings, limits) if settings.market else None
-        replays = connector.replays and self._quotes is None
-        self._desk = OrderDesk(self._gateway, self._guard, self._feed, self._endpoint, replays, trace, self._quotes)
-        venue = VenueTimes(session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file))
-        self._traces = TraceAnswers(self._endpoint, trace, venue if connector.replays else None)
-        self._ladders = Ladders(self._endpoint, connector, scale, self._gateway.open_orders)
-        journal_file = session.folder("gateway") / JOURNAL_NAME
-        self._histories = OrderHistories(self._endpoint, data.spec, self._gateway.order, trace, journal_file)
+        self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step), name)
         self._switch = KillSwitch(
-            TradingGate(state.trading_keys, GATEWAY_ID, session.folder("gateway") / "trading"),
+            TradingGate(state.trading_signers, gateway_id, folder / "trading"),
             limits,
-            self._gateway,
+            None,
             self._guard,
             self._feed,
             self._endpoint,
@@ -126,7 +89,37 @@ class GatewayProcess:
             nodes=lambda: self._members.membership.nodes,
             voters=lambda: self._members.membership.voters,
             link_loss_s=settings.kill_after_link_loss_s,
+            gateway_id=gateway_id,
         )
+        self._quotes = self._live_quotes(session, settings, limits) if settings.market else None
+        chosen, trace = _gateway_settings(settings, folder), OrderTrace()
+        parts = TermParts(
+            settings=chosen,
+            spec=data.spec,
+            guard=self._guard,
+            feed=self._feed,
+            wire=self._endpoint,
+            trace=trace,
+            quotes=self._quotes,
+            operators=operators,
+            sign=self._identity.sign,
+            on_venue_state=self._on_venue_state,
+        )
+        has_standby = len(state.generations.keys) > 1
+        self._office = Office(
+            gateway_id,
+            parts,
+            members,
+            self._switch,
+            make_connector=lambda: make_connector(session, settings, scale_of(data.spec), chosen),
+            on_members=lambda node, told: self._on_members(
+                node, told.epoch, Mode(told.mode), told.membership, told.rules
+            ),
+            is_alone=lambda: has_standby and not any(map(self._endpoint.connected, members.membership.nodes)),
+        )
+        venue = VenueTimes(session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file))
+        self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
+        self._journal_check = JournalCheck()
         self._drain_s = settings.gateway_drain_s
         self._following: asyncio.Task[None] | None = None
 
@@ -148,38 +141,22 @@ class GatewayProcess:
         )
 
     async def start(self) -> None:
-        """Read the journal into the books, bind, and connect to the venue in the background."""
-        sequence = 0
-        while reports := self._gateway.reports_since(sequence):
-            for report in reports:
-                order = self._gateway.order(report.client_order_id)
-                self._guard.reported(report, 0 if order is None else order.request.step)
-                if order is not None:
-                    self._feed.restored(order)
-            sequence = reports[-1].sequence
-        for instrument, index, step in self._gateway.decided_steps():
-            # Which payload of the entry it was is not journalled: what stands in the same entry is not held against it.
-            self._guard.decided.take(instrument, (index, PAYLOADS_MAX), step)
+        """Bind the socket. The venue is connected in the background, once this gateway is appointed."""
         self._switch.obey()
         await self._endpoint.start()
         self._feed.start()
         if self._quotes is not None:
             self._following = asyncio.create_task(self._quotes.books.follow())
-        await self._gateway.start(wait=False)
+        await self._office.start()
 
     async def close(self) -> None:
         self._switch.close()
         if self._following is not None:
             self._following.cancel()
             await asyncio.gather(self._following, return_exceptions=True)
-        for order in await self._gateway.drain(self._drain_s):
-            text = f"order {order.request.client_order_id} is {order.state}: the venue did not answer in time"
-            print(f"{text}; it will be queried at the next start", file=sys.stderr)
+        await self._office.close(self._drain_s)
         await self._feed.close()
-        await self._ladders.close()
         await self._traces.close()
-        await self._histories.close()
-        await self._gateway.stop()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._endpoint.close()
 
@@ -194,8 +171,9 @@ class GatewayProcess:
             self._feed.unsubscribe(peer)
 
     def _tell_venue(self, node: int) -> None:
-        body = {"state": self._gateway.state.value}
-        self._endpoint.send(node, application(Channel.ORDER, OrderKind.VENUE, body))
+        if (term := self._office.term) is not None:
+            body = {"state": term.gateway.state.value, "generation": term.generation}
+            self._endpoint.send(node, application(Channel.ORDER, OrderKind.VENUE, body))
 
     def _on_message(self, sender: int, message: Message) -> None:
         if not isinstance(message, Application):
@@ -211,28 +189,46 @@ class GatewayProcess:
         if message.channel is Channel.TELEMETRY and message.kind == Telemetry.SUBSCRIBE and sender >= OPERATOR_ID:
             wanted = unpack(message.body)
             self._feed.subscribe(sender, int(wanted["events_after_ns"]), float(wanted["interval_s"]))
-        elif message.channel is Channel.CONTROL and message.kind == Control.TRADING and sender >= OPERATOR_ID:
-            self._switch.on_operator(sender, message)
-        elif message.channel is Channel.CONTROL and message.kind == Control.LADDER and sender >= OPERATOR_ID:
-            self._ladders.answer(sender, message)
-        elif message.channel is Channel.CONTROL and message.kind == Control.TRACE and sender >= OPERATOR_ID:
-            self._traces.answer(sender, message)
-        elif message.channel is Channel.CONTROL and message.kind == Control.ORDER and sender >= OPERATOR_ID:
-            self._histories.answer(sender, message)
-        elif message.channel is Channel.ORDER and (
-            sender in self._members.membership.nodes or message.kind == OrderKind.MEMBERS
-        ):
+        elif message.channel is Channel.CONTROL and sender >= OPERATOR_ID:
+            self._on_control(sender, message)
+        elif message.channel is Channel.ORDER and self._listens_to(sender, message.kind):
             self._on_order(sender, message)
 
+    def _listens_to(self, sender: int, kind: int) -> bool:
+        """An unknown node's reports of members and generation are kept, because it may turn out to be a new voter."""
+        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION):
+            return sender < GATEWAY_ID
+        return sender in self._members.membership.nodes
+
+    def _on_control(self, sender: int, message: Application) -> None:
+        term = self._office.term
+        if message.kind == Control.TRADING:
+            self._switch.on_operator(sender, message)
+        elif message.kind == Control.TRACE:
+            self._traces.answer(sender, message)
+        elif term is None:
+            body = {"text": _NOT_ACTIVE, "refused": True}
+            self._endpoint.send(
+                sender, application(Channel.CONTROL, Control.REPLY, body, request_id=message.request_id)
+            )
+        elif message.kind == Control.LADDER:
+            term.ladders.answer(sender, message)
+        elif message.kind == Control.ORDER:
+            term.histories.answer(sender, message)
+        elif message.kind == Control.RESOLVE:
+            term.resolutions.answer(sender, message)
+
     def _on_order(self, sender: int, message: Application) -> None:
-        values = unpack(message.body)
+        values, term = unpack(message.body), self._office.term
         if message.kind == OrderKind.EXECUTE:
-            self._desk.execute(sender, values, message.step)
-            self._switch.remind(sender)
-        elif message.kind == OrderKind.PREPARE:
-            self._desk.prepare(sender, values)
-        elif message.kind == OrderKind.REPORTS_SINCE:
-            self._answer_reports(sender, int(values["sequence"]))
+            self._execute(sender, values, message.step)
+        elif message.kind == OrderKind.PREPARE and term is not None:
+            term.desk.prepare(sender, values)
+        elif message.kind == OrderKind.REPORTS_SINCE and term is not None:
+            self._check_journal(sender, int(values["sequence"]))
+            self._endpoint.send(sender, term.reports_message(int(values["sequence"])))
+        elif message.kind == OrderKind.GENERATION:
+            self._office.hear(sender, values)
         elif message.kind == OrderKind.TRADING:
             if "applied" in values:
                 self._switch.on_applied(sender, bytes(values["applied"]))
@@ -242,6 +238,24 @@ class GatewayProcess:
             rules = int(values.get("rules", FIRST_RULES))
             self._members.take_warrant(sender, bytes(values.get("warrant", b"")))
             self._on_members(sender, int(values["epoch"]), Mode(values["mode"]), bytes(values["membership"]), rules)
+            if rules < RULES_OF_GENERATIONS:
+                self._check_journal(sender, int(values.get("last_report", 0)))
+
+    def _execute(self, sender: int, values: dict[str, Any], step: int) -> None:
+        term = self._office.term
+        if term is None or (not term.generation and self._journal_check.refuses(sender)):
+            body = {"ids": values["ids"], "reason": _NOT_ACTIVE if term is None else JOURNAL_LOST, "trouble": True}
+            self._endpoint.send(sender, application(Channel.ORDER, OrderKind.REFUSED, body))
+            return
+        term.desk.execute(sender, values, step)
+        self._switch.remind(sender)
+
+    def _check_journal(self, sender: int, last_report: int) -> None:
+        term = self._office.term
+        if term is not None and not term.generation:
+            self._journal_check.hear(sender, last_report, term.journal.last_sequence())
+            if self._journal_check.must_halt(self._members.membership):
+                self._switch.pull(JOURNAL_LOST)
 
     def _on_members(self, sender: int, epoch: int, mode: Mode, membership: bytes, rules: int) -> None:
         try:
@@ -251,7 +265,9 @@ class GatewayProcess:
             self._feed.event(Severity.WARNING, f"node {sender} reported a membership that cannot be stored: {error}")
             return
         self._guard.set_members(self._members.membership, self._members.modes, self._members.rules)
-        self._desk.epoch_known()
+        self._office.members_changed()
+        if self._office.term is not None:
+            self._office.term.desk.epoch_known()
         voters = ", ".join(map(str, self._members.membership.voters))
         self._feed.event(
             Severity.INFO,
@@ -259,44 +275,42 @@ class GatewayProcess:
             f"{mode.name.lower()}, rules {rules})",
         )
 
-    def _answer_reports(self, sender: int, sequence: int) -> None:
-        reports = self._gateway.reports_since(sequence, REPORTS_MAX)
-        rows = np.zeros(len(reports), REPORT_DTYPE)
-        for at, report in enumerate(reports):
-            rows[at] = (
-                report.sequence,
-                report.instrument if report.client_order_id == TRANSFER else report.trade_id,
-                report.last_quantity,
-                report.last_price_ticks,
-                report.fee_quanta,
-                report.client_order_id.encode(),
-                REPORT_STATES.index(report.state),
-            )
-        signature = self._identity.sign(report_bytes(rows)) if len(reports) else b""
-        layout = REPORT_LAYOUT if len(reports) else 0
-        self._endpoint.send(
-            sender, Application(Channel.ORDER, OrderKind.REPORTS, 0, 0, layout, rows.tobytes(), signature)
-        )
-
     def _on_venue_state(self, state: VenueState, reason: str) -> None:
+        term = self._office.term
+        if term is None:  # the link of a term that is ending
+            return
         severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
         self._feed.event(severity, f"venue is {state.value}{': ' if reason else ''}{reason}")
         self._feed.venue = state
         self._switch.watch_link(state)
         if state is not VenueState.CONNECTED:
-            self._desk.forget_step()
+            term.desk.forget_step()
         for node in self._members.membership.nodes:
             self._tell_venue(node)
 
-    def _on_difference(self, difference: Difference) -> None:
-        self._feed.event(Severity.WARNING, f"reconciliation: {difference}")
+
+def _gateway_settings(settings: Settings, folder: Path) -> GatewaySettings:
+    return GatewaySettings(
+        folder,
+        synchronous="FULL" if settings.durability == "strict" else "NORMAL",
+        in_flight_max=settings.orders_in_flight,
+        answer_timeout_ms=settings.answer_timeout_ms,
+        reconcile_interval_s=settings.reconcile_interval_s,
+        # An outside venue is asked less often: it counts requests, and is further away.
+        backoff_max_ms=10_000.0 if settings.venue_address else 1_000.0,
+        heartbeat_ms=5_000.0 if settings.venue_address else 1_000.0,
+    )
 
 
 async def run_gateway_process(
-    session: Session, stopping: asyncio.Event, ready: Callable[[], None], listen: str | None = None
+    session: Session,
+    stopping: asyncio.Event,
+    ready: Callable[[], None],
+    listen: str | None = None,
+    gateway_id: int = GATEWAY_ID,
 ) -> None:
-    """The body of process `gateway`: run until `stopping` is set."""
-    body = GatewayProcess(session, listen)
+    """Run a gateway process until `stopping` is set."""
+    body = GatewayProcess(session, listen, gateway_id)
     await body.start()
     ready()
     await stopping.wait()

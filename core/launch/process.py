@@ -17,7 +17,7 @@ import uvloop
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
-from core.runtime.session import Session
+from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session_use import in_use
 
 Ready = Callable[[], None]
@@ -26,8 +26,8 @@ Ready = Callable[[], None]
 def run_process(
     name: str, session: Session, *, owned: bool, listen: str | None = None, recording_mb_max: int | None = None
 ) -> None:
-    """Run `venue`, `gateway`, `recorder` or `node-K` until SIGTERM (or SIGINT, or, when owned, until standard input
-    closes).
+    """Run `venue`, `gateway`, `gateway-K`, `recorder` or `node-K` until SIGTERM (or SIGINT, or, when owned, until
+    standard input closes).
 
     `listen` is what the user asked for; see `core.runtime.endpoints.listen_address`, which raises SessionError. A
     recorder keeps to `recording_mb_max` where it is given, else to the session's.
@@ -59,10 +59,11 @@ def _body(
         from core.venue.process import run_venue_process
 
         return run_venue_process
-    if name == "gateway":
+    if name.startswith("gateway"):
         from core.gateway.process import run_gateway_process
 
-        return functools.partial(run_gateway_process, listen=listen)
+        gateway_id = GATEWAY_ID + int(name.partition("-")[2] or 0)
+        return functools.partial(run_gateway_process, listen=listen, gateway_id=gateway_id)
     if name == "recorder":
         from core.client.recorder import run_recorder_process
 

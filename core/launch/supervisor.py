@@ -25,7 +25,7 @@ from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
-from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
+from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus, gateway_name
 from core.runtime.session_use import in_use
 from core.runtime.settings import Settings
 from net.storage.rotation import rotate_logs
@@ -40,6 +40,8 @@ ENDED_BY = b"ended by "
 """Begins the line on standard output in which a process names the exception that ends it."""
 GATEWAY_BACK_S = 10.0
 """A gateway that is being started again when the swarm stops gets this long to come: it may hold orders in doubt."""
+APPOINTMENT_S = 2.0
+"""The nodes then run this much longer, because without them the gateway is not appointed and queries no order."""
 STUCK_S = 60.0
 """A process that has used no processor time for so long, and is not ready yet, will not be."""
 PROGRESS_INTERVAL_S = 1.0
@@ -113,7 +115,8 @@ class Supervisor:
         nodes = (f"node-{i}" for i in session.wanted_nodes())
         recorder = ("recorder",) if settings.recording_mb_max else ()
         venue = () if settings.venue_address else ("venue",)
-        self._children = [Child(name) for name in (*venue, "gateway", *nodes, *recorder)]
+        gateways = (gateway_name(GATEWAY_ID + k) for k in range(settings.gateways))
+        self._children = [Child(name) for name in (*venue, *gateways, *nodes, *recorder)]
         self._watchers: dict[str, asyncio.Task[None]] = {}
         self._forking = forking
         self._leaving: list[tuple[str, asyncio.Task[None]]] = []
@@ -348,11 +351,14 @@ class Supervisor:
         by_name = {child.name: child for child in self._children}
         if "recorder" in by_name:
             await self._until_back(by_name["recorder"], RECORDER_BACK_S)
+        gateways = [child for child in self._children if child.name.startswith("gateway")]
+        if not any(child.state == "running" for child in gateways):
+            await self._until_back(gateways[0], GATEWAY_BACK_S)
+            if self._ready and gateways[0].state == "running":
+                await asyncio.sleep(APPOINTMENT_S)
         nodes = [child for child in self._children if child.name.startswith("node")]
         await asyncio.gather(self._stop_stage(nodes), *(task for _, task in self._leaving))
-        gateway = by_name["gateway"]
-        await self._until_back(gateway, GATEWAY_BACK_S)
-        await self._stop_stage([gateway], self._settings.gateway_drain_s)
+        await self._stop_stage(gateways, self._settings.gateway_drain_s)
         for name in ("recorder", "venue"):
             await self._stop_stage([by_name[name]] if name in by_name else [])
         take_leave_away(self._session)

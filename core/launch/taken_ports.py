@@ -6,7 +6,7 @@ import socket
 import time
 from typing import Final
 
-from core.runtime.session import GATEWAY_ID, Session, SessionError
+from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
@@ -17,7 +17,7 @@ LET_GO_S: Final = 5.0
 def refuse_taken_ports(session: Session, settings: Settings) -> None:
     """Raises SessionError that names the port and the way out."""
     nodes, roster = session.wanted_nodes(), session.roster()
-    entries = [entry for entry in map(roster.get, (*nodes, GATEWAY_ID)) if entry is not None]
+    entries = [entry for entry in map(roster.get, (*nodes, *session.gateways())) if entry is not None]
     addresses = [(entry.name, *entry.address) for entry in entries if entry.address is not None]
     deadline_s = time.monotonic() + LET_GO_S
     for name, host, port in addresses:

@@ -96,6 +96,9 @@ class Control(IntEnum):
     """The latest decisions that were denied: {"decisions"}, as of `core.model.order_history`. No body."""
     PROCESS = 20
     """What the node's process uses (`core.model.records.ProcessUse`). No body."""
+    RESOLVE = 40
+    """To the gateway. Body {}: the orders in doubt, {"orders"}. Body {"resolution"}: end one of them, {"text"}. See
+    `core.model.resolution`."""
     LIMITS = 14
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17
@@ -119,15 +122,21 @@ class OrderKind(IntEnum):
     REPORTS = 7
     REFUSED = 8
     VENUE = 9
-    """The gateway's word on the venue; body {"state": str}."""
+    """The gateway's word on the venue; body {"state": str, "generation": int}."""
     MEMBERS = 10
     """A node's word on who votes, and how; body {"epoch": int, "mode": int, "membership": bytes, "rules": int}
     (`net.consensus.membership`). Release 0.1 leaves `rules` out and means the first."""
     TRADING = 11
     """Node to gateway: the committed entry of a change of the trading state or of the limits; body {"proof": bytes}.
     Or the last such change that holds at the node, as a payload of the log; body {"applied": bytes}.
-    Gateway to node: a change that the gateway signed, to be committed; body {"change": bytes}.
+    Gateway to node: a change that the gateway signed, to be committed; body {"change": bytes, "generation": int}.
     """
+    GENERATION = 16
+    """Node to gateway: the appointed generation; body {"number": int, "nonce": bytes, "wanted": bool}. `wanted`: the
+    receiver should offer to succeed it. The appointed gateway also gets {"handover": bytes, "signature": bytes}
+    (`core.state.handover`)."""
+    CANDIDACY = 17
+    """Gateway to node: the body is an encoded `core.state.generations.Candidacy`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +192,14 @@ class GatewayReport:
     """The date of the change of the trading state that it obeyed last."""
     changes: tuple[ChangeCount, ...] = ()
     """Orders that the gateway or the venue denied, or that ended unfilled, by reason."""
+    generation: int = 0
+    """The generation that the gateway acts as; 0 on a standby, and under rules 1 and 2."""
+    standby: bool = False
+    """Whether the gateway waits for an appointment. It then has no link to the venue."""
+    orders_in_doubt: int = 0
+    """Orders that the venue may or may not have received; their instruments are not traded."""
+    orders_to_resolve: int = 0
+    """Those of them that have no deadline at the venue, and so may need `tradetui resolve`."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:

@@ -76,9 +76,14 @@ class Veto(IntEnum):
     """It would sell more than is held, which the account cannot."""
     BAR_DIFFERS = 16
     """Live markets: the peer's exchange told it other prices of that step."""
+    REPLACED_GATEWAY = 30
+    """The decision names a gateway generation that is not the appointed one."""
+    IN_DOUBT = 31
+    """An earlier order of the instrument may or may not have reached the venue."""
 
 
-_VETO_MAX: Final = int(max(Veto))
+_VETO_MAX: Final = max(int(veto) for veto in Veto if veto < Veto.REPLACED_GATEWAY)
+"""The highest code that counts in a peer's opinion. Only the state machine gives the later ones."""
 
 STOP_REASONS: Final = frozenset(map(int, (Reason.STOP_LOSS, Reason.TAKE_PROFIT, Reason.TRAILING_STOP)))
 

@@ -378,6 +378,18 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
 
 
 @dataclass(frozen=True, slots=True)
+class GatewayRow:
+    """One gateway as a monitor sees it."""
+
+    id: int
+    name: str
+    state: str
+    """`active`, `standby` or `away`."""
+    generation: int
+    """The generation of an active gateway; otherwise 0."""
+
+
+@dataclass(frozen=True, slots=True)
 class SwarmSnapshot:
     """Everything a screen needs, taken at one instant; immutable, so a frozen view costs nothing.
 
@@ -444,6 +456,9 @@ class SwarmSnapshot:
     def are_changes_complete(self) -> bool:
         """Whether `changes` covers the whole session and every kind of change."""
         return self.results is not None and self.results.are_changes_complete
+
+    gateways: tuple[GatewayRow, ...] = ()
+    """Empty in recordings of earlier releases."""
 
 
 SLOW_MS: Final = 20.0

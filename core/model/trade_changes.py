@@ -50,6 +50,8 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "stale state"): ("the limits were checked against an outdated state", ""),
     (DENIED, "halted"): ("the kill switch was on", "tradetui resume"),
     (DENIED, "reducing"): ("only orders that reduce a position were allowed", "tradetui resume"),
+    (DENIED, "replaced gateway"): ("another gateway took over while the order was being decided", ""),
+    (DENIED, "in doubt"): ("an earlier order of the instrument had no known outcome", "order_lifetime_s"),
     (DENIED, "gateway: old prices"): ("the decision arrived more than one step late", "step"),
     (DENIED, "gateway: no quote"): ("the venue had no recent quote", ""),
     (DENIED, "gateway: other"): ("the gateway refused the order; the order's row shows why", ""),

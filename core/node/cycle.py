@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
+from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,6 +21,7 @@ from core.node.faults import beyond_limits
 from core.node.live_prices import LivePrices, StepMissedError
 from core.node.opinions import Opinions
 from core.runtime.settings import Settings
+from core.state.deadlines import Deadlines, deadlines_of
 from core.state.entries import (
     DecisionBatch,
     OpenDecision,
@@ -221,7 +224,12 @@ class Cycle:
         if overlimit:
             proposals = beyond_limits(proposals, self._state.limits)
         bars = self._bars_of(proposals)
-        opinions = await self._ask(step, proposals, bars, first=reports)
+        deadline_ms = self._new_deadline()
+        opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
+        if deadline_ms and self._prices is None and self._deadlines.is_half_over(deadline_ms, _now_ms()):
+            # Recorded prices do not age, so a wait for the quorum must not make the orders expire.
+            deadline_ms = self._new_deadline()
+            opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
         payloads = []
         if reports and (reported := self._take_reports()) is not None:
             payloads.append(encode_reports(reported, toggles.serialization))
@@ -229,26 +237,36 @@ class Cycle:
         masks = tuple(self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist())
         cuts = masks if any(masks) else ()
         batch = DecisionBatch(step, self._node, proposals, opinions, index, b"" if overlimit else vetoes, bars, cuts)
+        if deadline_ms:
+            batch = replace(batch, generation=self._state.generations.current.number, deadline_ms=deadline_ms)
         payloads.append(encode_decisions(batch, toggles.serialization))
         prepare = self._orders.prepare if toggles.optimistic_execution else None
         with self._tracer.span("quic_consensus"):
             return await self._agreement.agree(payloads, prepare)
 
+    @cached_property
+    def _deadlines(self) -> Deadlines:
+        return deadlines_of(self._settings, len(self._state.spec.instruments))
+
+    def _new_deadline(self) -> int:
+        """Return the deadline for decisions proposed now; 0 while no gateway generation has been appointed."""
+        return self._deadlines.at(_now_ms()) if self._state.generations.current.number else 0
+
     async def _ask(
-        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, *, first: bool
+        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int, *, first: bool
     ) -> tuple[SignedOpinions, ...]:
         """Opinions on proposals; of a live market the `first` question of a step brings all its bars, and in time."""
         if self._prices is None:
-            return await self._opinions.ask(step, proposals, bars)
+            return await self._opinions.ask(step, proposals, bars, deadline_ms)
         if not first:
-            opinions = await self._opinions.ask(step, proposals, bars)
+            opinions = await self._opinions.ask(step, proposals, bars, deadline_ms)
             if self._first_answered is not None:
                 await self._first_answered
             return opinions
         answered = self._first_answered = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(self._prices.left_s(step)):
-                opinions = await self._opinions.ask(step, proposals, self._prices.question_of_step(step))
+                opinions = await self._opinions.ask(step, proposals, self._prices.question_of_step(step), deadline_ms)
         except TimeoutError:
             error = StepMissedError(f"step {step} skipped: no quorum responded before the next step ended")
             _fail(answered, error)
@@ -300,6 +318,10 @@ class Cycle:
             numpy_kernels=self._numpy_kernels,
             own_spans=times.own_spans,
         )
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _fail(waiting: asyncio.Future[None], error: BaseException) -> None:

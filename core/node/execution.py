@@ -79,6 +79,7 @@ class OrderFlow:
         """`certify` gives a decided entry this node's word where its certificate has no signer (Raft, taken over)."""
         self._wire = wire
         self._gateway = gateway_id
+        self._generation = 0
         self._tracer = tracer
         self._certify = certify
         self._on_refused = on_refused
@@ -88,6 +89,11 @@ class OrderFlow:
         self._reports: ReportBatch | None = None
         self.reports_arrived = asyncio.Event()
         """Set by the answer to `request_reports`."""
+
+    def turn_to(self, gateway_id: int, generation: int) -> None:
+        """Deal with a newly appointed gateway generation from now on."""
+        self._gateway, self._generation, self._reports = gateway_id, generation, None
+        self.gateway_lost(f"gateway generation {generation} was appointed")
 
     def take_closed(self) -> tuple[int, int]:
         """Orders that ended filled, and otherwise, since the last call."""
@@ -109,6 +115,9 @@ class OrderFlow:
 
     async def execute(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
         """Place these decisions. Raises GatewayAwayError when the gateway or the venue goes away meanwhile."""
+        decisions = [each for each in decisions if each.generation == self._generation]  # no other may be sent
+        if not decisions:
+            return
         if toggles.parallel_orders or toggles.async_confirmation:
             # Confirmed in the background, they are journalled together; the gateway still sends one after another.
             await self._place(decisions, toggles, in_flight if toggles.parallel_orders else 1, fence)
@@ -169,8 +178,12 @@ class OrderFlow:
     def deliver(self, message: Application) -> None:
         """A message of the gateway about orders."""
         if message.kind == OrderKind.REPORTS:
+            if message.step != self._generation:
+                return
             reports = np.frombuffer(message.records, REPORT_DTYPE)
-            self._reports = ReportBatch(reports, message.body) if reports.size else None
+            self._reports = (
+                ReportBatch(reports, message.body, self._generation, self._gateway) if reports.size else None
+            )
             self.reports_arrived.set()
             return
         if message.kind == OrderKind.REFUSED:
@@ -190,6 +203,9 @@ class OrderFlow:
             waiting = self._waiting.get(name)
             if waiting is not None:
                 self._advance(name, waiting, OrderKind(message.kind), now_ns)
+        for name in values.get("in_doubt", ()):  # that can last long, and must not hold up the other instruments
+            if (waiting := self._waiting.pop(name, None)) is not None and not waiting.closed.done():
+                waiting.closed.set_result(None)
 
     def _advance(self, name: str, waiting: _Waiting, kind: OrderKind, now_ns: int) -> None:
         if not waiting.journaled.done():
@@ -211,6 +227,7 @@ class OrderFlow:
         """Nobody will answer any more: whoever waits must reconcile."""
         for name in list(self._waiting):
             self._fail(name, GatewayAwayError(reason))
+        self.reports_arrived.set()
 
 
 def _messages(

@@ -334,7 +334,9 @@ class Leader:
         self.activity = "reconciling orders"
         await self._commit_reports()
         await self._wait_for_proofs()
-        orphans = [each for each in self._state.open_decisions.values() if is_proven(each.committed)]
+        in_doubt = self._state.generations.in_doubt  # the gateway asks the venue about these
+        orphans = [each for name, each in self._state.open_decisions.items() if name not in in_doubt]
+        orphans = [each for each in orphans if is_proven(each.committed)]
         if self._settlement is not None and self._state.trading is not TradingState.HALTED:
             # Orders of a half-decided step go out with the rest of it: their fills would change what that rest sees.
             orphans = [each for each in orphans if self._state.is_decided(each.step)]

@@ -21,8 +21,8 @@ from core.market.live.live_market import HISTORY_ROWS
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
 from core.model.market_time import step_time_ns
-from core.model.messages import Control, OrderKind, application, unpack
-from core.model.records import CycleRecord, Fault, Severity, VenueState
+from core.model.messages import Control, application
+from core.model.records import CycleRecord, Fault, Severity
 from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.node.accusations import Accusations
 from core.node.agreement import Agreement, recover_replica
@@ -32,6 +32,7 @@ from core.node.cycle import Cycle
 from core.node.execution import OrderFlow
 from core.node.faults import EquivocatingWire, FaultyWire, contrary
 from core.node.former_node import FormerNodeMethods
+from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.leader import Leader
@@ -46,9 +47,10 @@ from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
+from core.state.deadlines import deadlines_of
 from core.state.snapshot import genesis_state
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
@@ -156,6 +158,7 @@ class Node(FormerNodeMethods):
             self._faults,
             self._identity.sign,
             self._trace.timed(Work.JUDGING, self._judge, names_step=True),
+            deadlines=deadlines_of(self._settings, len(self._state.spec.instruments)),
         )
         self._orders = OrderFlow(
             self._endpoint,
@@ -202,7 +205,18 @@ class Node(FormerNodeMethods):
             self._trader.strategy_digest,
             lambda peer: self._event(Severity.ERROR, f"node {peer} runs a different strategy than this node"),
         )
+        self._gateways = GatewayLinks(
+            self._state,
+            self._endpoint,
+            self._orders,
+            self._agreement,
+            sign=self._identity.sign,
+            on_venue=self._leader.venue_changed,
+            on_trading=lambda change: self._spawn(self._operators.commit_trading(change)),
+            event=self._event,
+        )
         self._observer = ConsensusObserver(
+            gateways=self._gateways,
             node=self._node,
             state=self._state,
             replica=self._replica,
@@ -353,7 +367,9 @@ class Node(FormerNodeMethods):
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
         self._observer.apply_toggles()
         self._observer.tell_members()
-        self._endpoint.dial(GATEWAY_ID)
+        for gateway in self._state.generations.keys:
+            self._endpoint.dial(gateway)
+        self._spawn(self._gateways.run())
         self._telemetry.start()
         self._spawn(self._learn_forever())
         if self._kernels.missing:
@@ -436,12 +452,13 @@ class Node(FormerNodeMethods):
         peer = event.peer
         if is_refusal(event):
             self._event(Severity.WARNING, refusal(event, self._endpoint.roster))
-        elif peer == GATEWAY_ID and event.kind is PeerEventKind.CONNECTED:
+        elif peer is not None and is_gateway(peer) and event.kind is PeerEventKind.CONNECTED:
+            self._gateways.connected(peer)
             self._observer.tell_members()
             self._observer.tell_operators_words()
         elif peer is not None and event.kind is PeerEventKind.DISCONNECTED:
-            if peer == GATEWAY_ID:
-                self._leader.venue_changed(VenueState.UNKNOWN)
+            if is_gateway(peer):
+                self._gateways.lost(peer)
             if peer >= OPERATOR_ID:
                 self._telemetry.unsubscribe(peer)
                 self._claims.gone(peer)
@@ -454,8 +471,8 @@ class Node(FormerNodeMethods):
                 self._on_node(sender, message)
         elif not isinstance(message, Application):
             return
-        elif sender == GATEWAY_ID and message.channel is Channel.ORDER:
-            self._on_gateway(message)
+        elif is_gateway(sender) and message.channel is Channel.ORDER:
+            self._gateways.deliver(sender, message)
         elif sender >= OPERATOR_ID and message.channel is Channel.TELEMETRY:
             self._telemetry.deliver(sender, message)
         elif sender >= OPERATOR_ID and message.channel is Channel.CONTROL:
@@ -480,14 +497,6 @@ class Node(FormerNodeMethods):
                 self._opinions.deliver(sender, message, self._recorded_bars(message))
         elif message.channel is Channel.CONTROL and (answer := self._checkpoint.answer(message)) is not None:
             self._endpoint.send(sender, answer)
-
-    def _on_gateway(self, message: Application) -> None:
-        if message.kind == OrderKind.TRADING:
-            self._spawn(self._operators.commit_trading(bytes(unpack(message.body)["change"])))
-        elif message.kind == OrderKind.VENUE:
-            self._leader.venue_changed(VenueState(unpack(message.body)["state"]))
-        else:
-            self._orders.deliver(message)
 
 
 def _first_fault(node: int, settings: Settings, session: Session) -> Fault:

@@ -14,6 +14,7 @@ from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.decisions import DeniedDecisions
 from core.node.execution import OrderFlow
+from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
@@ -22,7 +23,6 @@ from core.node.operators import limits_text, parameters_text
 from core.node.opinions import Opinions
 from core.node.results import NodeResults
 from core.runtime.process_care import end_process
-from core.runtime.session import GATEWAY_ID
 from core.state.entries import (
     CODEC_OF,
     Applied,
@@ -46,7 +46,7 @@ from net.consensus.epoch import SwitchOrder
 from net.consensus.membership import Membership, encode_membership
 from net.consensus.replica.checkpoint import STATE_BYTES_MAX
 from net.consensus.replica.core import Replica
-from net.messages import ENDS_EPOCH, Channel, Committed, CommittedEntries, Mode
+from net.messages import ENDS_EPOCH, Application, Channel, Committed, CommittedEntries, Mode
 from net.storage.records import encode_record
 from net.transport.endpoint import Endpoint
 from net.wire.codec import encode
@@ -75,10 +75,12 @@ class ConsensusObserver:
         chart: ChartHistory,
         prices: LivePrices | None = None,
         results: NodeResults | None = None,
+        gateways: GatewayLinks | None = None,
     ) -> None:
         """`certify`: as of `OrderFlow`. `prices`: of a live market."""
         self._prices = prices
         self._results = results
+        self._gateways = gateways
         self._node = node
         self._state = state
         self._replica = replica
@@ -115,6 +117,8 @@ class ConsensusObserver:
         order = self._state.switch_order
         applied = self._state.apply(entry, denied)
         self.progress.advanced()
+        if self._gateways is not None:
+            self._gateways.follow_log(entry.epoch)
         self._gossip.applied()
         if self._results is not None:
             self._results.applied(applied)
@@ -182,14 +186,14 @@ class ConsensusObserver:
         believes f + 1 voters that say what they applied: a snapshot brings no certificate, and a leader may die.
         """
         for word in self._operators_words():
-            self._endpoint.send(GATEWAY_ID, application(Channel.ORDER, OrderKind.TRADING, {"applied": word}))
+            self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, {"applied": word}))
         for entry in self._operators_entries.values():
             raft = entry.certificate.mode is not Mode.BFT
             if raft and self._replica.leader != self._node:
                 continue
             proof = CommittedEntries(entry.epoch, entry.entry.index, (self._certify(entry) if raft else entry,))
             body = {"proof": encode(proof, CodecKind.CAPNP)}
-            self._endpoint.send(GATEWAY_ID, application(Channel.ORDER, OrderKind.TRADING, body))
+            self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, body))
 
     def _operators_words(self) -> list[bytes]:
         """The last changes that hold here, as payloads of the log, whether applied, recovered or of a snapshot."""
@@ -217,6 +221,8 @@ class ConsensusObserver:
         if self._results is not None:
             self._results.restore()
         self.progress.advanced()
+        if self._gateways is not None:
+            self._gateways.follow_log(None)
         self._gossip.forget_hashes()
         self.stop_leading()
         if self._prices is not None:
@@ -282,10 +288,17 @@ class ConsensusObserver:
             "mode": int(replica.mode),
             "membership": membership,
             "rules": rules,
+            "last_report": self._state.last_report,
         }
         if replica.log.warrant is not None:
             body["warrant"] = encode_record(replica.log.warrant)
-        self._endpoint.send(GATEWAY_ID, application(Channel.ORDER, OrderKind.MEMBERS, body))
+        self._tell_gateways(application(Channel.ORDER, OrderKind.MEMBERS, body))
+        if self._gateways is not None:
+            self._gateways.announce()
+
+    def _tell_gateways(self, message: Application) -> None:
+        for gateway in self._state.generations.keys:
+            self._endpoint.send(gateway, message)
 
     def evidence(self, culprit: int, reason: str, proof: bytes) -> None:
         if self._accusations.add(culprit, reason, proof):

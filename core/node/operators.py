@@ -271,7 +271,7 @@ class OperatorCommands:
     async def commit_trading(self, data: bytes) -> dict[str, object]:
         """Put a signed change of the trading state to the vote at once, in the middle of a cycle too."""
         change = decode_trading(data)
-        if not change.is_signed(self.state.trading_keys):
+        if not change.is_signed(self.state.trading_signers):
             raise ValueError("the trading state change is not signed by an authorised member")
         if (refusal := await self._commit(encode_trading_change(change), "press the key again")) is not None:
             return refusal

@@ -23,12 +23,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE, Veto, veto_quorum
+from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, SignedOpinions, opinion_bytes
 from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
 _INDEX = struct.Struct("<Q")
+_DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
 _SIGNATURE_BYTES = 64
 ASK_AGAIN_S = 0.3
 """A request is repeated to peers that did not answer (they may have been reconnecting)."""
@@ -91,11 +93,13 @@ class Opinions:
         sign: Callable[[bytes], bytes],
         judge: Callable[[int, NDArray[np.void], int], NDArray[np.void] | None],
         clock_ns: Callable[[], int] = time.time_ns,
+        deadlines: Deadlines | None = None,
     ) -> None:
         """`judge(step, proposals, proposed_ns)` gives this node's own opinions, OPINION_DTYPE[k], on what was asked at
         `proposed_ns` by the proposer's clock; None for what no honest node asks: nothing is answered then. `quorum`
-        counts this node too.
+        counts this node too. Without `deadlines`, every request with a deadline is vetoed.
         """
+        self._deadlines = deadlines
         self._node = node
         self._requests: dict[int, _Request] = {}
         self.set_voters(peers, quorum)
@@ -118,7 +122,7 @@ class Opinions:
             self._end_where_enough(request)
 
     async def ask(
-        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
+        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None, deadline_ms: int = 0
     ) -> tuple[SignedOpinions, ...]:
         """The opinions of a quorum less this node, in the order of arrival.
 
@@ -133,7 +137,7 @@ class Opinions:
             )
         self._last_id += 1
         request_id = self._last_id
-        message = self._request(request_id, step, proposals, bars)
+        message = self._request(request_id, step, proposals, bars, deadline_ms)
         request = _Request(proposals, message, asyncio.get_running_loop().create_future())
         self._requests[request_id] = request
         try:
@@ -145,7 +149,9 @@ class Opinions:
                     return tuple(request.answers.values())
                 late = [peer for peer in self._peers if peer not in request.answers]
                 self._wire.broadcast(
-                    late, self._wrapped(self._request(request_id, step, proposals, bars)), round_id=request_id
+                    late,
+                    self._wrapped(self._request(request_id, step, proposals, bars, deadline_ms)),
+                    round_id=request_id,
                 )
         finally:
             del self._requests[request_id]
@@ -161,10 +167,11 @@ class Opinions:
                 raise OtherBarsError(np.frombuffer(bars, BAR_DTYPE))
 
     def _request(
-        self, request_id: int, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None
+        self, request_id: int, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int
     ) -> Application:
-        """The body is the time of asking, by this node's clock, and the bars."""
+        """The body is the time of asking, by this node's clock, then the bars and the deadline."""
         body = _ASKED.pack(self._clock_ns()) + (b"" if bars is None else bars.tobytes())
+        body += _DEADLINE.pack(deadline_ms) if deadline_ms else b""
         records = proposals.tobytes()
         return Application(Channel.OPINION, OpinionKind.REQUEST, request_id, step, PROPOSAL_LAYOUT, records, body)
 
@@ -184,12 +191,15 @@ class Opinions:
         opinions = self._judge(message.step, proposals, _ASKED.unpack_from(message.body)[0])
         if opinions is None:
             return
+        deadline_ms, now_ms = _split(message)[1], self._clock_ns() // 1_000_000
+        if deadline_ms and (self._deadlines is None or self._deadlines.is_too_far(deadline_ms, now_ms)):
+            opinions["veto"][proposals["side"] != 0] = Veto.CLOCK_SKEW
         shown, returned = None, b""
         if bars is not None and own_bars is not None:
             shown = bars_of(proposals, bars)
             opinions["veto"][bars_of(proposals, own_bars) != shown] = Veto.BAR_DIFFERS
             returned = own_bars.tobytes() if (own_bars != bars).any() else b""
-        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown)) + returned
+        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown, deadline_ms)) + returned
         answer = Application(
             Channel.OPINION,
             OpinionKind.ANSWER,
@@ -210,7 +220,7 @@ class Opinions:
             return
         request.answers[sender] = SignedOpinions(sender, opinions, message.body[:_SIGNATURE_BYTES])
         returned = message.body[_SIGNATURE_BYTES:]
-        if returned and len(returned) == len(request.message.body) - _ASKED.size:
+        if returned and len(returned) == len(_split(request.message)[0]):
             request.other_bars[sender] = returned
         self._end_where_enough(request)
 
@@ -227,7 +237,13 @@ def unwrapped(message: Application) -> tuple[int, Application]:
 
 def bars_in(request: Application) -> NDArray[np.void] | None:
     """The bars that a request brings, BAR_DTYPE; None where it brings none, or what cannot be any."""
-    size = len(request.body) - _ASKED.size
-    return (
-        np.frombuffer(request.body[_ASKED.size :], BAR_DTYPE) if size > 0 and size % BAR_DTYPE.itemsize == 0 else None
-    )
+    bars = _split(request)[0]
+    return np.frombuffer(bars, BAR_DTYPE) if bars and len(bars) % BAR_DTYPE.itemsize == 0 else None
+
+
+def _split(request: Application) -> tuple[bytes, int]:
+    """Return the bytes of a request's bars, and its deadline or 0."""
+    rest = request.body[_ASKED.size :]
+    if len(rest) % BAR_DTYPE.itemsize != _DEADLINE.size:
+        return rest, 0
+    return rest[: -_DEADLINE.size], _DEADLINE.unpack(rest[-_DEADLINE.size :])[0]

@@ -27,7 +27,7 @@ from core.node.results import NodeResults
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
-from core.runtime.session import GATEWAY_ID
+from core.runtime.session import OPERATOR_ID, is_gateway
 from core.runtime.settings import Settings
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
@@ -204,8 +204,8 @@ class NodeReporter:
     def _status(self) -> NodeStatus:
         links = tuple(
             PeerLink(link.peer, link.connected, link.round_trip_ms, link.resumed, link.shed, link.refused)
-            for link in self.endpoint.links(GATEWAY_ID + 1)
-            if link.peer in self.replica.nodes or link.peer == GATEWAY_ID
+            for link in self.endpoint.links(OPERATOR_ID)
+            if link.peer in self.replica.nodes or is_gateway(link.peer)
         )
         return NodeStatus(
             node=self.node,

@@ -11,8 +11,8 @@ from core.report.optimisations import Optimisation
 from core.report.profile import summary_of_all
 from core.report.profit import EquityCurve
 from core.report.report import Report, earned_figures, under_what
+from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import plain
-from core.runtime.session import GATEWAY_ID
 
 NOT_MEASURED = "not measured"
 
@@ -160,7 +160,7 @@ def _trace(report: Report) -> Section:
 
 def _quic(report: Report) -> Section:
     q = report.profile.quic
-    names = {peer: "the gateway" if peer == GATEWAY_ID else f"node {peer}" for peer in q.link_round_trip_ms}
+    names = {peer: peer_name(peer) for peer in q.link_round_trip_ms}
     links = ", ".join(f"to {names[peer]} {ms:.2f} ms" for peer, ms in sorted(q.link_round_trip_ms.items()))
     rows = (
         ("share of wall time, coordination including nested spans", f"{q.share:.1%}"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 
-from core.runtime.session import GATEWAY_ID, SessionError
+from core.runtime.session import GATEWAY_ID, SessionError, gateway_name, is_gateway
 from core.runtime.settings import ConfigError, Settings
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
 from net.transport.fast_path import qh3_trouble
@@ -68,7 +68,9 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
 
 def peer_name(peer: int) -> str:
     """Return the name of a node or the gateway for use in messages."""
-    return "the gateway" if peer == GATEWAY_ID else f"node {peer}"
+    if peer == GATEWAY_ID:
+        return "the gateway"
+    return gateway_name(peer) if is_gateway(peer) else f"node {peer}"
 
 
 def refusal(event: PeerEvent, roster: Roster) -> str:

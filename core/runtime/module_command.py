@@ -31,5 +31,5 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 def environment_of(name: str) -> dict[str, str]:
     """Return the environment for the swarm process `name`. Only the gateway receives the venue's keys."""
-    kept = {k: v for k, v in os.environ.items() if name == "gateway" or k not in KEY_VARIABLES}
+    kept = {k: v for k, v in os.environ.items() if name.startswith("gateway") or k not in KEY_VARIABLES}
     return kept | ONE_THREAD

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
 
 GATEWAY_ID = 100
+"""Roster id of the first gateway; further gateways follow it."""
 
 OPERATOR_ID = 200
 
@@ -68,6 +69,16 @@ JSON_BYTES_MAX = 8 * MIB
 
 
 Stored = TypeVar("Stored")
+
+
+def is_gateway(member: int) -> bool:
+    """Return whether a roster id is a gateway's."""
+    return GATEWAY_ID <= member < OPERATOR_ID
+
+
+def gateway_name(gateway: int) -> str:
+    """Return the name of a gateway's process, key and folder: `gateway`, then `gateway-1`."""
+    return "gateway" if gateway == GATEWAY_ID else f"gateway-{gateway - GATEWAY_ID}"
 
 
 class SessionError(RuntimeError):
@@ -232,6 +243,10 @@ class Session:
             return Roster.load(self.roster_file)
         except IdentityError as error:
             raise SessionError(f"{error}; start a new session") from None
+
+    def gateways(self) -> tuple[int, ...]:
+        """Return the roster ids of the gateways. Raises SessionError as `roster`."""
+        return tuple(entry.id for entry in self.roster().of_role("gateway"))
 
     @property
     def experiments_file(self) -> Path:
@@ -468,10 +483,10 @@ def _market_of(settings: Settings) -> Instruments | OpenedMarket | None:
 
 def _fill(session: Session, settings: Settings, opened: Instruments | OpenedMarket | None) -> None:
     names = [(i, f"node-{i}", "node") for i in range(NODES_MAX)]
-    names.append((GATEWAY_ID, "gateway", "gateway"))
+    names += [(GATEWAY_ID + k, gateway_name(GATEWAY_ID + k), "gateway") for k in range(settings.gateways)]
     names += [(OPERATOR_ID + k, f"operator-{k}", "operator") for k in range(OPERATORS)]
     names += [(OBSERVER_ID + k, f"observer-{k}", "observer") for k in range(OBSERVERS)]
-    ports = [*free_udp_ports(NODES_MAX + 1), *[None] * (OPERATORS + OBSERVERS)]
+    ports = [*free_udp_ports(NODES_MAX + settings.gateways), *[None] * (OPERATORS + OBSERVERS)]
     entries = []
     for (identity_id, name, role), port in zip(names, ports, strict=True):
         identity = Identity.load_or_create(session.key_file(name), identity_id)

@@ -27,7 +27,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from core.market.choices import EXACT, Wanted, parse_choices, parse_lots
 from core.market.shipped import SHIPPED_MARKETS
-from core.model.rules import NEWEST_RULES, RULES_OF_OWN_UNITS, check_known
+from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, check_known
 from core.model.toggles import parse_toggles
 from core.runtime.disk_trouble import explained
 from core.runtime.masking import MASK, mask_text, mask_url
@@ -252,6 +252,11 @@ class Settings(BaseSettings):
     """Target positions are scaled down if their value at risk (one step, 97.5 %) exceeds this fraction of equity."""
     memory_veto: bool = False
     """Let nodes veto an order of your own strategy if similar trades lost money; runs can then differ."""
+    gateways: Annotated[int, Field(ge=1, le=2)] = 1
+    """Number of gateways; the second is a standby that takes over if the active one is dead, frozen or cut off."""
+    order_lifetime_s: Annotated[float, Field(ge=3, le=600)] = 10.0
+    """An order that has not reached the venue this long after its decision, plus 10 ms per instrument, expires. Raise
+    it if a slow venue makes orders queue; an order in doubt then blocks its instrument for longer."""
 
     @field_validator("venue_fee_bps")
     @classmethod
@@ -311,6 +316,15 @@ class Settings(BaseSettings):
             raise ValueError(
                 f"lot_sizes needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the setting rules, "
                 "or remove lot_sizes"
+            )
+        return self
+
+    @model_validator(mode="after")
+    def _rules_have_standby(self) -> Settings:
+        if self.gateways > 1 and self.rules < RULES_OF_GENERATIONS:
+            raise ValueError(
+                f"a standby gateway needs rules = {RULES_OF_GENERATIONS} or later, not {self.rules}: raise the setting "
+                "rules, or set gateways = 1"
             )
         return self
 

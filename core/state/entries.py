@@ -12,7 +12,7 @@ import hashlib
 import struct
 from dataclasses import replace
 from enum import IntEnum
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,6 +20,8 @@ from numpy.typing import NDArray
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE
 from core.model.records import OrderState
 from core.model.toggles import Serialization
+from core.runtime.session import GATEWAY_ID
+from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
 from core.state.portfolio import ClosedTrade, Fill
 from core.state.signed_changes import (
     LimitsChange,
@@ -84,6 +86,10 @@ _REPORTS: Final = struct.Struct("<BI")  # kind, bytes of records
 
 _BARS: Final = struct.Struct("<BI")  # kind, bytes of records; decisions as of a recorded market follow
 
+_FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a payload of decisions follows
+
+_OF_GENERATION: Final = struct.Struct("<BQH")  # kind, generation, gateway; a payload of reports follows
+
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 
 
@@ -106,6 +112,10 @@ class PayloadKind(IntEnum):
     LIVE_DECISIONS = 7
     """Decisions with the bars that they were made on."""
     PARAMETERS = 8
+    GENERATION_DECISIONS = 16
+    """Decisions with the gateway generation that may send them, and their deadline."""
+    GENERATION_REPORTS = 17
+    APPOINTMENT = 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +147,10 @@ class DecisionBatch:
     """
     cuts: tuple[int, ...] = ()
     """One mask of `core.model.cuts.cut_masks` per row; empty if nothing was cut. Only counted, never acted on."""
+    generation: int = 0
+    """The only gateway generation that may send the orders (`core.state.generations`)."""
+    deadline_ms: int = 0
+    """Unix time after which the venue must not accept them (`core.state.deadlines`); 0 only with generation 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,16 +159,23 @@ class ReportBatch:
 
     reports: NDArray[np.void]
     signature: bytes
+    generation: int = 0
+    gateway: int = GATEWAY_ID
+    """Roster id of the signer."""
 
 
-Payload = DecisionBatch | ReportBatch | ToggleChange | TradingChange | LimitsChange | ParametersChange
+Payload = DecisionBatch | ReportBatch | ToggleChange | TradingChange | LimitsChange | ParametersChange | Candidacy
 
 
 def opinion_bytes(
-    peer: int, proposals: NDArray[np.void], opinions: NDArray[np.void], bars: NDArray[np.void] | None = None
+    peer: int,
+    proposals: NDArray[np.void],
+    opinions: NDArray[np.void],
+    bars: NDArray[np.void] | None = None,
+    deadline_ms: int = 0,
 ) -> bytes:
     """What a peer signs: who it is, what it judged, and its judgement; in a live market with the bars it was shown."""
-    digest = hashlib.sha256(b"tradetui opinion")
+    digest = hashlib.sha256(b"tradetui deadline %d opinion" % deadline_ms if deadline_ms else b"tradetui opinion")
     digest.update(bytes([peer]))
     digest.update(proposals.tobytes())
     digest.update(opinions.tobytes())
@@ -163,9 +184,10 @@ def opinion_bytes(
     return digest.digest()
 
 
-def report_bytes(reports: NDArray[np.void]) -> bytes:
+def report_bytes(reports: NDArray[np.void], generation: int = 0) -> bytes:
     """What the gateway signs."""
-    return hashlib.sha256(b"tradetui reports" + reports.tobytes()).digest()
+    purpose = b"tradetui generation %d reports" % generation if generation else b"tradetui reports"
+    return hashlib.sha256(purpose + reports.tobytes()).digest()
 
 
 def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> bytes:
@@ -173,9 +195,11 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
     codec = CODEC_OF[serialization]
     records = encode_records(batch.proposals, codec)
     parts = []
+    if batch.generation:
+        parts.append(_FOR_GENERATION.pack(PayloadKind.GENERATION_DECISIONS, batch.generation, batch.deadline_ms))
     if batch.bars is not None:
         bars = encode_records(batch.bars, codec)
-        parts = [_BARS.pack(PayloadKind.LIVE_DECISIONS, len(bars)), bars]
+        parts += [_BARS.pack(PayloadKind.LIVE_DECISIONS, len(bars)), bars]
     parts += [
         _DECISIONS.pack(
             PayloadKind.DECISIONS,
@@ -200,7 +224,14 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
 def encode_reports(batch: ReportBatch, serialization: Serialization) -> bytes:
     """Bytes of a batch of execution reports."""
     records = encode_records(batch.reports, CODEC_OF[serialization])
-    return _REPORTS.pack(PayloadKind.REPORTS, len(records)) + records + batch.signature
+    payload = _REPORTS.pack(PayloadKind.REPORTS, len(records)) + records + batch.signature
+    if not batch.generation:
+        return payload
+    return _OF_GENERATION.pack(PayloadKind.GENERATION_REPORTS, batch.generation, batch.gateway) + payload
+
+
+def encode_appointment(candidacy: Candidacy) -> bytes:
+    return bytes([PayloadKind.APPOINTMENT]) + encode_candidacy(candidacy)
 
 
 def encode_toggle_change(change: ToggleChange) -> bytes:
@@ -219,7 +250,9 @@ def encode_parameters_change(change: ParametersChange) -> bytes:
     return bytes([PayloadKind.PARAMETERS]) + encode_parameters(change)
 
 
-HOLDS_DECISIONS: Final = frozenset({PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS})
+HOLDS_DECISIONS: Final = frozenset(
+    {PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS, PayloadKind.GENERATION_DECISIONS}
+)
 
 
 def payload_kind(payload: bytes) -> PayloadKind:
@@ -238,12 +271,21 @@ def decode(payload: bytes) -> Payload:
     """
     kind = payload_kind(payload)
     try:
-        if kind is PayloadKind.DECISIONS:
-            return _decode_decisions(payload)
-        if kind is PayloadKind.LIVE_DECISIONS:
-            _, size = _BARS.unpack_from(payload)
-            bars = decode_records(_slice(payload, _BARS.size, size), BAR_LAYOUT)
-            return replace(_decode_decisions(payload[_BARS.size + size :]), bars=bars)
+        if kind in (PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS):
+            return _decode_with_bars(payload)
+        if kind is PayloadKind.GENERATION_DECISIONS:
+            _, generation, deadline_ms = _FOR_GENERATION.unpack_from(payload)
+            if generation < 1 or deadline_ms < 1:
+                raise PayloadError("the gateway generation and the deadline must be positive")
+            batch = _decode_with_bars(payload[_FOR_GENERATION.size :])
+            return replace(batch, generation=generation, deadline_ms=deadline_ms)
+        if kind is PayloadKind.GENERATION_REPORTS:
+            _, generation, gateway = _OF_GENERATION.unpack_from(payload)
+            if generation < 1:
+                raise PayloadError("the gateway generation must be positive")
+            return replace(_decode_reports(payload[_OF_GENERATION.size :]), generation=generation, gateway=gateway)
+        if kind is PayloadKind.APPOINTMENT:
+            return decode_candidacy(payload[1:])
         if kind is PayloadKind.REPORTS:
             return _decode_reports(payload)
         if kind is PayloadKind.TRADING:
@@ -259,6 +301,14 @@ def decode(payload: bytes) -> Payload:
         # malformed, and no reason for a node to end.
         raise PayloadError(f"malformed {kind.name.lower()} payload: {error}") from error
     raise PayloadError("the log entry holds an unsigned toggle change from an older build")
+
+
+def _decode_with_bars(payload: bytes) -> DecisionBatch:
+    if payload[0] != PayloadKind.LIVE_DECISIONS:
+        return _decode_decisions(payload)
+    _, size = _BARS.unpack_from(payload)
+    bars = decode_records(_slice(payload, _BARS.size, size), BAR_LAYOUT)
+    return replace(_decode_decisions(payload[_BARS.size + size :]), bars=bars)
 
 
 def _decode_decisions(payload: bytes) -> DecisionBatch:
@@ -320,6 +370,9 @@ class OpenDecision:
     side: int
     quantity: int
     limit_price: int
+    generation: int = 0
+    deadline_ms: int = 0
+    """Both as in `DecisionBatch`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -343,6 +396,8 @@ class Applied:
     """What each payload of the entry did, in order; the fields above are their sum."""
     fills: tuple[Fill, ...] = ()
     """The fills that one payload booked; not summed over `parts`."""
+    reports: tuple[tuple[Any, ...], ...] = ()
+    """The rows of REPORT_DTYPE that were counted."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:
@@ -358,4 +413,5 @@ def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:
         problem="; ".join(each.problem for each in results if each.problem),
         stale=any(each.stale for each in results),
         parts=tuple(parts),
+        reports=tuple(row for each in results for row in each.reports),
     )

@@ -19,8 +19,15 @@ from core.market.spec import MarketSpec
 from core.model.orders import TRANSFER, client_order_id
 from core.model.proposals import Veto, tally
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE, check_known
+from core.model.rules import (
+    RULES_OF_GENERATIONS,
+    RULES_OF_LOGGED_CUTS,
+    RULES_OF_OWN_UNITS,
+    RULES_OF_STRATEGY_STATE,
+    check_known,
+)
 from core.model.toggles import Toggles
+from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import (
     DECODED_KEPT,
@@ -36,6 +43,7 @@ from core.state.entries import (
     report_bytes,
     sum_of,
 )
+from core.state.generations import Candidacy, Generations
 from core.state.limits import Limits, assess, check, is_critical, limit_values, reduces_only
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, ClosedTrade, Fill, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
@@ -145,8 +153,11 @@ class SwarmState:
     """What the limits say of the batches that were looked at, as long as the state stands: a leader asks often."""
     tracks: PositionTracks = field(init=False)
     """Targets, stops and the course of each position, from the decisions that bring their closing prices."""
+    generations: Generations = field(init=False)
+    """The gateways, the one that is appointed, and the orders in doubt."""
 
     def __post_init__(self) -> None:
+        self.generations = Generations({GATEWAY_ID: self.gateway_key})
         n, traded = len(self.spec.instruments), self.spec.traded
         each = zip(traded.symbols, traded.tick_sizes, traded.lot_sizes, traded.order_lots, strict=True)
         self.units = hashlib.sha256(repr(list(each)).encode()).digest()
@@ -199,6 +210,8 @@ class SwarmState:
             parts += [self.units, repr((sorted(self.parameters.items()), self.parameters_signed_ns)).encode()]
         if tracks := self.tracks.to_row():
             parts.append(repr(tracks).encode())
+        if self.rules >= RULES_OF_GENERATIONS:
+            parts.append(repr(self.generations.to_row()).encode())
         if self.live_bars is not None:
             parts.append(repr((self.cycles_decided, self.live_bars.to_row())).encode())
         return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
@@ -247,6 +260,8 @@ class SwarmState:
             payload = decode(content)
         except PayloadError as error:
             return Applied(problem=str(error))
+        if not self._has_rules_for(payload):
+            return Applied(problem=f"rules {self.rules} do not support gateway generations")
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
         witnessed = not denied and not (needs_witness and self._is_critical(payload))
         if isinstance(payload, DecisionBatch):
@@ -256,15 +271,27 @@ class SwarmState:
             return Applied(payload, problem="critical entry without its Byzantine certificate")
         if isinstance(payload, ReportBatch):
             return self._apply_reports(payload)
+        if isinstance(payload, Candidacy):
+            open_orders = ((name, each.instrument) for name, each in self.open_decisions.items())
+            return Applied(payload, problem=self.generations.appoint(payload, committed.entry.index, open_orders))
         if isinstance(payload, ToggleChange):
             return self._apply_toggles(committed, payload)
         if isinstance(payload, ParametersChange):
             return self._apply_parameters(payload)
         return self._apply_limits(payload) if isinstance(payload, LimitsChange) else self._apply_trading(payload)
 
+    def _has_rules_for(self, value: Payload) -> bool:
+        if self.rules >= RULES_OF_GENERATIONS:
+            return True
+        return not (
+            isinstance(value, Candidacy) or (isinstance(value, DecisionBatch | ReportBatch) and value.generation)
+        )
+
     def _apply_trading(self, change: TradingChange) -> Applied:
         if not self._may_change_trading(change):
             return Applied(change, problem="unauthorised change of the trading state")
+        if change.signer in self.generations.keys and change.signer != self.generations.current.gateway:
+            return Applied(change, problem="ignored a halt by a gateway that is not the active one")
         if change.pressed_ns <= self.trading_pressed_ns:
             return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
@@ -323,14 +350,20 @@ class SwarmState:
         """Public key by roster id."""
         return {signer: key for signer, key in self.trading_keys.items() if key != self.gateway_key}
 
+    @property
+    def trading_signers(self) -> dict[int, bytes]:
+        """Return the public key by roster id of everyone who may sign a change of the trading state."""
+        return self.generations.keys | self.trading_keys
+
     def may_change(self, change: LimitsChange | ToggleChange | ParametersChange) -> bool:
         """Operators may; the gateway, which also signs words on the trading state, may not."""
         return change.is_signed(self.operator_keys)
 
     def _may_change_trading(self, change: TradingChange) -> bool:
         """Operators may do all; the gateway, which hears the venue go, may only halt."""
-        by_gateway = self.trading_keys.get(change.signer) == self.gateway_key
-        return change.is_signed(self.trading_keys) and not (by_gateway and change.state is not TradingState.HALTED)
+        signers = self.trading_signers
+        by_gateway = signers.get(change.signer) in self.generations.keys.values()
+        return change.is_signed(signers) and not (by_gateway and change.state is not TradingState.HALTED)
 
     def _end_epoch(self, committed: Committed) -> Applied:
         """Another epoch begins, with another mode, other members or later rules."""
@@ -380,10 +413,15 @@ class SwarmState:
 
     def value_is_valid(self, value: Payload, members: Membership, signatures: bool) -> bool:
         """`content_is_valid` of a payload that was read; `members` are those whose opinions count."""
+        if not self._has_rules_for(value):
+            return False
         if isinstance(value, DecisionBatch):
             return self._decisions_are_valid(value, members, signatures)
+        if isinstance(value, Candidacy):
+            return value.is_signed(self.generations.keys)
         if isinstance(value, ReportBatch) and signatures:
-            return verify_signature(self.gateway_key, report_bytes(value.reports), value.signature)
+            key, signed = self.generations.keys.get(value.gateway), report_bytes(value.reports, value.generation)
+            return key is not None and verify_signature(key, signed, value.signature)
         if isinstance(value, LimitsChange | ToggleChange | ParametersChange):
             return self.may_change(value)
         return self._may_change_trading(value) if isinstance(value, TradingChange) else True
@@ -442,7 +480,9 @@ class SwarmState:
             if signed.peer not in voters or signed.opinions.size != rows.size:
                 return False
             if signatures and not verify_signature(
-                voters[signed.peer], opinion_bytes(signed.peer, rows, signed.opinions, batch.bars), signed.signature
+                voters[signed.peer],
+                opinion_bytes(signed.peer, rows, signed.opinions, batch.bars, batch.deadline_ms),
+                signed.signature,
             ):
                 return False
         return True
@@ -504,7 +544,7 @@ class SwarmState:
         self.decisions_committed += decided
         self.decisions_denied += denied
         terms = list(zip(*(rows[name].tolist() for name in ORDER_TERMS), strict=True))
-        accepted = tuple(self._open(committed, part, at, digest, terms[at]) for at in orders[:room])
+        accepted = tuple(self._open(committed, part, at, digest, terms[at], batch) for at in orders[:room])
         return Applied(batch, accepted, denied, tuple(vetoes))
 
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
@@ -522,17 +562,28 @@ class SwarmState:
             reasons.append(((rows["side"] != 0) & ~reduces_only(rows, self.portfolio)) * Veto.REDUCING.value)
         if not witnessed:
             reasons.append(Veto.EXPOSURE_LIMIT.value)
+        if batch.generation != self.generations.current.number:
+            reasons.append((rows["side"] != 0) * Veto.REPLACED_GATEWAY.value)
+        if self.generations.in_doubt:
+            is_blocked = np.isin(rows["instrument"], list(self.generations.in_doubt.values()))
+            reasons.append(((rows["side"] != 0) & is_blocked) * Veto.IN_DOUBT.value)
         vetoes = (self.decided_step[rows["instrument"]] >= batch.step) * Veto.DUPLICATE.value
         for reason in reasons:
             vetoes = np.where(vetoes, vetoes, reason)
         return list(vetoes.tolist())
 
     def _open(
-        self, committed: Committed, part: int, position: int, digest: bytes, terms: tuple[int, int, int, int, int]
+        self,
+        committed: Committed,
+        part: int,
+        position: int,
+        digest: bytes,
+        terms: tuple[int, int, int, int, int],
+        batch: DecisionBatch,
     ) -> OpenDecision:
         """`terms`: `ORDER_TERMS`."""
         name = client_order_id(committed.epoch, committed.entry.index, position, digest)
-        decision = OpenDecision(name, committed, part, position, *terms)
+        decision = OpenDecision(name, committed, part, position, *terms, batch.generation, batch.deadline_ms)
         self.portfolio.reserve(name, *terms[1:])
         self.open_decisions[name] = decision
         return decision
@@ -543,6 +594,11 @@ class SwarmState:
             self.results.transferred(self.portfolio.transfer(instrument, lots, cash, mark))
 
     def _apply_reports(self, batch: ReportBatch) -> Applied:
+        current = self.generations.current
+        if (batch.generation, batch.gateway) != (current.number, current.gateway):
+            return Applied(
+                batch, problem=f"ignored reports of gateway generation {batch.generation}, which is not active"
+            )
         rows = [row for row in batch.reports.tolist() if row[0] > self.last_report]
         if not rows:
             return Applied(batch)
@@ -575,8 +631,16 @@ class SwarmState:
                 self.portfolio.release(decision.client_order_id)
                 self.open_decisions.pop(decision.client_order_id, None)
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
+                self.generations.close(name)
+            elif self.rules >= RULES_OF_GENERATIONS:
+                if trade_id:
+                    self.generations.count(name, trade_id, quantity, price)
+                if state is OrderState.UNKNOWN and current.number:
+                    self.generations.in_doubt[name] = decision.instrument
         self.last_report += len(rows)
-        return Applied(batch, closed_trades=tuple(closed_trades), strays=tuple(strays), fills=tuple(fills))
+        return Applied(
+            batch, closed_trades=tuple(closed_trades), strays=tuple(strays), fills=tuple(fills), reports=tuple(rows)
+        )
 
 
 def _fill(decision: OpenDecision, trade_id: int, quantity: int, price: int, fee: int) -> Fill:

@@ -291,6 +291,10 @@ class Portfolio:
         self.starting_cash += worth
         return worth
 
+    def last_trade_id(self, instrument: int) -> int:
+        """Return the highest trade id booked for an instrument; 0 if there is none."""
+        return max(self._seen[instrument], default=0)
+
     def average_price(self, instrument: int) -> float:
         """Average entry price in ticks of what is open, fees apart; 0.0 when flat."""
         held: int = self.positions.item(instrument)

@@ -21,13 +21,14 @@ import numpy as np
 
 from core.market.spec import MarketSpec
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.model.toggles import from_dict, parse_toggles
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings, parse_holdings
 from core.runtime.strategy_source import parse_parameters
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import OpenDecision
+from core.state.generations import Generations
 from core.state.limits import Limits, limit_values, limits_for_equity
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
@@ -93,6 +94,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["parameters"] = (sorted(state.parameters.items()), state.parameters_signed_ns)
     if tracks := state.tracks.to_row():
         values["tracks"] = tracks
+    if state.rules >= RULES_OF_GENERATIONS:
+        values["generations"] = state.generations.to_row()
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -127,6 +130,9 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         if "parameters" in values:
             parameters, parameters_signed_ns = dict(values["parameters"][0]), values["parameters"][1]
         tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
+        generations = Generations(state.generations.keys)
+        if "generations" in values:
+            generations = Generations.from_row(values["generations"])
         cycles, bars = 0, None
         if state.live_bars is not None:
             cycles, bars = values["live"][0], AgreedBars.from_row(values["live"][1], instruments)
@@ -164,7 +170,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.chain, state.orders_closed, state.results = values["chain"], closed, results
     state.decided_step, state.marks, state.tracks = decided_step, marks, tracks
     state.parameters, state.parameters_signed_ns = parameters, parameters_signed_ns
-    state.cycles_decided, state.live_bars = cycles, bars
+    state.cycles_decided, state.live_bars, state.generations = cycles, bars, generations
     state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)
     _put_back(state, proven)
@@ -275,6 +281,7 @@ def _decision_fields(decision: OpenDecision) -> tuple[Any, ...]:
         decision.side,
         decision.quantity,
         decision.limit_price,
+        *((decision.generation, decision.deadline_ms) if decision.generation else ()),
     )
 
 
@@ -291,7 +298,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
     gateway = roster.get(GATEWAY_ID)
     assert gateway is not None, "a session's roster must include a gateway"
     portfolio = starting_portfolio(settings, spec)
-    return SwarmState(
+    state = SwarmState(
         spec=spec,
         membership=first_membership(settings, roster),
         limits=starting_limits(settings, spec, portfolio.starting_cash),
@@ -302,6 +309,8 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
         rules=settings.rules,
         trading_keys={entry.id: entry.public_key for entry in (gateway, *roster.of_role("operator"))},
     )
+    state.generations.keys = {entry.id: entry.public_key for entry in roster.of_role("gateway")}
+    return state
 
 
 def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:

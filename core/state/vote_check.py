@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from core.state.entries import DecisionBatch, PayloadError, ReportBatch, decode
+from core.state.generations import Candidacy
 from core.state.limits import check
 from core.state.machine import JUDGED_INDICES_MAX, SwarmState, marked
 from core.state.recent_exposure import KEPT_INDICES
@@ -115,7 +116,10 @@ def still_matters(state: SwarmState, payload: bytes) -> bool:
         case DecisionBatch():
             return value.judged_index >= state.applied_index - JUDGED_INDICES_MAX
         case ReportBatch():
-            return bool((value.reports["sequence"] > state.last_report).any())
+            is_replaced = value.generation < state.generations.current.number
+            return not is_replaced and bool((value.reports["sequence"] > state.last_report).any())
+        case Candidacy():
+            return value.succeeds == state.generations.current.number
         case TradingChange():
             return value.pressed_ns > state.trading_pressed_ns
         case LimitsChange():

@@ -24,7 +24,8 @@ class FaultActions(MonitorBase):
             return
         faults = [caption for caption in snapshot.captions if caption.startswith("fault")]
         live = any(node.market is not None for node in snapshot.nodes)
-        dialog = FaultDialog([node.node for node in snapshot.nodes], snapshot.leader, faults, live)
+        gateway = next((each for each in snapshot.gateways if each.state == "active"), None)
+        dialog = FaultDialog([node.node for node in snapshot.nodes], snapshot.leader, faults, live, gateway)
         self.push_screen(dialog, self._order_fault)
 
     def _order_fault(self, ordered: Ordered | None) -> None:

@@ -43,6 +43,7 @@ SETTINGS_FLAGS = (
     "durability",
     "fast_path",
     "nodes",
+    "gateways",
     "headlines",
     "venue_latency_ms",
     "venue_jitter_ms",

@@ -12,7 +12,7 @@ from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from core.model.records import SLOW_MS, Fault
+from core.model.records import SLOW_MS, Fault, GatewayRow
 
 KILL = "kill"
 FAULTS: dict[str, tuple[str, str]] = {
@@ -48,12 +48,21 @@ class FaultDialog(ModalScreen[Ordered | None]):
     BINDINGS: ClassVar[list[BindingType]] = [
         *(Binding(str(node), f"node({node})", f"node {node}") for node in range(10)),
         *(Binding(key, f"fault('{key}')", words) for key, (_, words) in (FAULTS | LIVE_FAULTS).items()),
+        Binding("g", "kill_gateway", "kill the active gateway"),
         Binding("escape,q", "cancel", "cancel"),
     ]
 
-    def __init__(self, nodes: Sequence[int], leader: int | None, faults: Sequence[str], live: bool = False) -> None:
-        """`faults` are the captions of those that are on; `live`: the market is."""
+    def __init__(
+        self,
+        nodes: Sequence[int],
+        leader: int | None,
+        faults: Sequence[str],
+        live: bool = False,
+        gateway: GatewayRow | None = None,
+    ) -> None:
+        """`faults` are the captions of those that are on; `live`: the market is. `gateway` is the active one."""
         super().__init__()
+        self._gateway = gateway
         self._choices = LIVE_FAULTS | FAULTS if live else FAULTS
         self._members = tuple(nodes)
         self._leader = leader
@@ -77,6 +86,10 @@ class FaultDialog(ModalScreen[Ordered | None]):
         for key, (_, words) in self._choices.items():
             page.append(f" {key} ", "reverse" if self._node is not None else "dim")
             page.append(f"  {words}\n", "" if self._node is not None else "dim")
+        if self._gateway is not None:
+            page.append("\n")
+            page.append(" g ", "reverse")
+            page.append(f"  kill the active gateway ({self._gateway.name})\n")
         page.append("\n")
         page.append("\n".join(self._faults) or "no active faults")
         return page
@@ -89,6 +102,10 @@ class FaultDialog(ModalScreen[Ordered | None]):
     def action_fault(self, key: str) -> None:
         if self._node is not None and key in self._choices:
             self.dismiss(Ordered(self._node, str(self._choices[key][0])))
+
+    def action_kill_gateway(self) -> None:
+        if self._gateway is not None:
+            self.dismiss(Ordered(self._gateway.id, KILL))
 
     def action_cancel(self) -> None:
         self.dismiss(None)

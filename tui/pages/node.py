@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 
 from core.model.records import EventRow, NodeStatus, PeerLink, ProcessUse
-from core.runtime.session import GATEWAY_ID
+from core.runtime.session import gateway_name, is_gateway
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
 from tui.widgets.panel import Part, Row, fold
@@ -105,7 +105,7 @@ def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
 def _links(links: Iterable[PeerLink]) -> Iterable[Row]:
     yield (Part("link to    round trip ms   dropped", "muted"),)
     for link in links:
-        name = "gateway" if link.peer == GATEWAY_ID else f"node {link.peer}"
+        name = gateway_name(link.peer) if is_gateway(link.peer) else f"node {link.peer}"
         trip = Part(f"{milliseconds(link.round_trip_ms):>13}") if link.connected else Part(f"{'down':>13}", "error")
         said = " resumed by 0-RTT" if link.resumed else ""
         refused = f" refused: {plain(link.refused)}" if link.refused else ""

@@ -20,6 +20,7 @@ PAGE_SETTINGS: Final = frozenset(
         *("venue_cancel_on_disconnect", "venue_halts", "venue_spread_bps", "venue_depth_notional"),
         *("reconcile_interval_s", "order_rate_max_s", "var_budget_fraction", "daily_loss_fraction_max"),
         *("clock_skew_max_ms", "kill_after_link_loss_s", "fault_equivocate_node", "fault_overlimit_node"),
+        *("gateways", "order_lifetime_s"),
         *("restart_delay_ms", "venue_fee_bps", "order_notional_max", "position_notional_max", "gross_exposure_max"),
         *("price_band_bps", "short_max_bps", "target_gross_fraction_max", "target_var_fraction_max"),
         "memory_veto",

@@ -185,9 +185,15 @@ def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:
 def _outside(snapshot: SwarmSnapshot) -> Row:
     venue_style = {VenueState.CONNECTED: "plain", VenueState.DOWN: "error"}.get(snapshot.venue, "warning")
     gateway, gateway_style = ("connected", "plain") if snapshot.gateway_connected else ("away", "error")
-    return (
-        Part("gateway ", "muted"),
-        Part(gateway, gateway_style),
-        Part("  venue ", "muted"),
-        Part(str(snapshot.venue), venue_style),
-    )
+    gateways = [Part("gateway ", "muted"), Part(f"{gateway}  ", gateway_style)]
+    if len(snapshot.gateways) > 1:
+        styles = {"active": "accent", "away": "error"}
+        gateways = [
+            part
+            for each in snapshot.gateways
+            for part in (
+                Part(f"{plain(each.name)} ", "muted"),
+                Part(f"{plain(each.state)}  ", styles.get(each.state, "plain")),
+            )
+        ]
+    return (*gateways, Part("venue ", "muted"), Part(str(snapshot.venue), venue_style))

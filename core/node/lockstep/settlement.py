@@ -45,8 +45,9 @@ class Settlement:
         self._abandoned: set[str] = set()
 
     def _pending(self, step: int) -> list[str]:
-        decisions = self._state.open_decisions
-        return [name for name, each in decisions.items() if each.step < step and name not in self._abandoned]
+        """Return the orders to wait for. One in doubt blocks only its own instrument."""
+        skipped = self._abandoned.union(self._state.generations.in_doubt)
+        return [name for name, each in self._state.open_decisions.items() if each.step < step and name not in skipped]
 
     async def settle(self, step: int) -> None:
         """Return when the orders of the steps before `step` have ended and are booked. Raises what the calls raise."""

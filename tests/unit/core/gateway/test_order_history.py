@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from core.client.link import SwarmLink
+from core.client.pushes import SwarmNews
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.journal import JOURNAL_NAME
 from core.gateway.order_history import OrderHistories
@@ -114,7 +115,7 @@ def test_without_the_decision_a_monitor_has_the_rest_and_the_reason(reply: objec
 
     class Link(SwarmLink):
         def __init__(self) -> None:
-            """Without a swarm."""
+            self._news = SwarmNews()
 
         async def _ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float = 0.0) -> Any:
             assert (peer, kind, values) == (GATEWAY_ID, Control.ORDER, {"order": "x"})

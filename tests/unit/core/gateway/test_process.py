@@ -16,7 +16,7 @@ NODE = 0
 
 def test_malformed_messages_are_shown_and_raise_nothing(tmp_path: Path) -> None:
     async def work() -> None:
-        session = create_session(load_settings(), tmp_path / "session")
+        session = create_session(load_settings(rules=2), tmp_path / "session")
         body = GatewayProcess(session)
         messages = [
             (NODE, Application(Channel.ORDER, OrderKind.EXECUTE, 0, 0, 0, b"", b"\xc1")),
@@ -32,6 +32,6 @@ def test_malformed_messages_are_shown_and_raise_nothing(tmp_path: Path) -> None:
             body._on_message(sender, message)
             assert len(body._feed._events) == number, message
         body._on_message(OPERATOR_ID, application(Channel.CONTROL, Control.TRADING, {"change": 5}))
-        await body._gateway.stop()
+        await body._office.close(0.0)
 
     asyncio.run(work())

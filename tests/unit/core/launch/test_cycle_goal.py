@@ -20,6 +20,7 @@ from core.node.execution import GatewayAwayError, GatewayTroubleError, OrderFlow
 from core.node.leader import Leader
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
+from core.state.generations import Generations
 from net.messages import Application, Channel
 from tests.support.tui.fixtures import FakeSession
 
@@ -87,7 +88,7 @@ class Swarm:
         self.ends, self.decides_nothing = ends, decides_nothing
         self.state = SimpleNamespace(
             cycles_done=0, toggles=BASELINE, trading="active", open_decisions={}, switch_order=None, last_report=0,
-            is_decided=lambda step: self.state.cycles_done > step,
+            is_decided=lambda step: self.state.cycles_done > step, generations=Generations({}),
         )  # fmt: skip
         self.records: list[int] = []
         self.activities: list[str] = []

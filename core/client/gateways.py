@@ -1,0 +1,73 @@
+"""What a monitor knows about the gateways: which one is active, and how each answered the kill switch."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from core.model.messages import GatewayReport
+from core.model.records import GatewayRow
+from core.runtime.endpoints import peer_name
+from core.runtime.session import GATEWAY_ID, gateway_name
+from core.state.signed_changes import STRICTNESS, TradingState
+
+
+class GatewayNews:
+    """The latest report of each gateway."""
+
+    def __init__(self) -> None:
+        self.known: tuple[int, ...] = (GATEWAY_ID,)
+        """Roster ids of the session's gateways."""
+        self._reports: dict[int, GatewayReport] = {}
+        self.trading: GatewayReport | None = None
+        """The latest report of the newest generation; its totals stay valid while no gateway is active."""
+
+    def hear(self, gateway: int, report: GatewayReport) -> bool:
+        """Store a report. Return whether its orders count, which those of a replaced generation do not."""
+        self._reports[gateway] = report
+        if report.standby or (self.trading is not None and report.generation < self.trading.generation):
+            return False
+        self.trading = report
+        return True
+
+    def active(self, connected: Collection[int]) -> int:
+        """Return the id of the gateway to ask about orders: the newest generation, or else any that is connected."""
+        return max(self.known, key=lambda gateway: (gateway in connected, self._is_active(gateway), -gateway))
+
+    def report(self, connected: Collection[int]) -> GatewayReport | None:
+        """Return the latest report of the gateway that `active` names, if it is connected."""
+        gateway = self.active(connected)
+        return self._reports.get(gateway) if gateway in connected else None
+
+    def rows(self, connected: Collection[int]) -> tuple[GatewayRow, ...]:
+        rows = []
+        for gateway in self.known:
+            state, report = "away", self._reports.get(gateway)
+            if gateway in connected:
+                state = "active" if self._is_active(gateway) else "standby"
+            generation = report.generation if report is not None and state == "active" else 0
+            rows.append(GatewayRow(gateway, gateway_name(gateway), state, generation))
+        return tuple(rows)
+
+    def _is_active(self, gateway: int) -> bool:
+        return self.trading is not None and self._reports.get(gateway) is self.trading
+
+
+def confirms(reply: Any, state: TradingState) -> bool:
+    """Return whether a gateway's reply to a change of the trading state says that it is now at least that strict."""
+    text = str(reply["text"]) if isinstance(reply, dict) else ""
+    return any(
+        text.startswith(f"the gateway is {each}") for each in TradingState if STRICTNESS[each] >= STRICTNESS[state]
+    )
+
+
+def reply_text(gateway: int, reply: Any, *, is_alone: bool) -> str:
+    """Return a gateway's reply to a change of the trading state as a sentence that names the gateway."""
+    if isinstance(reply, dict):
+        text = str(reply["text"])
+        return text if is_alone else f"{gateway_name(gateway)}: {text.replace('the gateway', 'it', 1)}"
+    return (
+        str(reply)
+        if is_alone
+        else f"{gateway_name(gateway)} did not confirm: {str(reply).replace(peer_name(gateway), 'it', 1)}"
+    )

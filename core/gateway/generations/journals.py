@@ -1,0 +1,55 @@
+"""Opens the journal for a new generation: its predecessor's if that agrees with the log, otherwise an empty one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from core.gateway.generations.permit import continues_log
+from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal, set_aside
+from core.gateway.settings import GatewaySettings
+from core.model.records import Severity
+from core.state.handover import Handover
+
+WRITERS_KEPT: Final = 64
+"""Generations that a journal lists as its writers."""
+
+
+def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]) -> OrderJournal:
+    """Return a journal whose next report follows the log's. A journal that cannot be used is moved, never deleted."""
+    journal = _usable(settings, handover, event)
+    if journal is None:
+        journal = OrderJournal(settings.directory, settings.synchronous)
+        seen = {instrument: trade_id for instrument, trade_id in enumerate(handover.last_trade_ids) if trade_id}
+        journal.write(seen_trades=seen, values={"reports_before": handover.last_report})
+    generation = handover.generation
+    writers = [
+        *journal.read_value("generations", []),
+        (generation.number, generation.nonce.hex(), handover.last_report),
+    ]
+    journal.write(values={"generations": writers[-WRITERS_KEPT:]})
+    return journal
+
+
+def _usable(
+    settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]
+) -> OrderJournal | None:
+    if not (settings.directory / JOURNAL_NAME).exists():
+        return None
+    try:
+        journal = OrderJournal(settings.directory, settings.synchronous)
+    except JournalDamagedError as error:
+        folder = set_aside(settings.directory)
+        event(Severity.ERROR, f"{error}. It was moved to {folder}; the gateway starts from the swarm's books")
+        return None
+    writers = journal.read_value("generations", [])
+    if continues_log(handover, bytes.fromhex(writers[-1][1]) if writers else b"", journal.last_sequence()):
+        return journal
+    journal.close()
+    folder = set_aside(settings.directory, "replaced")
+    event(
+        Severity.WARNING,
+        "the order journal is older than the swarm's log, because another gateway was active or a backup was "
+        f"restored. It was moved to {folder}; the gateway starts from the swarm's books",
+    )
+    return None

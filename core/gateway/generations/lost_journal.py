@@ -1,0 +1,36 @@
+"""Detects a lost journal under rules 1 and 2, which have no generations. No I/O.
+
+There the gateway takes an order that is missing from its journal for one that was never sent. If the journal ends
+before the log's last report, that is false, and trading on would send orders twice.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from net.consensus.membership import Membership, byzantine_faults
+
+JOURNAL_LOST: Final = (
+    "the gateway's journal ends before the log's last report, so orders could be sent twice; "
+    "run `tradetui members rules` or restore the current journal, then `tradetui resume`"
+)
+
+
+class JournalCheck:
+    """The nodes whose log has counted more reports than the journal holds."""
+
+    def __init__(self) -> None:
+        self._ahead: set[int] = set()
+
+    def hear(self, node: int, last_report: int, last_sequence: int) -> None:
+        """Compare a node's last report with the journal's. A finding stands, even if the journal grows later."""
+        if last_report > last_sequence:
+            self._ahead.add(node)
+
+    def refuses(self, node: int) -> bool:
+        """Return whether this node's orders must be refused. A node that lies blocks only its own."""
+        return node in self._ahead
+
+    def must_halt(self, members: Membership) -> bool:
+        """Return whether f + 1 voters are ahead of the journal."""
+        return len(self._ahead.intersection(members.voters)) > byzantine_faults(len(members.voters))

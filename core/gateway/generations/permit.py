@@ -1,0 +1,41 @@
+"""Decides which certified decisions a gateway generation may send, and whether it may keep its journal. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from core.gateway.guard import GuardError
+from core.model.orders import Order, OrderRequest
+from core.model.records import OrderState
+from core.state.entries import DecisionBatch
+from core.state.handover import Handover
+
+
+def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
+    """Raise GuardError unless the decisions name `generation`. This rule alone keeps an order from being sent twice."""
+    if batch.generation != generation:
+        raise GuardError(
+            f"only gateway generation {batch.generation} may send these orders, and this is generation {generation}"
+        )
+
+
+def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]) -> dict[str, str]:
+    """Return the reason by client order id for each request whose instrument has an order in doubt.
+
+    The log denies such decisions too, but it learns of the doubt one cycle later.
+    """
+    unknown = {each.request.instrument: each.request for each in open_orders if each.state is OrderState.UNKNOWN}
+    return {
+        request.client_order_id: f"order {unknown[request.instrument].client_order_id} of this instrument is in doubt"
+        for request in requests
+        if request.instrument in unknown
+    }
+
+
+def continues_log(handover: Handover, last_writer: bytes, last_sequence: int) -> bool:
+    """Return whether a journal's reports are those of the log, followed only by reports that the log lacks.
+
+    `last_writer` is the nonce of the generation that last wrote to the journal. If another generation came after it,
+    the log's numbers mean other reports. A journal that ends too early was lost or restored from a backup.
+    """
+    return last_writer == handover.predecessor.nonce and last_sequence >= handover.last_report

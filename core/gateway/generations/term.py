@@ -1,0 +1,163 @@
+"""The part of a gateway process that exists only while it is the appointed generation: journal, venue link, orders."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from core.gateway.connector import Connector
+from core.gateway.doubt.resolution import Resolutions
+from core.gateway.doubt.watch import NO_DEADLINES
+from core.gateway.gateway import Gateway
+from core.gateway.guard import OrderGuard
+from core.gateway.journal import JOURNAL_NAME, OrderJournal
+from core.gateway.live_quotes import LiveQuotes
+from core.gateway.monitors import ROWS_KEPT, Ladders, MonitorFeed, Wire
+from core.gateway.order_desk import OrderDesk
+from core.gateway.order_history import OrderHistories
+from core.gateway.order_trace import OrderTrace
+from core.gateway.settings import GatewaySettings
+from core.market.spec import MarketSpec
+from core.model.messages import OrderKind
+from core.model.orders import TRANSFER, initialise
+from core.model.records import OrderState, Severity, VenueState
+from core.model.scale import scale_of
+from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
+from core.state.handover import Handover
+from net.consensus.payload_batch import PAYLOADS_MAX
+from net.messages import Application, Channel, Committed
+
+REPORTS_MAX: Final = 3_000
+"""Reports in one response. A trading leader asks once per cycle and an order has two reports, so with fewer it would
+fall ever further behind the orders of 2,000 instruments."""
+
+
+@dataclass(frozen=True, slots=True)
+class TermParts:
+    """The parts of a gateway process that outlast its terms."""
+
+    settings: GatewaySettings
+    spec: MarketSpec
+    guard: OrderGuard
+    feed: MonitorFeed
+    wire: Wire
+    trace: OrderTrace
+    quotes: LiveQuotes | None
+    operators: dict[int, bytes]
+    """Public key by roster id."""
+    sign: Callable[[bytes], bytes]
+    on_venue_state: Callable[[VenueState, str], None]
+
+
+class Term:
+    """One generation's time as the active gateway."""
+
+    def __init__(
+        self, parts: TermParts, connector: Connector, journal: OrderJournal, handover: Handover | None
+    ) -> None:
+        """`handover` is None under rules 1 and 2, where the journal alone holds the gateway's past."""
+        self._parts, self._handover = parts, handover
+        self.journal = journal
+        self.generation = 0 if handover is None else handover.generation.number
+        guard, feed, scale = parts.guard, parts.feed, scale_of(parts.spec)
+        self.gateway: Gateway[Committed] = Gateway(
+            parts.settings,
+            scale,
+            connector,
+            verify=lambda committed, payload: guard.verify(committed),
+            on_report=lambda report: self.desk.reported(report),
+            on_venue_state=parts.on_venue_state,
+            on_difference=lambda difference: feed.event(Severity.WARNING, f"reconciliation: {difference}"),
+            on_error=lambda text: feed.event(Severity.ERROR, text),
+            on_answer=parts.trace.answered,
+            journal=journal,
+        )
+        replays = connector.replays and parts.quotes is None
+        self.desk: OrderDesk = OrderDesk(self.gateway, guard, feed, parts.wire, replays, parts.trace, parts.quotes)
+        self.ladders = Ladders(parts.wire, connector, scale, self.gateway.open_orders)
+        self.resolutions = Resolutions(parts.wire, self.gateway, scale, parts.operators, feed.event)
+        feed.count_doubts = self.gateway.doubts.counts
+        if not self.gateway.doubts.venue_enforces_deadlines:
+            feed.event(Severity.WARNING, NO_DEADLINES)
+        journal_file = parts.settings.directory / JOURNAL_NAME
+        self.histories = OrderHistories(parts.wire, parts.spec, self.gateway.order, parts.trace, journal_file)
+
+    def load_books(self) -> None:
+        """Bring the guard's books and the monitors' totals up to date. Call it before the venue is connected."""
+        if self._handover is None:
+            self._replay_journal()
+        else:
+            self._take_over(self._handover)
+
+    def _replay_journal(self) -> None:
+        guard, sequence = self._parts.guard, 0
+        while reports := self.gateway.reports_since(sequence):
+            for report in reports:
+                order = self.gateway.order(report.client_order_id)
+                guard.reported(report, 0 if order is None else order.request.step)
+                if order is not None:
+                    self._parts.feed.restored(order)
+            sequence = reports[-1].sequence
+        for instrument, index, step in self.gateway.decided_steps():
+            # The journal does not say which payload of the entry it was, so none of that entry counts as a repeat.
+            guard.decided.take(instrument, (index, PAYLOADS_MAX), step)
+
+    def _take_over(self, handover: Handover) -> None:
+        self._parts.guard.start_from(handover)
+        self._restore_feed(handover)
+        sequence = handover.last_report
+        while reports := self.gateway.reports_since(sequence):  # journalled by the predecessor, and not yet in the log
+            for report in reports:
+                self.desk.reported(report)
+            sequence = reports[-1].sequence
+        self.gateway.ledger.counted = {each.request.client_order_id: each.counted for each in handover.orders}
+        self.gateway.inherit([initialise(each.request) for each in handover.orders])
+
+    def _restore_feed(self, handover: Handover) -> None:
+        """Show the journal's latest orders to monitors, with the log's totals."""
+        feed = self._parts.feed
+        inherited = {each.request.client_order_id for each in handover.orders}
+        feed.clear_orders()
+        latest = self.gateway.reports_since(max(0, handover.last_report - 2 * ROWS_KEPT), 2 * ROWS_KEPT)
+        for name in dict.fromkeys(report.client_order_id for report in latest):
+            if name not in inherited and (order := self.gateway.order(name)) is not None:
+                feed.restored(order)
+        feed.set_totals(handover.orders_filled, handover.orders_unfilled)
+        for each in handover.orders:
+            order = self.gateway.order(each.request.client_order_id)
+            if order is None or order.state is not OrderState.DENIED:
+                feed.sent(each.request)
+
+    def reports_message(self, sequence: int) -> Application:
+        """Return the signed reports after number `sequence`. The message's step is the generation."""
+        reports = self.gateway.reports_since(sequence, REPORTS_MAX)
+        rows = np.zeros(len(reports), REPORT_DTYPE)
+        for at, report in enumerate(reports):
+            rows[at] = (
+                report.sequence,
+                report.instrument if report.client_order_id == TRANSFER else report.trade_id,
+                report.last_quantity,
+                report.last_price_ticks,
+                report.fee_quanta,
+                report.client_order_id.encode(),
+                REPORT_STATES.index(report.state),
+            )
+        signature = self._parts.sign(report_bytes(rows, self.generation)) if reports else b""
+        layout = REPORT_LAYOUT if reports else 0
+        return Application(Channel.ORDER, OrderKind.REPORTS, 0, self.generation, layout, rows.tobytes(), signature)
+
+    async def close(self, drain_s: float) -> None:
+        """Stop sending, wait up to `drain_s` for the orders on the wire, then close the venue link and the journal."""
+        try:
+            for order in await self.gateway.drain(drain_s):
+                text = f"order {order.request.client_order_id} is {order.state}: the venue did not answer in time"
+                print(f"{text}; it will be queried at the next start", file=sys.stderr)
+        finally:
+            await self.ladders.close()
+            await self.histories.close()
+            await self.resolutions.close()
+            await self.gateway.stop()

@@ -1,0 +1,86 @@
+"""Decides which gateway a leader appoints, and when. No I/O.
+
+Safety does not depend on these rules: a needless takeover only costs time (`core.state.generations`).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from core.model.records import VenueState
+from core.state.generations import Candidacy, Generation
+
+ABSENT_S: Final = 1.0
+"""How long the active gateway may be unreachable before a standby replaces it. A link that flaps returns sooner."""
+CUT_OFF_S: Final = 3.0
+"""How long the active gateway may be without its venue before a standby tries."""
+
+
+class Appointer:
+    """What one node knows about the gateways. Times are seconds of a monotonic clock."""
+
+    def __init__(self) -> None:
+        self._connected: set[int] = set()
+        self._offers: dict[int, Candidacy] = {}
+        self._serving: dict[int, tuple[int, VenueState]] = {}
+        """The generation and the venue state that each connected gateway last reported."""
+        self._trouble: tuple[int, float] | None = None
+        """The generation that is not trading, and since when."""
+        self._cut_off: int | None = None
+        """The first generation that lost the venue since it was last reached. If its successor cannot reach the venue
+        either, further takeovers would only postpone the halt of `kill_after_link_loss_s`."""
+
+    @property
+    def has_offers(self) -> bool:
+        return bool(self._offers)
+
+    def connected(self, gateway: int) -> None:
+        """Record that the link to a gateway is up."""
+        self._connected.add(gateway)
+
+    def offered(self, candidacy: Candidacy) -> None:
+        """Record that a gateway waits for an appointment."""
+        self._offers[candidacy.gateway] = candidacy
+        self._serving.pop(candidacy.gateway, None)
+
+    def serves(self, gateway: int, generation: int, venue: VenueState) -> None:
+        """Record that a gateway acts as `generation`, with this link to the venue."""
+        self._serving[gateway] = generation, venue
+        self._offers.pop(gateway, None)
+
+    def lost(self, gateway: int) -> None:
+        """Record that the link to a gateway is gone."""
+        self._connected.discard(gateway)
+        self._offers.pop(gateway, None)
+        self._serving.pop(gateway, None)
+
+    def venue(self, current: Generation) -> VenueState:
+        """Return the venue state of the appointed generation; UNKNOWN if it is unreachable or has not started."""
+        generation, venue = self._serving.get(current.gateway, (-1, VenueState.UNKNOWN))
+        return venue if generation == current.number else VenueState.UNKNOWN
+
+    def wants_standby(self, current: Generation, now_s: float) -> bool:
+        """Return whether a standby should take over, as this node sees it. Call it at short intervals."""
+        venue = self.venue(current)
+        if venue is VenueState.CONNECTED:
+            self._trouble = self._cut_off = None
+            return False
+        if self._trouble is None or self._trouble[0] != current.number:
+            self._trouble = current.number, now_s
+        waited_s = now_s - self._trouble[1]
+        if current.gateway not in self._connected:
+            return waited_s >= ABSENT_S
+        if waited_s < CUT_OFF_S or venue is VenueState.RECONCILING:
+            return False
+        if current.gateway in self._serving:
+            if self._cut_off not in (None, current.number):
+                return False
+            self._cut_off = current.number
+        return True
+
+    def choose(self, current: Generation, now_s: float) -> Candidacy | None:
+        """Return the candidacy that a leader should put into the log now, if any."""
+        offers = {gateway: offer for gateway, offer in self._offers.items() if offer.succeeds == current.number}
+        if current.gateway in offers:  # it has restarted, or has given up its generation
+            return offers[current.gateway]
+        return offers[min(offers)] if offers and self.wants_standby(current, now_s) else None

@@ -1,0 +1,152 @@
+"""Connects a node to all gateways: confirms the appointed generation, and passes on only its messages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Final
+
+from core.model.messages import OrderKind, application, unpack
+from core.model.records import Severity, VenueState
+from core.model.rules import RULES_OF_GENERATIONS
+from core.node.agreement import Agreement, LeadershipLostError, RefusedError
+from core.node.execution import OrderFlow, Wire
+from core.node.gateways.appointer import Appointer
+from core.runtime.endpoints import peer_name
+from core.state.entries import encode_appointment
+from core.state.generations import Candidacy, decode_candidacy
+from core.state.handover import encode_handover, handover_bytes
+from core.state.machine import SwarmState
+from core.state.signed_changes import decode_trading
+from net.messages import Application, Channel
+
+CHECK_INTERVAL_S: Final = 0.1
+
+
+class GatewayLinks:
+    """The I/O around `Appointer`."""
+
+    def __init__(
+        self,
+        state: SwarmState,
+        wire: Wire,
+        orders: OrderFlow,
+        agreement: Agreement,
+        *,
+        sign: Callable[[bytes], bytes],
+        on_venue: Callable[[VenueState], None],
+        on_trading: Callable[[bytes], object],
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        """`on_venue` receives the venue state of the appointed generation, and `on_trading` each signed change of the
+        trading state that a gateway wants committed.
+        """
+        self._state = state
+        self._wire = wire
+        self._orders = orders
+        self._agreement = agreement
+        self._sign = sign
+        self._on_venue = on_venue
+        self._on_trading = on_trading
+        self._event = event
+        self._appointer = Appointer()
+        self._known = state.generations.current
+        self._handover: dict[str, bytes] = {}
+        """The signed handover of the current generation; empty if this node skipped the appointment by a snapshot."""
+        self._offered = asyncio.Event()
+        self._wants_standby = False
+
+    @property
+    def active(self) -> int:
+        """Return the roster id of the appointed gateway."""
+        return self._state.generations.current.gateway
+
+    def follow_log(self, epoch: int | None) -> None:
+        """Act on a new appointment. Call it after each applied entry with its epoch, and after a restore with None."""
+        current = self._state.generations.current
+        if current is self._known:
+            return
+        if current != self._known:
+            self._handover, self._wants_standby = {}, False
+            if epoch is not None:
+                data = encode_handover(self._state, epoch)
+                self._handover = {"handover": data, "signature": self._sign(handover_bytes(data))}
+            self._orders.turn_to(current.gateway, current.number)
+        self._known = current
+        self._on_venue(self._appointer.venue(current))
+        self.announce()
+
+    def announce(self) -> None:
+        """Tell the gateways which generation is appointed. Only the appointed gateway gets the handover."""
+        if self._state.rules < RULES_OF_GENERATIONS:
+            return
+        current = self._state.generations.current
+        told: dict[str, object] = {"number": current.number, "nonce": current.nonce}
+        for gateway in self._state.generations.keys:
+            is_appointed = gateway == current.gateway
+            body = told | {"wanted": is_appointed or self._wants_standby} | (self._handover if is_appointed else {})
+            self._wire.send(gateway, application(Channel.ORDER, OrderKind.GENERATION, body))
+
+    def connected(self, gateway: int) -> None:
+        """Record that the link to a gateway is up."""
+        self._appointer.connected(gateway)
+
+    def lost(self, gateway: int) -> None:
+        """Record that the link to a gateway is gone."""
+        self._appointer.lost(gateway)
+        self._on_venue(self._appointer.venue(self._known))
+
+    def deliver(self, sender: int, message: Application) -> None:
+        """Handle a gateway's message on `Channel.ORDER`."""
+        if message.kind == OrderKind.CANDIDACY:
+            candidacy = decode_candidacy(message.body)
+            if candidacy.gateway == sender and candidacy.is_signed(self._state.generations.keys):
+                self._appointer.offered(candidacy)
+                self._offered.set()
+                self._on_venue(self._appointer.venue(self._known))
+        elif message.kind == OrderKind.VENUE:
+            values = unpack(message.body)
+            self._appointer.serves(sender, int(values.get("generation", 0)), VenueState(values["state"]))
+            self._on_venue(self._appointer.venue(self._known))
+        elif message.kind == OrderKind.TRADING:
+            values = unpack(message.body)
+            change = bytes(values["change"])
+            is_current = (sender, values.get("generation", 0)) == (self.active, self._known.number)
+            if is_current or decode_trading(change).signer not in self._state.generations.keys:
+                self._on_trading(change)
+        elif sender == self.active:
+            self._orders.deliver(message)
+
+    async def run(self) -> None:
+        """Tell the standbys when they are needed, and appoint a gateway while this node leads."""
+        while True:
+            has_standby = len(self._state.generations.keys) > 1
+            is_watching = has_standby or self._appointer.has_offers
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_INTERVAL_S if is_watching else None):
+                    await self._offered.wait()
+            self._offered.clear()
+            if has_standby and self._appointer.wants_standby(self._known, time.monotonic()) != self._wants_standby:
+                self._wants_standby = not self._wants_standby
+                self.announce()
+            candidacy = self._appointer.choose(self._known, time.monotonic())
+            if candidacy is not None and self._state.rules >= RULES_OF_GENERATIONS and self._agreement.leads():
+                await self._appoint(candidacy)
+
+    async def _appoint(self, candidacy: Candidacy) -> None:
+        before = self._known
+        try:
+            applied = await self._agreement.commit(encode_appointment(candidacy))
+        except (LeadershipLostError, RefusedError):
+            return  # The offer stands, for this leader or the next.
+        if applied.problem:
+            return
+        name, number = peer_name(candidacy.gateway), before.number + 1
+        in_doubt = len(self._state.generations.in_doubt)
+        text = f"appointed {name} as generation {number}" + (f"; {in_doubt} orders are in doubt" if in_doubt else "")
+        if candidacy.gateway == before.gateway:
+            self._event(Severity.INFO, text)
+        else:
+            self._event(Severity.WARNING, f"{peer_name(before.gateway)} is unreachable or has lost the venue: {text}")

@@ -1,0 +1,41 @@
+"""The deadline of a decision: the time after which the venue must not accept its order.
+
+The leader sets it by its own clock, and peers sign it with their opinions. A peer vetoes a deadline that is too far
+ahead, because an order in doubt blocks its instrument until then. Voting and applying read no clock.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from core.runtime.settings import Settings
+
+INSTRUMENT_MS: Final = 10
+"""Added to the lifetime for each instrument, because a large market takes longer to decide and to send."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deadlines:
+    """All times are Unix milliseconds."""
+
+    lifetime_ms: int
+    skew_ms: int
+    """How far the clocks of two nodes may differ."""
+
+    def at(self, now_ms: int) -> int:
+        """Return the deadline for decisions that are proposed now."""
+        return now_ms + self.lifetime_ms
+
+    def is_too_far(self, deadline_ms: int, now_ms: int) -> bool:
+        """Return whether a peer must veto this deadline."""
+        return deadline_ms > now_ms + self.lifetime_ms + self.skew_ms
+
+    def is_half_over(self, deadline_ms: int, now_ms: int) -> bool:
+        """Return whether less than half of the lifetime is left."""
+        return 2 * (deadline_ms - now_ms) < self.lifetime_ms
+
+
+def deadlines_of(settings: Settings, instruments: int) -> Deadlines:
+    lifetime_ms = round(settings.order_lifetime_s * 1e3) + INSTRUMENT_MS * instruments
+    return Deadlines(lifetime_ms, round(settings.clock_skew_max_ms))

@@ -1,0 +1,131 @@
+"""The checkpoint that a gateway generation starts from: what the log says just after its appointment.
+
+Every node derives the same bytes and signs them. The gateway trusts them once f + 1 voters have, because one of those
+is honest. Their size depends on the instruments and the open orders, not on the length of the session.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+
+import msgspec
+
+from core.model.orders import OrderRequest, TimeInForce
+from core.model.records import OrderState
+from core.state.entries import OpenDecision
+from core.state.generations import CountedFills, Generation
+from core.state.limits import limit_values
+from core.state.machine import SwarmState
+from core.state.portfolio import Portfolio
+from core.state.signed_changes import MODE_OF, encode_limits, encode_trading
+from net.consensus.membership import encode_membership
+
+
+@dataclass(frozen=True, slots=True)
+class InheritedOrder:
+    """An open decision of an earlier generation. It may be at the venue, on its way there, or never sent."""
+
+    request: OrderRequest
+    counted: CountedFills
+
+
+@dataclass(frozen=True, slots=True)
+class Handover:
+    """Everything that a generation must know before it sends an order."""
+
+    generation: Generation
+    predecessor: Generation
+    last_report: int
+    """The generation numbers its reports from here on."""
+    trading_change: bytes
+    """The operator's or gateway's last applied change of the trading state, encoded; empty if there was none."""
+    limits_change: bytes
+    limits: tuple[int, ...]
+    epoch: int
+    mode: int
+    rules: int
+    membership: bytes
+    cash_quanta: str
+    """Text, because it may outgrow 64 bits."""
+    positions: tuple[int, ...]
+    marks: tuple[int, ...]
+    decided_steps: tuple[int, ...]
+    last_trade_ids: tuple[int, ...]
+    """The highest booked trade id of each instrument; 0 if it has none."""
+    orders: tuple[InheritedOrder, ...]
+    orders_filled: int
+    orders_unfilled: int
+    """Orders that were sent and ended without being filled completely."""
+
+    def books(self) -> Portfolio:
+        """Return the positions, the cash, and the reservations for the unfilled part of every inherited order."""
+        books = Portfolio(len(self.positions), 0)
+        for instrument, (lots, mark) in enumerate(zip(self.positions, self.marks, strict=True)):
+            books.transfer(instrument, lots, 0, max(mark, 1))
+        books.cash = int(self.cash_quanta)
+        for order in self.orders:
+            request = order.request
+            left = request.quantity_lots - sum(lots for lots, _ in order.counted.values())
+            if left > 0:
+                books.reserve(request.client_order_id, request.instrument, request.side, left, request.limit_ticks)
+        return books
+
+
+def encode_handover(state: SwarmState, epoch: int) -> bytes:
+    """Return the handover of the current generation. `state` must stand at its appointment, an entry of `epoch`."""
+    generations, portfolio = state.generations, state.portfolio
+    inherited = [each for each in state.open_decisions.values() if each.generation < generations.current.number]
+    filled = state.orders_closed.get(OrderState.FILLED, 0)
+    handover = Handover(
+        generation=generations.current,
+        predecessor=generations.previous,
+        last_report=state.last_report,
+        trading_change=b"" if state.trading_change is None else encode_trading(state.trading_change),
+        limits_change=b"" if state.limits_change is None else encode_limits(state.limits_change),
+        limits=tuple(limit_values(state.limits)),
+        epoch=epoch,
+        mode=int(MODE_OF[state.toggles.consensus]),
+        rules=state.rules,
+        membership=encode_membership(state.membership),
+        cash_quanta=str(portfolio.cash),
+        positions=tuple(portfolio.positions.tolist()),
+        marks=tuple(state.marks.tolist()),
+        decided_steps=tuple(state.decided_step.tolist()),
+        last_trade_ids=tuple(map(portfolio.last_trade_id, range(portfolio.instruments))),
+        orders=tuple(
+            InheritedOrder(_request(each), generations.counted.get(each.client_order_id, {})) for each in inherited
+        ),
+        orders_filled=filled,
+        orders_unfilled=sum(state.orders_closed.values()) - filled - state.orders_closed.get(OrderState.DENIED, 0),
+    )
+    return msgspec.msgpack.encode(handover)
+
+
+def decode_handover(data: bytes) -> Handover:
+    """Undo `encode_handover`. Raises ValueError for other bytes."""
+    try:
+        return msgspec.msgpack.decode(data, type=Handover)
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"invalid gateway checkpoint ({len(data)} bytes): {error}") from error
+
+
+def handover_bytes(data: bytes) -> bytes:
+    """Return what a voter signs for an encoded handover."""
+    return hashlib.sha256(b"tradetui handover" + data).digest()
+
+
+def _request(decision: OpenDecision) -> OrderRequest:
+    return OrderRequest(
+        client_order_id=decision.client_order_id,
+        instrument=decision.instrument,
+        side=decision.side,
+        quantity_lots=decision.quantity,
+        limit_ticks=decision.limit_price,
+        time_in_force=TimeInForce.IOC,
+        step=decision.step,
+        epoch=decision.committed.epoch,
+        index=decision.committed.entry.index,
+        position=decision.position,
+        deadline_ms=decision.deadline_ms,
+    )
