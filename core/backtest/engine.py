@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from operator import itemgetter
 from pathlib import Path
@@ -39,6 +39,7 @@ from core.strategy.market_view import market_before
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.strategy.step.planner import Planner
+from core.strategy.step.windows import Windows
 from core.strategy.tradetui import Market, Strategy
 from core.strategy.user.history import BarHistory
 from core.venue.process import ReplayedPrices, exchange_settings
@@ -48,7 +49,9 @@ Progress: TypeAlias = Callable[[int, int], None]
 """Receives the number of bars done and the total."""
 
 BARS_PER_BLOCK: Final = 64
-"""Prices are fetched, and progress is reported, once for this many bars."""
+"""Prices and default sizes are computed, and progress is reported, once for this many bars."""
+CLOSES_PER_BLOCK: Final = 65_536
+"""Makes the blocks of a large market shorter, to bound their memory."""
 HISTORY_MIN: Final = BAND_PERIOD + 1
 """The default position size needs the volatility of this many closes."""
 
@@ -164,16 +167,16 @@ class _Run:
         limits = starting_limits(settings, spec, portfolio.starting_cash)
         planner, tracks = Planner(spec, settings), PositionTracks(portfolio.instruments)
         toggles, symbols, quantum = parse_toggles(settings.toggles), spec.symbols, spec.quantum
-        window, last_row = backtester.data.layout.history_rows, period.stop - 1
+        last_row = period.stop - 1
         extras: dict[str, Any] = {}
         books: Books | None = None
-        for first in range(period.first, period.stop, BARS_PER_BLOCK):
-            stop = min(first + BARS_PER_BLOCK, period.stop)
-            block = zip(data.events.closes(first, stop).tolist(), data.ts_ns[first:stop].tolist(), strict=True)
+        for first, stop, windows in self._blocks():
+            times = data.ts_ns[first:stop].tolist()
+            block = zip(data.events.closes(first, stop).tolist(), times, windows.closes, strict=True)
             cuts: list[TradeCut] = []
-            for row, (closes, time_ns) in enumerate(block, first):
+            for row, (closes, time_ns, recent) in enumerate(block, first):
                 step, past = row - period.first, self._bars.at(row)
-                recent = past.closes(min(window, row + 1))
+                planner.use_window(recent, windows, row - first)
                 if books is None:
                     books = books_at(step, closes, portfolio, tracks)
                     positions = books.units(spec)
@@ -208,6 +211,19 @@ class _Run:
             if progress is not None:
                 progress(stop - period.first, len(period))
         return self._outcome()
+
+    def _blocks(self) -> Iterator[tuple[int, int, Windows]]:
+        """Yield the first row, the end and the windows of each block of bars.
+
+        A window is as long as a swarm's on the same data. Before there are that many bars, it grows with each bar.
+        """
+        first, full_length = self._period.first, self._backtester.data.layout.history_rows
+        bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(self._data.spec.instruments)))
+        while first < self._period.stop:
+            length = min(full_length, first + 1)
+            stop = min(first + (bars if length == full_length else 1), self._period.stop)
+            yield first, stop, Windows(self._bars.at(stop - 1).closes(length + stop - first - 1), length)
+            first = stop
 
     def _execute(self, plan: Plan, vetoes: list[int], said: Said, step: int, closes: list[int]) -> None:
         """Fill the orders that passed.

@@ -89,11 +89,11 @@ def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Si
 
 
 def default_sizes(returns: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the weights of `position_sizing`, float64[n], from simple returns float64[n, t], without indicators."""
-    steps = returns.shape[1]
+    """Return the weights of `position_sizing`, float64[..., n], from simple returns float64[..., n, t]."""
+    steps = returns.shape[-1]
     volatility = long_volatility = np.sqrt(np.vecdot(returns, returns) / steps)
     if steps >= BAND_PERIOD:
-        recent = np.log1p(returns[:, -BAND_PERIOD:])
+        recent = np.log1p(returns[..., -BAND_PERIOD:])
         volatility = np.sqrt(np.vecdot(recent, recent) / BAND_PERIOD)
     return _full_weights(volatility, long_volatility, _DEFAULTS)
 
@@ -102,7 +102,8 @@ def _full_weights(
     volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig
 ) -> NDArray[np.float64]:
     # Both the volatility target and the Kelly fraction, mean / variance, are a constant divided by the volatility.
-    risk = min(config.volatility_target_step / math.sqrt(len(volatility)), config.kelly_multiplier * config.sharpe_step)
+    target = config.volatility_target_step / math.sqrt(volatility.shape[-1])
+    risk = min(target, config.kelly_multiplier * config.sharpe_step)
     # The slower or the faster estimate, whichever is more cautious.
     weights = np.minimum(risk / np.maximum(np.maximum(volatility, long_volatility), LEAST), min(config.weight_max, 1.0))
     weights[long_volatility <= LEAST] = 0.0

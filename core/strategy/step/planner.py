@@ -21,9 +21,10 @@ from core.state.limits import Limits, check
 from core.strategy.decide import OWN_DECISION, combine
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
-from core.strategy.sizing import default_sizes, value_at_risk_or_floor
+from core.strategy.sizing import value_at_risk_or_floor
 from core.strategy.step.books import Books
 from core.strategy.step.orders import HEADROOM, Orders, Plan
+from core.strategy.step.windows import Windows
 from core.strategy.user.answers import unset
 from net.frozen import dataclass
 
@@ -64,7 +65,7 @@ class Planner:
         self._order_lots = list(spec.order_lots)
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
-        self._known_returns: tuple[object, NDArray[np.float64]] = (None, np.empty(0))
+        self._window: tuple[NDArray[np.float64], Windows, int] | None = None
         self.risk = PreTradeRisk(
             PreTradeLimits(
                 settings.order_rate_max_s,
@@ -114,20 +115,28 @@ class Planner:
             prices = [math.nan if stop else price / tick for price, tick, stop in named]
         return Wishes(signals, sizes if needs_sizes else None, stops, rebalances, prices, said.is_silent)
 
+    def use_window(self, history: NDArray[np.float64], windows: Windows, index: int) -> None:
+        """Take the returns and default sizes of the read-only `history` from `windows`, in which it has `index`."""
+        self._window = history, windows, index
+
+    def _window_of(self, history: NDArray[np.float64]) -> tuple[Windows, int]:
+        """Up to three stages of a step need the returns of one window, so the last one is kept."""
+        if self._window is None or self._window[0] is not history or history.flags.writeable:
+            self._window = history, Windows(history, history.shape[1]), 0
+        return self._window[1:]
+
     def _returns(self, history: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return the simple returns, float64[n, t - 1]. Up to three stages of a step need those of one window."""
-        known, returns = self._known_returns
-        if known is not history or history.flags.writeable:
-            returns = np.divide(history[:, 1:], history[:, :-1], order="C")
-            returns -= 1.0
-            self._known_returns = history, returns
+        """Return the simple returns, float64[t - 1, n]."""
+        windows, index = self._window_of(history)
+        returns: NDArray[np.float64] = windows.returns[index].T
         return returns
 
     def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return the size of each agent's full position, float64[n, k] or [n, 1]: its own, else the default."""
         if said.sizes is not None and not math.isnan(said.sizes.sum()):
             return said.sizes
-        usual = default_sizes(self._returns(history))[:, None]
+        windows, index = self._window_of(history)
+        usual: NDArray[np.float64] = windows.sizes[index, :, None]
         return usual if said.sizes is None else np.where(np.isnan(said.sizes), usual, said.sizes)
 
     def var_scale(self, wishes: Wishes, history: NDArray[np.float64]) -> float:
@@ -138,7 +147,7 @@ class Planner:
         weights = np.array(list(map(mul, wishes.signals, wishes.sizes or ())))
         if gross > self._config.gross_max:
             weights *= self._config.gross_max / gross
-        return self._var_max / value_at_risk_or_floor(self._returns(history).T, weights, self._var_max)
+        return self._var_max / value_at_risk_or_floor(self._returns(history), weights, self._var_max)
 
     def orders(
         self, books: Books, wishes: Wishes, var_scale: float, limits: Limits, *, last_of_lap: bool = False
@@ -204,7 +213,7 @@ class Planner:
         codes = check(rows, account, marks, limits)
         passed = codes == 0 if any(codes.tolist()) else slice(None)
         step_s = (time_ns - previous_time_ns) / 1e9
-        codes[passed] = self.risk.check_step(rows[passed], account, marks, self._returns(history).T, step_s)
+        codes[passed] = self.risk.check_step(rows[passed], account, marks, self._returns(history), step_s)
         vetoes = np.zeros(len(plan.rows), np.uint8)
         vetoes.put(orders, codes)
         return vetoes

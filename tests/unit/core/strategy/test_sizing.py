@@ -7,6 +7,7 @@ import pytest
 
 from core.strategy.inputs import agent_inputs
 from core.strategy.sizing import default_sizes, position_sizing, value_at_risk_or_floor, var_calculation
+from core.strategy.step.windows import Windows
 
 
 def closes_of(steps: int) -> np.ndarray:
@@ -27,3 +28,11 @@ def test_the_bound_never_hides_a_value_at_risk_above_the_floor(steps: int) -> No
     exact = var_calculation(inputs, weights).worse
     for floor in np.geomspace(1e-4, 1.0, 60).tolist():
         assert value_at_risk_or_floor(inputs.returns, weights, floor) == pytest.approx(max(exact, floor), rel=1e-12)
+
+
+def test_a_block_of_windows_gives_exactly_what_each_gives_alone() -> None:
+    block = Windows(closes_of(120), 100)
+    assert len(block.closes) == 21
+    for closes, returns, sizes in zip(block.closes, block.returns, block.sizes, strict=True):
+        alone = Windows(closes.copy(), 100)
+        assert (alone.returns[0].tolist(), alone.sizes[0].tolist()) == (returns.tolist(), sizes.tolist())
