@@ -75,7 +75,9 @@ class StatusLine(Panel):
             rest.append(Part(f"{latest.lap}"))
         right = self._right(view, width)
         if latest is not None and latest.market_ns:
-            rest.append(Part(f"  {market_time(latest.market_ns)}"))
+            time = market_time(latest.market_ns)
+            used = sum(len(part.text) for part in (*left, *rest, *right)) + len(market.partition(":")[0]) + 3
+            rest.append(Part(f"  {time if used + len(time) <= width else time.rpartition(' ')[2]}"))
         if width >= 100 and snapshot.session:
             rest += [Part("   session ", "muted"), Part(plain(snapshot.session))]
         crowded = sum(len(part.text) for part in (*left, *rest, *right)) + len(market) + 1 >= width

@@ -307,6 +307,17 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 _LIST_TICKS = 5
 
 
+def _changed(snapshot: SwarmSnapshot, width: int) -> Row:
+    """Return the numbers of cut, vetoed and denied trades, or the total of all changes if they do not fit."""
+    totals = totals_by_kind(snapshot.changes)
+    shown = {plain(kind): count for kind, count in totals.items() if count and kind != UNFILLED}
+    if shown and sum(len(f"  {count:,} {kind}") for kind, count in shown.items()) > width:
+        shown = {"changed": sum(totals.values())}
+    return tuple(
+        p for kind, count in shown.items() for p in (Part(f"  {count:,}", "warning"), Part(f" {kind}", "muted"))
+    )
+
+
 class OrdersPanel(TablePanel):
     TICKS_A_DRAW = _LIST_TICKS
 
@@ -318,20 +329,15 @@ class OrdersPanel(TablePanel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         s = view.snapshot
-        totals = (
+        totals: Row = (
             Part(f"{s.orders_sent_total:,}", "strong"),
             Part(" sent  ", "muted"),
             Part(f"{s.orders_filled_total:,}"),
             Part(" filled  ", "muted"),
             Part(f"{s.orders_rejected_total:,}"),
             Part(" unfilled", "muted"),
-            *(
-                part
-                for kind, count in totals_by_kind(s.changes).items()
-                if count and kind != UNFILLED
-                for part in (Part(f"  {count:,}", "warning"), Part(f" {plain(kind)}", "muted"))
-            ),
         )
+        totals += _changed(s, width - sum(len(part.text) for part in totals))
         return [totals, *order_rows(s, width, height - 1, self.table, 1)]
 
 
