@@ -177,13 +177,15 @@ SCREENS: Final[dict[str, Rows]] = {
         "equity of the whole account, scaled from the lowest to the highest value shown. Prices start again "
         "with each lap of a recording.")),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Orders denied by the gateway were "
-         "never sent. Below are the decisions that the nodes denied, which never became orders. Press D on any screen "
-         "to list the latest, with each node's opinion."),
+         "never sent. Below, it counts the trades of the whole session that were cut, vetoed, denied or left "
+         "unfilled; → names the setting that controls each reason. Press D on any screen for all reasons, and "
+         "for the latest denied decisions with each node's opinion."),
         ("Orders", ("This table lists the latest 200 orders, plus the selected one; the price chart and the order book "
         "follow the selection. Totals cover the whole session. “Unfilled” counts orders that the venue rejected "
         "or that ended before they were filled.")),
         ("Profit", "Profit is measured from the start of the session. Drawdown is the largest fall from an earlier "
-         "high."),
+         "high, at the closes of the steps. ≈ marks a drawdown from a node that missed steps, or from an earlier "
+         "release; `tradetui pnl` gives the exact figure."),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
@@ -204,7 +206,8 @@ SCREENS: Final[dict[str, Rows]] = {
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
-    ("first line", "The screen's first line shows the market, the step and the lap (pass through the recorded prices) "
+    ("first line", "The screen's first line shows the market, the step, the lap (pass through the recorded prices) "
+     "and the market time (the timestamp of the step's bar, in UTC) "
      "on the left. On the right it shows who is in control and whether the swarm is trading. A live market also shows "
      "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
      "denied as too old once its prices are a whole step old. Time spent waiting for prices and for the gateway "

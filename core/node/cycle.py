@@ -11,7 +11,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.cuts import cut_masks
+from core.model.cuts import Cut, cut_masks
 from core.model.records import CycleRecord
 from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
@@ -116,7 +116,9 @@ class Cycle:
         trader.vote(tracer)
         trader.assess_risk(tracer)
         proposals = trader.propose(tracer)
-        self._cuts = cut_masks(trader.cuts) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
+        # The band is a part of the built-in agents' own rule, so it changes only the trades of a user's strategy.
+        cuts = (each for each in trader.cuts if self._settings.strategy or each.cut is not Cut.BAND)
+        self._cuts = cut_masks(cuts) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
         await self._answer_others()
         proposals = proposals[self._state.decided_step[proposals["instrument"]] < step]
         with tracer.coordination():

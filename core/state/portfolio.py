@@ -388,7 +388,10 @@ def cash_quanta(amount: float, tick_size: float, lot_size: float) -> int:
 
 @dataclass(slots=True)
 class TradingResults:
-    """Money in quanta. Equity is taken behind each entry that changed it, at the prices of the last decisions."""
+    """Money in quanta. Equity is taken behind each entry that changed it, at the prices of the last decisions.
+
+    That drawdown depends on when fills arrive. Checkpoints keep it, but monitors show that of `core.node.results`.
+    """
 
     equity_high: int = 0
     drawdown: int = 0
