@@ -10,7 +10,7 @@ import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Unpack
 
@@ -28,6 +28,7 @@ from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
 from core.model.records import Fault, Severity
+from core.model.resolution import OrderInDoubt, Resolution
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
 from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name, stop_session
@@ -57,6 +58,9 @@ GATEWAY_TIMEOUT_S = 5.0
 
 GATEWAY_LINK_S = 1.0
 """How long to wait for the link to one of several gateways: a command starts as soon as the first is connected."""
+
+RESOLVE_TIMEOUT_S = 45.0
+"""A lookup may wait about 25 s for trades that the venue lists late."""
 
 CLAIM_TIMEOUT_S = 5.0
 
@@ -304,6 +308,23 @@ class SwarmClient(SwarmLink):
         signed_ns = self._news.dates.for_change(self.identity.id)
         change = sign_parameters(values, signed_ns, self.identity.id, self.identity.sign)
         reply = await self._ask_leader_until_taken(Control.PARAMETERS, {"change": encode_parameters(change)})
+        return str(obeyed(reply)["text"])
+
+    # Orders in doubt
+
+    async def orders_in_doubt(self) -> list[OrderInDoubt]:
+        """Return the orders that the venue may or may not have received. Raises SessionError without a gateway."""
+        reply = await self._ask(self._news.gateway_id, Control.RESOLVE, {}, GATEWAY_TIMEOUT_S)
+        return [OrderInDoubt(**each) for each in obeyed(reply)["orders"]]
+
+    async def resolve_order(self, order: str, filled: str = "", price: str = "", fee: str = "") -> str:
+        """Sign a `Resolution` and return its outcome in a sentence. Raises SessionError if the gateway refuses it."""
+        if self.read_only:
+            raise SessionError(READ_ONLY)
+        signed = Resolution(order, self.identity.id, filled, price, fee).signed(self.identity.sign)
+        reply = await self._ask(
+            self._news.gateway_id, Control.RESOLVE, {"resolution": asdict(signed)}, RESOLVE_TIMEOUT_S
+        )
         return str(obeyed(reply)["text"])
 
     # Faults

@@ -247,6 +247,8 @@ class SwarmNews:
             orders_sent_total=gateway.orders_sent if gateway else 0,
             orders_filled_total=gateway.orders_filled if gateway else 0,
             orders_rejected_total=gateway.orders_rejected if gateway else 0,
+            orders_in_doubt=gateway.orders_in_doubt if known and gateway else 0,
+            orders_to_resolve=gateway.orders_to_resolve if known and gateway else 0,
             orders=tuple(islice(reversed(self._orders.values()), ORDERS_KEPT)),
             positions=newest.positions if newest else (),
             cash=newest.cash if newest else 0.0,

@@ -31,6 +31,7 @@ from tui.cli.measure import add_bench_command, add_experiment_command, add_sim_c
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.parser import CommandParser
 from tui.cli.recordings import add_export_command, add_replay_command
+from tui.cli.resolve import add_resolve_command
 from tui.cli.serve import add_serve_command
 from tui.cli.swarm import add_limits_command, add_members_command, add_run_command, add_stop_command
 
@@ -41,7 +42,7 @@ DESCRIPTION = (
 GROUPS: Final = {
     "trade and watch": (
         *("run", "attach", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
-        *("kill", "reduce", "resume", "limits", "parameters", "members"),
+        *("kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
         *("backtest", "experiment", "report", "compare", "sweep", "verify", "pnl", "risk", "mine", "sim", "bench"),
@@ -80,6 +81,7 @@ def build_parser() -> argparse.ArgumentParser:
     add_replay_command(commands)
     add_export_command(commands)
     add_sim_command(commands)
+    add_resolve_command(commands)
     add_limits_command(commands)
     add_members_command(commands)
     add_process_commands(commands)
