@@ -150,7 +150,7 @@ def plan_of_agents(
     order_lots: Sequence[int] = (1,),
     limit_prices: NDArray[np.float64] | None = None,
 ) -> Plan:
-    """Plan the orders of the built-in agents; `core.strategy.step.planner` does that for a user's strategy.
+    """Plan the orders of the built-in agents; `core.strategy.planning.planner` does that for a user's strategy.
 
     `marks` int64[n] ticks of this step (`close_ticks`). An order brings the position, orders in flight counted as
     filled, to the edge of the band around its target; within the band the row is a HOLD. The last step of a lap closes

@@ -48,6 +48,7 @@ from core.strategy.patterns import (
     hindsight,
     library_of,
 )
+from core.strategy.planning.planner import Planner, Wishes
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,
@@ -58,7 +59,6 @@ from core.strategy.sizing import (
 )
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
-from core.strategy.step.planner import Planner, Wishes
 from core.tracing.tracer import CycleTracer
 from kernels.dtw import library_distances_python_range, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch

@@ -1,4 +1,4 @@
-"""One step from a strategy's answer to proposals, without I/O. The swarm and the backtest both run this code.
+"""The books and the orders of one step, for the built-in agents and for a user's strategy alike.
 
-It works on Python lists, one instrument at a time: for small markets that is several times faster than numpy calls.
+The code works on Python lists, one instrument at a time: for small markets that is faster than numpy calls.
 """

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import compress
 from operator import add, mul, sub
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,9 +17,6 @@ from core.model.cuts import Cut, TradeCut
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.state.limits import Limits
 from core.strategy.step.books import Books
-
-if TYPE_CHECKING:
-    from core.strategy.decide import DecisionConfig
 
 HEADROOM: Final = 0.95
 """Targets stay this far inside hard limits, so that a limit price a little off the mark is not vetoed."""
@@ -50,10 +47,29 @@ class Plan:
         return self._proposals
 
 
+class OrderRules(Protocol):
+    """The fields of `core.strategy.decide.DecisionConfig` that shape an order."""
+
+    @property
+    def rebalance_fraction(self) -> float: ...
+
+    @property
+    def order_fraction_min(self) -> float: ...
+
+    @property
+    def limit_offset_bps(self) -> float: ...
+
+    @property
+    def closing_offset_bps(self) -> float: ...
+
+    @property
+    def limit_offset_ticks_min(self) -> int: ...
+
+
 class Orders:
     """Builds the plan of one step. Call `rebalance`, `reach` or `hold` for each instrument in order, then `plan`."""
 
-    def __init__(self, books: Books, limits: Limits, config: DecisionConfig, order_lots: Sequence[int]) -> None:
+    def __init__(self, books: Books, limits: Limits, config: OrderRules, order_lots: Sequence[int]) -> None:
         """Quantities are multiples of `order_lots`: one number per instrument."""
         self._books = books
         self._limits = limits

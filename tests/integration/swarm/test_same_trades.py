@@ -6,6 +6,7 @@ import asyncio
 import datetime
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
@@ -51,7 +52,7 @@ TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_l
 Orders = list[tuple[int, ...]]
 
 
-def written(folder: Path, kinds: tuple[str, ...]) -> dict[str, object]:
+def written(folder: Path, kinds: tuple[str, ...]) -> dict[str, Any]:
     """Write 400 days of random walks and a strategy that trades them in these ways; return the settings."""
     walks = 100 * np.exp(np.cumsum(np.random.default_rng(1).normal(0, 0.02, (400, len(SYMBOLS))), axis=0))
     first = datetime.date(2020, 1, 1)
@@ -63,7 +64,7 @@ def written(folder: Path, kinds: tuple[str, ...]) -> dict[str, object]:
     return {"data": str(data), "strategy": str(strategy), "gross_exposure_max": 750_000}
 
 
-def backtest_orders(settings: dict[str, object], steps: int, *, has_stops: bool) -> Orders:
+def backtest_orders(settings: dict[str, Any], steps: int, *, has_stops: bool) -> Orders:
     backtester = Backtester(load_settings(**settings), FillRule.CLOSE)
     layout = backtester.data.layout
     orders = backtester.run(Period(layout.first_trading_row, layout.steps_total)).orders
@@ -90,10 +91,10 @@ def venue_orders(session: Session) -> Orders:
     )
 
 
-async def swarm_orders(folder: Path, settings: dict[str, object], steps: int, toggles: str, *, rough: bool) -> Orders:
+async def swarm_orders(folder: Path, settings: dict[str, Any], steps: int, toggles: str, *, rough: bool) -> Orders:
     """Trade `steps` steps. A `rough` run has a jittery venue and loses its leader."""
     flags = {"toggles": toggles, "cycles": steps, "venue_jitter_ms": 20 * rough, **settings}
-    async with running_swarm(folder, cold=False, **flags) as swarm:
+    async with running_swarm(folder, **flags) as swarm:
         if rough:
             swarm.kill(f"node-{swarm.client.cycles[-1].leader}")
         await until(lambda: swarm.last_cycle >= steps, 120, "the last step")

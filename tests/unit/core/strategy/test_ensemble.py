@@ -143,7 +143,7 @@ def test_two_of_one_name_and_more_switches_than_keys_are_refused(tmp_path: Path)
     three = "; ".join(f"s{k} = switch('{k}')" for k in range(3))
     with pytest.raises(ConfigError, match="6 switches in all, but there are keys for 4"):
         check_strategies(written(tmp_path, a=three, b=three))
-    with pytest.raises(ConfigError, match="needs tea; allowed values: patterns, news, book"):
+    with pytest.raises(ConfigError, match="attribute: tea; allowed values: patterns, news, book"):
         check_strategies(written(tmp_path, a="needs = ('tea',)"))
     with pytest.raises(ConfigError, match=r"a.py: agents must be a tuple, such as \('trend',\)"):
         check_strategies(written(tmp_path, a="agents = ('trend')"))

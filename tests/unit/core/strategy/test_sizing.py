@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from core.strategy.inputs import agent_inputs
+from core.strategy.planning.windows import Windows
 from core.strategy.sizing import default_sizes, position_sizing, value_at_risk_or_floor, var_calculation
-from core.strategy.step.windows import Windows
 
 
 def closes_of(steps: int) -> np.ndarray:

@@ -21,10 +21,10 @@ from core.state.limits import Limits, check
 from core.strategy.decide import OWN_DECISION, combine
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
+from core.strategy.planning.windows import Windows
 from core.strategy.sizing import value_at_risk_or_floor
 from core.strategy.step.books import Books
 from core.strategy.step.orders import HEADROOM, Orders, Plan
-from core.strategy.step.windows import Windows
 from core.strategy.user.answers import unset
 from net.frozen import dataclass
 
