@@ -126,6 +126,8 @@ class Term:
         for name in dict.fromkeys(report.client_order_id for report in latest):
             if name not in inherited and (order := self.gateway.order(name)) is not None:
                 feed.restored(order)
+        if handover.last_report and (not latest or latest[0].sequence > 1):
+            feed.event(Severity.INFO, "the counts of unfilled orders by reason leave out orders of earlier generations")
         feed.set_totals(handover.orders_filled, handover.orders_unfilled)
         for each in handover.orders:
             order = self.gateway.order(each.request.client_order_id)

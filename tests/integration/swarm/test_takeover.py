@@ -1,0 +1,254 @@
+"""A standby takes over from a gateway that is killed with its disk, or frozen. The exchange's record is the judge.
+
+To choose the number of kills and see the takeover times:
+`GATEWAY_KILLS=50 pytest -s -m prove tests/integration/swarm/test_takeover.py -k many`
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import shutil
+import signal
+import time
+from collections import Counter
+from datetime import date, timedelta
+from pathlib import Path
+from statistics import median
+
+import duckdb
+import pytest
+
+from core.commands.export import export_recording
+from core.commands.members import begin_rules
+from core.commands.trading import is_obeyed
+from core.model.records import GatewayRow, OrderState, VenueState
+from core.report.node_book import replay_node
+from core.report.trading_record import performance_of
+from core.report.verify import verify
+from core.runtime.consoles import PlainConsole
+from core.runtime.session import Session
+from core.runtime.session_market import market_data
+from core.state.signed_changes import TradingState
+from core.venue.events import OrderAccepted, Traded, VenueEvent
+from tests.support.processes.books import check_books
+from tests.support.processes.exchange import exchange_process
+from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+
+pytestmark = pytest.mark.swarm
+
+KILLS = int(os.environ.get("GATEWAY_KILLS", "50"))
+SYMBOLS = [f"S{k:02}" for k in range(40)]
+ROUND_STEPS = 20
+STRATEGY = f"""
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class InTurn(Strategy):
+    def signals(self, market):
+        turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
+        return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.005)
+"""
+"""Reverses two positions per step, so a takeover leaves a few instruments in doubt and the others free to trade."""
+IN_FLIGHT_MS = 500
+"""An order that reaches the exchange this soon after a kill is the dead gateway's."""
+
+
+def flat_market(folder: Path) -> Path:
+    """Write prices that hardly move, so that orders fill although the exchange does not follow the swarm's step."""
+    source = random.Random(1)
+    rows = [",".join(["date", *SYMBOLS])]
+    for day in range(3_000):
+        closes = (f"{100 + source.randint(-1, 1) / 100:.2f}" for _ in SYMBOLS)
+        rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *closes]))
+    (folder / "flat.csv").write_text("\n".join(rows) + "\n", encoding="utf-8")
+    return folder / "flat.csv"
+
+
+async def pair(swarm: RunningSwarm, after: int = 0) -> GatewayRow:
+    """Wait until a generation above `after` trades and the other gateway stands by; return the active one."""
+
+    def is_ready() -> bool:
+        snapshot = swarm.snapshot()
+        states = sorted(each.state for each in snapshot.gateways)
+        is_new = any(each.generation > after for each in snapshot.gateways)
+        return states == ["active", "standby"] and is_new and snapshot.venue is VenueState.CONNECTED
+
+    await until(is_ready, 90, "an active gateway and a standby")
+    return next(each for each in swarm.snapshot().gateways if each.state == "active")
+
+
+class Kills:
+    """When the active gateway was killed, and which orders were in doubt after which kill."""
+
+    def __init__(self) -> None:
+        self.times_ms: list[float] = []
+        self.doubts: dict[str, tuple[float, int]] = {}
+        """Time of the kill and instrument, by client order id."""
+
+    async def watch(self, swarm: RunningSwarm) -> None:
+        while True:
+            for order in swarm.snapshot().orders if self.times_ms else ():
+                if order.state is OrderState.UNKNOWN:
+                    self.doubts.setdefault(order.client_order_id, (self.times_ms[-1], SYMBOLS.index(order.instrument)))
+            await asyncio.sleep(0.2)
+
+    async def run(self, swarm: RunningSwarm, count: int) -> None:
+        source, generation = random.Random(), 0
+        for _ in range(count):
+            active = await pair(swarm, generation)
+            generation = active.generation
+            await swarm.cycles(3)
+            await asyncio.sleep(source.uniform(0, 0.5))
+            swarm.kill(active.name)
+            self.times_ms.append(time.time() * 1e3)
+            shutil.rmtree(swarm.session.directory / active.name, ignore_errors=True)
+        await pair(swarm, generation)
+        await until(lambda: not swarm.snapshot().orders_in_doubt, 90, "the end of all doubts")
+        await swarm.cycles(ROUND_STEPS)
+
+    def summary(self, orders: list[OrderAccepted]) -> str:
+        def delay_s(killed_ms: float, instrument: int | None) -> float:
+            later = (each for each in orders if each.time_ms > killed_ms + IN_FLIGHT_MS)
+            return (next(each for each in later if instrument in (None, each.instrument)).time_ms - killed_ms) / 1e3
+
+        def figures(delays_s: list[float]) -> str:
+            return f"p50 {median(delays_s):.1f} s, maximum {max(delays_s):.1f} s" if delays_s else "none"
+
+        arrived = {order.client_order_id for order in orders}
+        blocked = [delay_s(*doubt) for name, doubt in self.doubts.items() if name not in arrived]
+        return (
+            f"{len(self.times_ms)} kills, {len(orders)} orders. From the kill to the standby's first order: "
+            f"{figures([delay_s(each, None) for each in self.times_ms])}. To the next order of an instrument in doubt "
+            f"({len(blocked)} orders): {figures(blocked)}"
+        )
+
+
+def check_against_exchange(session: Session, events: list[VenueEvent], folder: Path) -> list[OrderAccepted]:
+    """Assert that no order was placed twice, and that the log, `pnl` and `export` have every trade of the exchange."""
+    orders = {each.order_id: each for each in events if isinstance(each, OrderAccepted)}
+    trades = [each for each in events if isinstance(each, Traded)]
+    assert len(trades) >= len(SYMBOLS)
+    assert [name for name, n in Counter(each.client_order_id for each in orders.values()).items() if n > 1] == []
+
+    positions, filled = [0] * len(SYMBOLS), Counter[str]()
+    for trade in trades:
+        order = orders[trade.order_id]
+        positions[order.instrument] += order.side * trade.quantity_lots
+        filled[order.client_order_id] += trade.quantity_lots
+    state = max((replay_node(session, node).state for node in range(4)), key=lambda each: each.applied_index)
+    assert not state.open_decisions
+    assert (state.portfolio.fills_applied, state.portfolio.positions.tolist()) == (len(trades), positions)
+    assert state.portfolio.duplicates_ignored == 0
+
+    assert [str(finding) for finding in verify(session).findings] == []
+    settings = session.settings()
+    performance, _ = performance_of(session, settings, market_data(session, settings, with_steps=True), -1)
+    assert sum(row.turnover for row in performance.instruments) == state.results.turnover
+
+    export_recording(session.directory, folder, PlainConsole(quiet=True))
+    exported = duckdb.read_parquet(str(folder / "orders.parquet")).filter("filled_quantity > 0")
+    assert dict(exported.select("client_order_id", "filled_quantity").fetchall()) == filled
+    return list(orders.values())
+
+
+async def kill_and_check(folder: Path, count: int, **settings: object) -> None:
+    data, kills = flat_market(folder), Kills()
+    (folder / "in_turn.py").write_text(STRATEGY, encoding="utf-8")
+    flags = "--account margin --fees-in quote --speed 0.001 --latency 10ms --orders 50000/10s --weights 6000000/1m"
+    async with exchange_process(folder / "exchange", "--data", str(data), *flags.split()) as exchange:
+        settings |= {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "gateways": 2}
+        settings |= {"venue_address": exchange.address, "venue_keys": str(exchange.keys_file)}
+        async with running_swarm(folder, toggles="optimised", pace="25/s", **settings) as swarm:
+            watching = asyncio.create_task(kills.watch(swarm))
+            try:
+                await kills.run(swarm, count)
+                await swarm.rest()
+            finally:
+                watching.cancel()
+        events = exchange.events()
+    print(kills.summary(check_against_exchange(swarm.session, events, folder / "export")))
+
+
+@pytest.mark.timeout(240)
+def test_a_standby_takes_over_from_a_gateway_that_is_lost_with_its_disk(tmp_path: Path) -> None:
+    asyncio.run(kill_and_check(tmp_path, 1, order_lifetime_s=3))
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(240 + 30 * KILLS)
+def test_many_lost_gateways_double_no_order_and_lose_no_fill(tmp_path: Path) -> None:
+    asyncio.run(kill_and_check(tmp_path, KILLS))
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("toggles", ["optimised", "m=raft"])
+def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeover(tmp_path: Path, toggles: str) -> None:
+    async def work() -> Session:
+        async with running_swarm(tmp_path, gateways=2, toggles=toggles, pace="10/s", order_lifetime_s=3) as swarm:
+            frozen = await pair(swarm)
+            os.kill(swarm.pid(frozen.name), signal.SIGSTOP)
+            try:
+                await swarm.told(f"as generation {frozen.generation + 1}")
+                await swarm.cycles(5)
+                halted = await swarm.client.change_trading(TradingState.HALTED, "a test")
+            finally:
+                os.kill(swarm.pid(frozen.name), signal.SIGCONT)
+            assert halted.unconfirmed == (frozen.name,)
+            assert f"{frozen.name} did not confirm" in halted.gateway
+            assert is_obeyed(halted, TradingState.HALTED)
+
+            second = await pair(swarm, frozen.generation)
+            assert second.name != frozen.name
+            await swarm.client.kill_node(second.id)
+            await pair(swarm, second.generation)
+            await until(lambda: not swarm.snapshot().orders_in_doubt, 60, "the end of all doubts")
+            assert swarm.snapshot().trading == TradingState.HALTED
+
+            sent = swarm.snapshot().orders_sent_total
+            await swarm.client.change_trading(TradingState.ACTIVE, "a test")
+            await until(lambda: swarm.snapshot().orders_sent_total > sent + 10, 60, "orders after resuming")
+            await swarm.rest()
+        return swarm.session
+
+    check_books(asyncio.run(work()))
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(240)
+def test_under_older_rules_a_lost_journal_halts_trading_until_the_rules_are_upgraded(tmp_path: Path) -> None:
+    async def work() -> Session:
+        async with running_swarm(tmp_path, rules=2, toggles="optimised", pace="10/s") as swarm:
+            await swarm.cycles(10)
+            swarm.kill("gateway")
+            shutil.rmtree(swarm.session.directory / "gateway", ignore_errors=True)
+            await until(lambda: swarm.snapshot().trading == TradingState.HALTED, 60, "the halt")
+            assert "journal ends before the log's last report" in swarm.snapshot().trading_reason
+
+            await begin_rules(swarm.session, PlainConsole(quiet=True))
+            await swarm.told("generation 1 starts")
+            await swarm.client.change_trading(TradingState.ACTIVE, "a test")
+            await swarm.cycles(10)
+            await swarm.rest()
+        return swarm.session
+
+    check_books(asyncio.run(work()))
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(240)
+def test_the_rules_are_upgraded_while_orders_are_open(tmp_path: Path) -> None:
+    async def work() -> Session:
+        async with running_swarm(tmp_path, rules=2, toggles="optimised", pace="10/s", venue_latency_ms=60) as swarm:
+            await swarm.cycles(5)
+            await begin_rules(swarm.session, PlainConsole(quiet=True))
+            await swarm.told("generation 1 starts")
+            await swarm.cycles(10)
+            await swarm.rest()
+        assert not list((swarm.session.directory / "gateway").glob("replaced-*"))
+        return swarm.session
+
+    check_books(asyncio.run(work()))

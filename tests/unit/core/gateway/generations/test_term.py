@@ -1,0 +1,126 @@
+"""A successor sends no decision of its predecessor, and each fill reaches the log once, whatever the journal holds."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from core.gateway.connector import VenueTrade, VenueUpdate
+from core.gateway.generations.journals import open_journal
+from core.gateway.generations.lost_journal import JournalCheck
+from core.gateway.generations.term import Term, TermParts
+from core.gateway.journal import JOURNAL_NAME
+from core.gateway.monitors import MonitorFeed
+from core.gateway.order_trace import OrderTrace
+from core.gateway.settings import GatewaySettings
+from core.model.messages import OrderKind, unpack
+from core.model.records import OrderState
+from core.model.toggles import Serialization
+from core.runtime.session import GATEWAY_ID
+from core.state.entries import REPORT_DTYPE, ReportBatch, encode_reports
+from net.messages import CommittedEntries
+from net.wire.codec import encode
+from net.wire.kinds import CodecKind
+from tests.support.gateway.fake_connector import FakeConnector
+from tests.support.gateway.guard import byzantine, make_guard
+from tests.support.gateway.kill_switch import FakeWire
+from tests.support.state.generations import PRICE_TICKS, Log, signer
+from tests.support.state.machine import SPEC, make_state
+
+NOW_NS = 1_800_000_000 * 10**9
+TRADES = (VenueTrade(7, 4, PRICE_TICKS, 0, NOW_NS), VenueTrade(8, 6, PRICE_TICKS, 0, NOW_NS))
+
+
+class NoBalances(FakeConnector):
+    async def balances(self) -> None:  # type: ignore[override]
+        return None
+
+
+class Appointed:
+    """A newly appointed generation in `folder`."""
+
+    def __init__(self, log: Log, folder: Path) -> None:
+        self.log, self.connector, self.wire = log, NoBalances(), FakeWire()
+        self.events: list[str] = []
+        handover, settings = log.appoint(), GatewaySettings(folder, synchronous="NORMAL")
+        feed = MonitorFeed(self.wire, SPEC)
+        parts = TermParts(
+            settings, SPEC, make_guard(), feed, self.wire, OrderTrace(), None, {}, signer(GATEWAY_ID), lambda *_: None
+        )
+        journal = open_journal(settings, handover, lambda severity, text: self.events.append(text))
+        self.term = Term(parts, self.connector, journal, handover)
+        self.term.load_books()
+
+    def execute(self, name: str) -> None:
+        entry = self.log.state.open_decisions[name].committed.entry
+        proof = encode(CommittedEntries(1, 1, (byzantine(entry.payload, index=entry.index),)), CodecKind.CAPNP)
+        values = {"epoch": 1, "term": 4, "in_flight": 1, "part": 0, "positions": [0], "ids": [name], "proof": proof}
+        self.term.desk.execute(0, values, 0)
+
+    def hear(self, name: str, state: OrderState, trades: tuple[VenueTrade, ...]) -> None:
+        lots = sum(trade.quantity_lots for trade in trades)
+        self.term.gateway.ledger.absorb(VenueUpdate(name, 1, 0, state, lots, trades, "", NOW_NS))
+        self.term.gateway.ledger.commit()
+
+    def commit_reports(self) -> None:
+        message = self.term.reports_message(self.log.state.last_report)
+        batch = ReportBatch(np.frombuffer(message.records, REPORT_DTYPE), message.body, message.step)
+        payload = encode_reports(batch, Serialization.CAPNP)
+        assert self.log.state.content_is_valid(payload, signatures=True)
+        assert self.log.apply(payload).problem == ""
+
+
+@pytest.mark.parametrize("tells_trades", [True, False])
+@pytest.mark.parametrize("journal", ["kept", "lost", "restored", "damaged"])
+def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
+    tmp_path: Path, journal: str, tells_trades: bool
+) -> None:
+    async def work() -> None:
+        log, folder = Log(), tmp_path / "gateway"
+        first = Appointed(log, folder)
+        await first.term.gateway.start()
+        shutil.copytree(folder, tmp_path / "backup")
+        name = log.buy(0)
+        first.execute(name)
+        assert [each.client_order_id for each in first.connector.placed] == [name]
+        first.hear(name, OrderState.PARTIALLY_FILLED, TRADES[:1])
+        first.commit_reports()
+        first.hear(name, OrderState.FILLED, TRADES)
+        await first.term.close(0.0)
+
+        if journal == "damaged":
+            (folder / JOURNAL_NAME).write_bytes(b"\xff" * 8_192)
+        elif journal != "kept":
+            shutil.rmtree(folder)
+        if journal == "restored":
+            shutil.copytree(tmp_path / "backup", folder)
+        second = Appointed(log, folder)
+        trades, value = (TRADES, None) if tells_trades else ((), 10 * PRICE_TICKS)
+        second.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, trades, "", NOW_NS, value)
+        await second.term.gateway.start()
+        second.execute(name)
+        refusal = second.wire.sent[-1][1]
+        second.commit_reports()
+        await second.term.close(0.0)
+
+        assert (refusal.kind, second.connector.placed) == (OrderKind.REFUSED, [])
+        assert "only gateway generation 1 may send" in unpack(refusal.body)["reason"]
+        state = log.state
+        assert (state.portfolio.positions.tolist(), state.results.turnover) == ([10, 0], 10 * PRICE_TICKS)
+        assert (dict(state.open_decisions), state.generations.in_doubt, state.generations.counted) == ({}, {}, {})
+        assert sum("moved to" in text for text in second.events) == (journal in ("restored", "damaged"))
+
+    asyncio.run(work())
+
+
+def test_under_older_rules_one_node_ahead_of_the_journal_is_refused_and_two_halt() -> None:
+    check, members = JournalCheck(), make_state().membership
+    check.hear(0, last_report=5, last_sequence=5)
+    check.hear(1, last_report=6, last_sequence=5)
+    assert (check.refuses(0), check.refuses(1), check.must_halt(members)) == (False, True, False)
+    check.hear(2, last_report=6, last_sequence=5)
+    assert check.must_halt(members)

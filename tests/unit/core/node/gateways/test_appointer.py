@@ -1,0 +1,51 @@
+"""When a node wants a standby to take over, and which gateway a leader appoints."""
+
+from __future__ import annotations
+
+import pytest
+
+from core.model.records import VenueState
+from core.node.gateways.appointer import ABSENT_S, CUT_OFF_S, Appointer
+from core.runtime.session import GATEWAY_ID
+from core.state.generations import Candidacy, Generation
+from tests.support.state.generations import STANDBY_ID
+
+FIRST, SECOND = Generation(1, GATEWAY_ID, b"1"), Generation(2, STANDBY_ID, b"2")
+OFFER = Candidacy(STANDBY_ID, b"2", 1, b"")
+
+
+@pytest.fixture
+def appointer() -> Appointer:
+    appointer = Appointer()
+    for gateway in (GATEWAY_ID, STANDBY_ID):
+        appointer.connected(gateway)
+    appointer.serves(GATEWAY_ID, 1, VenueState.CONNECTED)
+    appointer.offered(OFFER)
+    return appointer
+
+
+def test_a_working_gateway_is_not_replaced(appointer: Appointer) -> None:
+    assert [appointer.choose(FIRST, now_s) for now_s in (0, 100)] == [None, None]
+
+
+def test_a_standby_replaces_a_gateway_that_stays_away(appointer: Appointer) -> None:
+    appointer.lost(GATEWAY_ID)
+    assert [appointer.choose(FIRST, now_s) for now_s in (0, ABSENT_S / 2, ABSENT_S)] == [None, None, OFFER]
+
+
+def test_a_restarted_gateway_is_appointed_at_once(appointer: Appointer) -> None:
+    again = Candidacy(GATEWAY_ID, b"3", 1, b"")
+    appointer.offered(again)
+    assert appointer.venue(FIRST) is VenueState.UNKNOWN
+    assert appointer.choose(FIRST, 0) == again
+
+
+def test_only_one_standby_tries_a_venue_that_is_down(appointer: Appointer) -> None:
+    appointer.serves(GATEWAY_ID, 1, VenueState.DOWN)
+    assert [appointer.wants_standby(FIRST, now_s) for now_s in (0, ABSENT_S, CUT_OFF_S)] == [False, False, True]
+    appointer.serves(STANDBY_ID, 2, VenueState.DOWN)
+    assert [appointer.wants_standby(SECOND, now_s) for now_s in (10, 100)] == [False, False]
+
+
+def test_the_venue_state_of_a_replaced_generation_does_not_count(appointer: Appointer) -> None:
+    assert appointer.venue(Generation(2, GATEWAY_ID, b"2")) is VenueState.UNKNOWN

@@ -1,0 +1,107 @@
+"""Appointments in the log: who may send, whose reports count, and what stays blocked while an order is in doubt."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from core.model.proposals import Veto
+from core.model.records import OrderState
+from core.runtime.session import GATEWAY_ID
+from core.state.entries import DecisionBatch, PayloadError, decode, encode_appointment, encode_trading_change
+from core.state.generations import sign_candidacy
+from core.state.snapshot import restore_snapshot, take_snapshot
+from tests.support.state.generations import DEADLINE_MS, PRICE_TICKS, SIGNING_KEYS, STANDBY_ID, Log, signer
+from tests.support.state.machine import encoded
+from tests.support.state.trading import ACTIVE, HALTED, press
+
+
+@pytest.fixture
+def log() -> Log:
+    log = Log()
+    log.appoint()
+    return log
+
+
+def test_an_appointment_cannot_be_replayed_or_forged(log: Log) -> None:
+    appointment = log.appointment(STANDBY_ID)
+    log.apply(appointment)
+    forged = encode_appointment(sign_candidacy(GATEWAY_ID, b"n" * 16, 2, signer(0)))
+    assert "but 2 is active" in log.apply(appointment).problem
+    assert "not signed" in log.apply(forged).problem
+    assert not log.state.content_is_valid(forged, signatures=True)
+    assert (log.state.generations.current.number, log.state.generations.current.gateway) == (2, STANDBY_ID)
+
+
+def test_older_rules_know_no_generations() -> None:
+    log = Log(rules=2)
+    for payload in (log.appointment(), log.decisions(0, generation=1)):
+        assert not log.state.content_is_valid(payload, signatures=True)
+        assert "do not support" in log.apply(payload).problem
+    assert (log.state.generations.current.number, log.state.decisions_committed) == (0, 0)
+
+
+def test_a_decision_for_a_replaced_generation_is_denied(log: Log) -> None:
+    log.appoint(STANDBY_ID)
+    assert log.apply(log.decisions(0, generation=1)).vetoes == (Veto.REPLACED_GATEWAY,)
+
+
+def test_the_peers_signatures_cover_the_deadline(log: Log) -> None:
+    batch = decode(log.decisions(0))
+    assert isinstance(batch, DecisionBatch)
+    assert log.state.content_is_valid(encoded(batch), signatures=True)
+    assert not log.state.content_is_valid(encoded(replace(batch, deadline_ms=DEADLINE_MS + 1)), signatures=True)
+    with pytest.raises(PayloadError, match="deadline must be positive"):
+        decode(encoded(replace(batch, deadline_ms=0)))
+
+
+@pytest.mark.parametrize("cause", ["takeover", "no response"])
+def test_an_order_in_doubt_stays_reserved_and_blocks_only_its_instrument(log: Log, cause: str) -> None:
+    name = log.buy(0)
+    log.apply(log.appointment(STANDBY_ID) if cause == "takeover" else log.report(name, OrderState.UNKNOWN))
+    assert log.apply(log.decisions(0, 1)).vetoes == (Veto.IN_DOUBT, Veto.NONE)
+    assert log.state.portfolio.reserved_buy.tolist() == [10, 10]
+    log.apply(log.report(name, OrderState.EXPIRED))
+    assert log.state.portfolio.reserved_buy.tolist() == [0, 10]
+    assert log.apply(log.decisions(0)).vetoes == (Veto.NONE,)
+
+
+@pytest.mark.parametrize("successor", [GATEWAY_ID, STANDBY_ID])
+def test_reports_of_a_replaced_generation_are_ignored(log: Log, successor: int) -> None:
+    late = log.report(log.buy(0), OrderState.FILLED, 1, 10)
+    log.appoint(successor)
+    assert "not active" in log.apply(late).problem
+    assert (log.state.last_report, log.state.portfolio.positions.tolist()) == (0, [0, 0])
+
+
+def test_only_the_active_gateway_can_halt_and_none_can_resume(log: Log) -> None:
+    log.appoint(STANDBY_ID)
+    for gateway, state, expected in (
+        (GATEWAY_ID, HALTED, ACTIVE),
+        (STANDBY_ID, HALTED, HALTED),
+        (STANDBY_ID, ACTIVE, HALTED),
+    ):
+        log.apply(encode_trading_change(press(state, log.state.applied_index, gateway, SIGNING_KEYS[gateway])))
+        assert log.state.trading is expected
+
+
+def test_the_handover_holds_books_reservations_and_counted_fills(log: Log) -> None:
+    name = log.buy(0)
+    log.apply(log.report(name, OrderState.PARTIALLY_FILLED, 7, 4))
+    handover = log.appoint(STANDBY_ID)
+    (order,) = handover.orders
+    assert (order.request.client_order_id, order.request.deadline_ms) == (name, DEADLINE_MS)
+    assert (order.counted, handover.last_report, handover.last_trade_ids) == ({7: (4, PRICE_TICKS)}, 1, (7, 0))
+    books = handover.books()
+    assert (books.cash, books.positions.tolist()) == (log.state.portfolio.cash, [4, 0])
+    assert books.reserved_buy.tolist() == [6, 0]
+
+
+def test_a_snapshot_keeps_generations_deadlines_and_doubts(log: Log) -> None:
+    log.apply(log.report(log.buy(0), OrderState.PARTIALLY_FILLED, 7, 4))
+    log.appoint(STANDBY_ID)
+    restored = Log()
+    restore_snapshot(restored.state, take_snapshot(log.state))
+    assert restored.state.state_hash() == log.state.state_hash()
+    assert restored.appoint() == log.appoint()
