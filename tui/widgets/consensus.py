@@ -38,10 +38,13 @@ class ConsensusPanel(TablePanel):
         if self.size.width >= 40:
             return "Consensus"
         mode, epoch, term = _mode(view.snapshot)
+        if len(view.snapshot.gateways) > 1:  # a narrow panel has no row for them
+            active = next((each.name for each in view.snapshot.gateways if each.state == "active"), "no gateway")
+            return f"{mode} epoch {epoch}, {plain(active)} active"
         return f"Consensus {mode} epoch {epoch} {_term_word(mode)} {term}"
 
     def listed(self, view: View) -> int:
-        return len(view.snapshot.nodes)
+        return len(view.snapshot.nodes) + (len(view.snapshot.gateways) > 1)
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
         """Where the stylesheet says `auto`: a row a node, two for the summary, one or two for what surrounds it."""
@@ -184,16 +187,12 @@ def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:
 
 def _outside(snapshot: SwarmSnapshot) -> Row:
     venue_style = {VenueState.CONNECTED: "plain", VenueState.DOWN: "error"}.get(snapshot.venue, "warning")
-    gateway, gateway_style = ("connected", "plain") if snapshot.gateway_connected else ("away", "error")
-    gateways = [Part("gateway ", "muted"), Part(f"{gateway}  ", gateway_style)]
-    if len(snapshot.gateways) > 1:
-        styles = {"active": "accent", "away": "error"}
-        gateways = [
-            part
-            for each in snapshot.gateways
-            for part in (
-                Part(f"{plain(each.name)} ", "muted"),
-                Part(f"{plain(each.state)}  ", styles.get(each.state, "plain")),
-            )
-        ]
-    return (*gateways, Part("venue ", "muted"), Part(str(snapshot.venue), venue_style))
+    venue = (Part("venue ", "muted"), Part(str(snapshot.venue), venue_style))
+    if len(snapshot.gateways) < 2:
+        gateway, gateway_style = ("connected", "plain") if snapshot.gateway_connected else ("away", "error")
+        return (Part("gateway ", "muted"), Part(f"{gateway}  ", gateway_style), *venue)
+    parts: list[Part] = []
+    for each in sorted(snapshot.gateways, key=lambda each: each.state != "active"):
+        style = {"active": "accent", "away": "error"}.get(each.state, "plain")
+        parts += [Part(f"{plain(each.name)} ", "muted"), Part(f"{plain(each.state)}  ", style)]
+    return tuple(parts) if snapshot.venue is VenueState.CONNECTED else (*parts, *venue)  # all three seldom fit

@@ -149,7 +149,7 @@ def check_against_exchange(session: Session, events: list[VenueEvent], folder: P
     assert sum(row.turnover for row in performance.instruments) == state.results.turnover
 
     export_recording(session.directory, folder, PlainConsole(quiet=True))
-    exported = duckdb.read_parquet(str(folder / "orders.parquet")).filter("filled_quantity > 0")
+    exported = duckdb.read_parquet(str(folder / "settled_orders.parquet")).filter("filled_quantity > 0")
     assert dict(exported.select("client_order_id", "filled_quantity").fetchall()) == filled
     return list(orders.values())
 
