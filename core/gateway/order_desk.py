@@ -12,11 +12,11 @@ from collections import deque
 from typing import Any, Protocol
 
 from core.gateway.gateway import Gateway
-from core.gateway.generations.permit import doubt_denials, refuse_other_generation
 from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
+from core.gateway.permit import doubt_denials, refuse_other_generation
 from core.gateway.release import Authority, GatewayError
 from core.model.messages import OrderKind, application
 from core.model.orders import ExecutionReport

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.generations.permit import continues_log
 from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal, set_aside
+from core.gateway.permit import continues_log
 from core.gateway.settings import GatewaySettings
 from core.model.records import Severity
 from core.state.handover import Handover
