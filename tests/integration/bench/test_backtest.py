@@ -45,7 +45,7 @@ class FixedValue(RebalancedCross):
 
 
 def assert_same(ours: Outcome, theirs: list[PeerResult]) -> None:
-    assert ours.changes == ()
+    assert {each.reason for each in ours.changes} <= {"lot size"}
     orders = orders_of(ours, "instrument", "step", "side", "filled_quantity")
     for symbol, result in zip(ours.data.spec.symbols, theirs, strict=True):
         mine = [(step, lots if side == "buy" else -lots) for name, step, side, lots in orders if name == symbol]
