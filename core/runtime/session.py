@@ -28,7 +28,7 @@ from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
 from core.runtime.settings import Settings, read_settings, write_settings
-from core.runtime.strategy_files import copy_files, files_beside
+from core.runtime.strategy.files import copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry

@@ -19,7 +19,7 @@ from core.commands.processes import add_live_flag
 from core.commands.session_argument import running_session, session_directory
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_files import files_beside
+from core.runtime.strategy.files import files_beside
 from core.runtime.strategy_source import strategy_sources
 from tui.cli.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 

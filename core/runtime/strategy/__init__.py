@@ -1,0 +1,1 @@
+"""The files of a user's strategy, which a session copies."""
