@@ -580,6 +580,7 @@ def backtest(
     given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
     search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
     with _borrowed_names():
+        # By name, because the backtest imports this module.
         run = import_module("core.backtest.notebook").run_backtest
         files = {"json": json, "orders": orders, "html": html}
         return BacktestResult(**run(strategy, data, given, files, start=start, until=until, fill=fill, **search))
