@@ -18,7 +18,7 @@ from core.runtime.settings import ConfigError, load_settings
 
 
 def add_consensus_benches(subjects: Any) -> None:
-    """Add both to the subjects of `tradetui bench`; each sets `run`."""
+    """Add the benchmarks of consensus, the log and past orders to the subjects of `tradetui bench`."""
     consensus = subjects.add_parser(
         "consensus", help="measure consensus decisions per second and latency, on real processes over QUIC"
     )
@@ -91,6 +91,19 @@ def add_consensus_benches(subjects: Any) -> None:
     )
     add_json_flag(log)
     log.set_defaults(run=_log)
+    history = subjects.add_parser(
+        "history", help="measure the gateway's start, `tradetui verify` and disk space after many past orders"
+    )
+    history.add_argument(
+        "--orders",
+        nargs="+",
+        type=int,
+        default=[100_000, 1_000_000],
+        metavar="N",
+        help="numbers of past orders to measure with; a million need about 1 GB of temporary disk space",
+    )
+    add_json_flag(history)
+    history.set_defaults(run=_history)
 
 
 def _consensus(arguments: argparse.Namespace, console: Console) -> int:
@@ -125,6 +138,15 @@ def _log(arguments: argparse.Namespace, console: Console) -> int:
     except LogBenchError as error:
         print_error(error, console)
         return 1
+    return 0
+
+
+def _history(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.history.measure import bench_history
+
+    if min(arguments.orders) < 1:
+        raise ConfigError(f"--orders {min(arguments.orders)}: must be at least 1")
+    bench_history(load_settings(toggles="optimised", pace="1/s"), arguments.orders, arguments.json, console)
     return 0
 
 

@@ -1,7 +1,8 @@
-"""`tradetui export`: a session's recording as Parquet files."""
+"""`tradetui export`: a session's recording and its settled orders as Parquet files."""
 
 from __future__ import annotations
 
+import sqlite3
 from pathlib import Path
 
 from rich.console import Console
@@ -9,7 +10,8 @@ from rich.console import Console
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.commands.session_argument import named_session, newest_session
-from core.runtime.session import Session
+from core.runtime.session import Session, SessionError
+from core.runtime.session_market import market_spec
 
 
 def recording_of(path: Path) -> Path:
@@ -28,10 +30,27 @@ def recording_to_open(path: Path | None, console: Console) -> Path:
 
 
 def export_recording(path: Path, directory: Path, console: Console) -> None:
-    """Write every table to `directory`. Raises RecordingError."""
+    """Write every table to `directory`, and the settled orders if the recording is in its session.
+
+    Raises RecordingError or SessionError.
+    """
     recording = SessionRecording(recording_of(path), read_only=True)
     try:
         for written in recording.export_parquet(directory):
             console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
     finally:
         recording.close()
+    session = Session(recording_of(path).resolve().parent)
+    if session.settings_file.exists() and any(session.directory.glob("node-*/log")):
+        written = _export_orders(session, directory)
+        console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+
+
+def _export_orders(session: Session, directory: Path) -> Path:
+    from core.market.errors import MarketDataError
+    from core.report.orders.export import export_settled_orders
+
+    try:
+        return export_settled_orders(session, market_spec(session, session.settings()).traded, directory)
+    except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
+        raise SessionError(f"the recording was exported, but the settled orders were not: {error}") from error

@@ -63,12 +63,17 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
     console.print(table)
     for finding in verdict.findings:
         console.print(str(finding), style="bold red", highlight=False)
+    for text in verdict.unchecked:
+        console.print(f"not checked: {text}", style="yellow", highlight=False, markup=False)
     if arguments.json is not None:
         found = [asdict(finding) for finding in verdict.findings]
         document = {"session": session.directory.name, "counts": verdict.counts, "findings": found}
         document["parameters"] = verdict.parameters
+        document["unchecked"] = verdict.unchecked
         write_json(arguments.json, document)
     said = "clean: every decision has its order or denial, and all cash is accounted for"
+    if verdict.unchecked:
+        said = "clean: no fault in what could be checked"
     console.print(said if verdict.is_clean else f"{len(verdict.findings)} findings", style="bold")
     return 0 if verdict.is_clean else 1
 

@@ -15,6 +15,7 @@ import contextlib
 from pathlib import Path
 
 from core.model.messages import Control
+from core.node.history import HISTORY_FOLDER, OrderHistoryWriter
 from core.state.machine import SwarmState
 from core.state.snapshot import adopt_proofs, proofs_of, restore_snapshot, take_snapshot
 from net.messages import Application, Channel
@@ -29,6 +30,8 @@ class NodeCheckpoint:
         self._state = state
         self._file = file
         self._durable = durable
+        self.history = OrderHistoryWriter(file.with_name(HISTORY_FOLDER))
+        """Must be given every applied entry: it keeps the orders that a checkpoint drops from the log."""
         self.entries_unproven = 0
         """Entries of open decisions whose proof this node lacks since the last restore."""
 
@@ -38,6 +41,7 @@ class NodeCheckpoint:
             raise RuntimeError(
                 f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
             )
+        self.history.sync()
         replace_file(self._file, proofs_of(self._state), durable=self._durable)
         return take_snapshot(self._state)
 
@@ -46,6 +50,7 @@ class NodeCheckpoint:
         restore_snapshot(self._state, data)
         if self._state.applied_index != index:
             raise ValueError(f"the snapshot is at entry {self._state.applied_index}, expected {index}")
+        self.history.restored(self._state)
         kept = self._file.read_bytes() if self._file.exists() else proofs_of(self._state)
         try:
             self.adopt(kept)

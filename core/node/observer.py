@@ -116,6 +116,7 @@ class ConsensusObserver:
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
         order = self._state.switch_order
         applied = self._state.apply(entry, denied)
+        self._checkpoint.history.applied(self._state, applied)
         self.progress.advanced()
         if self._gateways is not None:
             self._gateways.follow_log(entry.epoch)

@@ -10,6 +10,7 @@ from pathlib import Path
 from core.model.orders import OrderRequest, client_order_id
 from core.model.toggles import parse_toggles
 from core.node.gossip import HASH_EVERY_ENTRIES
+from core.node.history import EntryOrders, entry_orders
 from core.runtime.session import Session
 from core.runtime.session_market import market_spec
 from core.state.entries import OpenDecision
@@ -42,6 +43,8 @@ class NodeBook:
     """Hash of the state behind every `HASH_EVERY_ENTRIES`th entry and behind the last."""
     undecided: dict[tuple[int, int], tuple[Entry, ...]]
     """By epoch and index: entries of the log that it does not note as decided; several where blocks competed."""
+    orders: tuple[EntryOrders, ...] = ()
+    """The accepted decisions and counted reports of the entries after the checkpoint."""
 
     def holds_undecided(self, request: OrderRequest) -> bool:
         """Whether an order is that of an entry which this log holds and does not note as decided."""
@@ -81,6 +84,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
         )
         effects = replica.start(0.0)
     hashes: dict[int, bytes] = {}
+    orders: list[EntryOrders] = []
     base, decisions, entries = 0, dict[str, OpenDecision](), dict[int, tuple[int, Entry]]()
     for effect in effects:
         if isinstance(effect, RestoreState):
@@ -88,13 +92,17 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
             base, decisions = effect.index, dict(state.open_decisions)
         elif isinstance(effect, Commit):
             for committed in effect.entries:
+                generation = state.generations.current.number
                 applied = state.apply(committed, committed.entry.index in effect.denied)
+                orders += filter(None, [entry_orders(state, applied, generation)])
                 entries[committed.entry.index] = (committed.epoch, committed.entry)
                 if committed.entry.index % HASH_EVERY_ENTRIES == 0:
                     hashes[committed.entry.index] = state.state_hash()
                 decisions |= {decision.client_order_id: decision for decision in applied.accepted}
     hashes[state.applied_index] = state.state_hash()
-    return NodeBook(node, base, entries, decisions, state, hashes, _undecided(records, state.applied_index))
+    return NodeBook(
+        node, base, entries, decisions, state, hashes, _undecided(records, state.applied_index), tuple(orders)
+    )
 
 
 def _undecided(records: list[bytes], decided_index: int) -> dict[tuple[int, int], tuple[Entry, ...]]:

@@ -1,25 +1,24 @@
 """A session's trades as events for `core.report.performance` to replay. They come from the session's own venue, or from
-the gateway's journal if it traded at an external venue.
+the gateways' journals and the nodes' copy of them if it traded at an external venue.
 """
 
 from __future__ import annotations
 
-import tempfile
-from collections.abc import Iterator
+import logging
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from functools import partial
-from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
-from core.gateway.journal import JOURNAL_NAME, OrderJournal
+from core.gateway.storage.rows import JOURNAL_NAME, cost_of
 from core.market.events import MarketData
 from core.market.feed import Feed
+from core.report.orders.sources import NODES, Report, complete_reports, order_sources
 from core.report.performance import Commission, EveryStep, Performance, Quote, performance
-from core.report.verify import copy_journal
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from core.state.snapshot import starting_portfolio
@@ -28,6 +27,9 @@ from core.venue.journal import read_events
 from core.venue.process import TRADER, ReplayedPrices, journal_path
 
 REPORTS_PAGE = 10_000
+"""Unused; kept for programs that import it."""
+
+_log = logging.getLogger(__name__)
 
 
 def last_recorded_step(session: Session) -> int:
@@ -50,13 +52,15 @@ def performance_of(
         events = read_events(journal_path(session.directory / "venue"))
         found = performance(events, TRADER, count, quote, steps=steps)
         return found, _in_cash(found, spec.quantum)
-    theirs = session.directory / "gateway" / JOURNAL_NAME
-    if not theirs.is_file():
-        raise SessionError(f"{session.directory.name} has no gateway/{JOURNAL_NAME}; nothing was traded")
-    with tempfile.TemporaryDirectory(prefix="tradetui-pnl-") as folder:
-        copy_journal(theirs, Path(folder))
-        with closing(OrderJournal(Path(folder))) as journal:
-            return _of_journal(journal, settings, data, quote, steps)
+    with order_sources(session) as sources:
+        if not sources.journals and not sources.books and not sources.covered():
+            raise SessionError(f"{session.directory.name} has no gateway/{JOURNAL_NAME}; nothing was traded")
+        start, fees = starting_portfolio(settings, spec), _Commissions()
+        events = _events(map(fees.add, complete_reports(sources)), data, start.starting_cash)
+        found = performance(events, TRADER, count, quote, start, steps)
+        for name, text in sources.damage:
+            _log.warning("%s is damaged (%s); another copy of its orders was used", name, text)
+    return found, fees.by_asset(spec.quantum) or _in_cash(found, spec.quantum)
 
 
 def _closes(data: MarketData, step: int) -> NDArray[np.int64]:
@@ -65,15 +69,6 @@ def _closes(data: MarketData, step: int) -> NDArray[np.int64]:
         row = min(row, len(data.ts_ns) - 1)
     closes: NDArray[np.int64] = data.events.closes(row, row + 1)[0]
     return closes
-
-
-def _of_journal(
-    journal: OrderJournal, settings: Settings, data: MarketData, quote: Quote, steps: EveryStep
-) -> tuple[Performance, tuple[Commission, ...]]:
-    start = starting_portfolio(settings, data.spec)
-    events = _events(journal, data, start.starting_cash)
-    found = performance(events, TRADER, start.instruments, quote, start, steps)
-    return found, _by_asset(journal) or _in_cash(found, data.spec.quantum)
 
 
 def quotes_of(data: MarketData) -> Quote:
@@ -90,28 +85,22 @@ def quotes_of(data: MarketData) -> Quote:
     return middle
 
 
-def _events(journal: OrderJournal, data: MarketData, cash: int) -> Iterator[VenueEvent]:
-    """The journal's fills among the steps of the recording that they were decided on."""
-    prices, step, sequence, seen = ReplayedPrices(data), -1, 0, dict[str, int]()
-    makers = {(cost.instrument, cost.trade_id) for cost in journal.costs() if cost.settlement.is_maker}
+def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[VenueEvent]:
+    """Yield the fills among the market steps on which they were decided, as if each were an order of its own."""
+    prices, step = ReplayedPrices(data), -1
     yield AccountOpened(1, 0, TRADER, cash)
-    while reports := journal.reports_since(sequence, REPORTS_PAGE):
-        for report in reports:
-            order = journal.order(report.client_order_id) if report.last_quantity else None
-            if order is None:
-                continue
-            request, time_ms = order.request, report.ts_ns // 1_000_000
-            if request.step > step:
-                step = request.step
-                yield StepAdvanced(report.sequence, time_ms, step, tuple(prices.advance_to(step)))
-            name, at = request.client_order_id, request.instrument
-            if name not in seen:
-                seen[name] = len(seen) + 1
-                terms = (at, request.side, request.limit_ticks, request.quantity_lots, str(request.time_in_force))
-                yield OrderAccepted(report.sequence, time_ms, seen[name], name, TRADER, *terms, request.step)
-            fill = (report.trade_id, report.last_price_ticks, report.last_quantity, report.fee_quanta)
-            yield Traded(report.sequence, time_ms, seen[name], *fill, (at, report.trade_id) in makers)
-        sequence = reports[-1].sequence
+    for report in reports:
+        if not report.lots or report.terms is None:
+            continue
+        at, side, lots, limit_ticks, decided = report.terms
+        number, time_ms = report.sequence, report.ts_ns // 1_000_000
+        if decided > step:
+            step = decided
+            yield StepAdvanced(number, time_ms, step, tuple(prices.advance_to(step)))
+        yield OrderAccepted(number, time_ms, number, report.name, TRADER, at, side, limit_ticks, lots, "", decided)
+        is_maker = report.cost is not None and cost_of(report.cost).settlement.is_maker
+        fill = (report.trade_id, report.price_ticks, report.lots, report.fee_quanta)
+        yield Traded(number, time_ms, number, *fill, is_maker)
 
 
 def _in_cash(found: Performance, quantum: float) -> tuple[Commission, ...]:
@@ -120,13 +109,33 @@ def _in_cash(found: Performance, quantum: float) -> tuple[Commission, ...]:
     return tuple(Commission("", is_maker, fee * quantum, fee, worth) for is_maker, (fee, worth) in roles if worth)
 
 
-def _by_asset(journal: OrderJournal) -> tuple[Commission, ...]:
-    totals: dict[tuple[str, bool], Commission] = {}
-    worth = journal.trade_values()
-    for cost in journal.costs():
-        paid = cost.settlement
-        place, value = (paid.fee_asset, paid.is_maker), worth.get((cost.instrument, cost.trade_id), 0)
-        before = totals.get(place, Commission(*place, 0.0, 0, 0))
-        amount = before.amount + float(paid.fee)
-        totals[place] = Commission(*place, amount, before.quanta + cost.quanta, before.turnover + value)
-    return tuple(totals[place] for place in sorted(totals))
+class _Commissions:
+    """Adds up the commissions of reports by asset and role."""
+
+    def __init__(self) -> None:
+        self._totals: dict[tuple[str, bool], Commission] = {}
+        self._unknown_quanta = self._unknown_turnover = 0
+        """Of fills whose journal is lost: the nodes know a fee's value, but not its asset or the role."""
+
+    def add(self, report: Report) -> Report:
+        """Count a report's commission, and return the report."""
+        value = report.lots * report.price_ticks
+        if report.cost is not None:
+            cost = cost_of(report.cost)
+            key = (cost.settlement.fee_asset, cost.settlement.is_maker)
+            before = self._totals.get(key, Commission(*key, 0.0, 0, 0))
+            amount = before.amount + float(cost.settlement.fee)
+            self._totals[key] = Commission(*key, amount, before.quanta + cost.quanta, before.turnover + value)
+        elif report.source == NODES and report.trade_id:
+            self._unknown_quanta += report.fee_quanta
+            self._unknown_turnover += value
+        return report
+
+    def by_asset(self, quantum: float) -> tuple[Commission, ...]:
+        """Return the totals; nothing if the venue named no assets."""
+        found = tuple(self._totals[key] for key in sorted(self._totals))
+        if not self._unknown_turnover:
+            return found
+        _log.warning("a gateway's journal is missing: fees of its fills are shown in cash and as taker fees")
+        unknown = Commission("", False, self._unknown_quanta * quantum, self._unknown_quanta, self._unknown_turnover)
+        return (*found, unknown) if found else ()

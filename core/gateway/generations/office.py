@@ -139,8 +139,13 @@ class Office:
         self._switch.attach(term.gateway, handover)
         self.term = term
         self._parts.feed.generation, self._parts.feed.is_standby = term.generation, False
+        loop = asyncio.get_running_loop()
+
+        def on_error(text: str) -> None:
+            loop.call_soon_threadsafe(self._parts.feed.event, Severity.WARNING, text)
+
+        journal.on_error = on_error
         if handover is not None:
-            loop = asyncio.get_running_loop()
 
             def on_damaged(error: Exception) -> None:
                 loop.call_soon_threadsafe(self._give_up_journal, term, error)

@@ -1,56 +1,117 @@
-"""What is compared of a running session was copied in an order in which every witness knows what it must; what cannot
-be read is named, and is no finding."""
+"""`verify` finds what is wrong, raises no false alarm, and names what it cannot read or check."""
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from core.gateway.connector import Balances
-from core.gateway.journal import JOURNAL_NAME, OrderJournal
+from core.gateway.journal import JOURNAL_NAME, OrderJournal, set_aside
 from core.report import verify
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
-from core.venue.journal import VenueJournal
+from core.venue.events import OrderAccepted, OrderEnded
+from core.venue.journal import VenueJournal, read_events
 from core.venue.process import journal_path
 from net.storage.log import DurableLog
+from tests.support.sessions.past import ORDERS, flip_a_bit, session_with_past
+
+pytestmark = pytest.mark.slow
 
 
-def test_reports_that_came_while_the_logs_were_copied_are_among_those_that_the_logs_are_held_to(
+def rules_broken(session: Session) -> set[str]:
+    return {finding.rule for finding in verify.verify(session).findings}
+
+
+def test_archived_orders_are_checked_against_each_other(tmp_path: Path) -> None:
+    session = session_with_past(tmp_path)
+    for folder in ("gateway/archive", "venue/archive", "node-0/history"):
+        assert any((session.directory / folder).glob("*.zst"))
+    verdict = verify.verify(session)
+    assert (verdict.findings, verdict.unchecked) == ([], [])
+    assert {verdict.counts[name] for name in ("decisions", "orders sent", "orders at the venue", "fills")} == {ORDERS}
+
+
+@pytest.mark.parametrize("damaged", [False, True])
+def test_without_the_gateways_journal_the_nodes_copy_is_checked(tmp_path: Path, damaged: bool) -> None:
+    session = session_with_past(tmp_path)
+    if damaged:
+        set_aside(session.folder("gateway"))
+    else:
+        shutil.rmtree(session.folder("gateway"))
+    verdict = verify.verify(session)
+    assert (verdict.findings, verdict.counts["fills"]) == ([], ORDERS)
+    assert any(f"own record of {ORDERS} orders" in text for text in verdict.unchecked)
+    assert any("damaged-1/orders.sqlite" in text for text in verdict.unchecked) == damaged
+    for node in range(4):
+        min((session.directory / f"node-{node}" / "history").iterdir()).unlink()
+    verdict = verify.verify(session)
+    assert verdict.findings == []
+    assert verdict.unchecked[0].startswith("reports 1 to ")
+
+
+def test_an_order_that_the_venue_accepted_twice_is_found(tmp_path: Path) -> None:
+    session = session_with_past(tmp_path)
+    path = journal_path(session.folder("venue"))
+    first = next(event for event in read_events(path) if isinstance(event, OrderAccepted))
+    with closing(VenueJournal(path)) as journal:
+        journal.append([replace(first, order_id=10**6), OrderEnded(10**6, 0, 10**6, "EXPIRED", "")])
+    (finding,) = verify.verify(session).findings
+    assert str(finding) == f"order is sent once: {first.client_order_id}: the venue accepted it 2 times"
+
+
+@pytest.mark.parametrize("folder", ["gateway/archive", "node-2/history"])
+def test_a_damaged_archive_is_the_only_finding(tmp_path: Path, folder: str) -> None:
+    session = session_with_past(tmp_path)
+    path = min((session.directory / folder).glob("*.zst"))
+    flip_a_bit(path)
+    (finding,) = verify.verify(session).findings
+    assert finding.rule == "files are intact"
+    assert f"{path.name} is damaged" in finding.text
+
+
+def test_a_changed_or_deleted_report_is_found(tmp_path: Path) -> None:
+    session = session_with_past(tmp_path)
+    with closing(sqlite3.connect(session.folder("gateway") / JOURNAL_NAME, isolation_level=None)) as db:
+        db.execute("DELETE FROM reports WHERE sequence = ?", (2 * ORDERS - 1,))
+        assert rules_broken(session) == {"reports"}
+        db.execute("UPDATE reports SET quantity = quantity + 1 WHERE sequence = ?", (2 * ORDERS,))
+        assert rules_broken(session) >= {"files are intact", "copies agree", "fills are in the position", "cash"}
+
+
+def test_trading_that_goes_on_while_the_logs_are_copied_is_no_finding(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    session = Session(tmp_path / "session")
-    for path in (journal_path(session.directory / "venue"), session.directory / "node-0" / "log"):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(b"")
-    journal = session.directory / "gateway" / JOURNAL_NAME
-    journal.parent.mkdir()
-    with closing(sqlite3.connect(journal)) as db:
-        db.execute("CREATE TABLE reports (sequence INTEGER)")
-    copy = verify.shutil.copy
+    session, later = session_with_past(tmp_path / "now", ORDERS // 2), session_with_past(tmp_path / "later")
+    copy = shutil.copy
 
-    def trading_goes_on(source: Path, to: Path) -> None:
-        with closing(sqlite3.connect(journal)) as live:
-            live.execute("INSERT INTO reports VALUES (1)")
-            live.commit()
+    def copy_after_more_trading(source: Path, to: Path) -> None:
+        if later.directory.exists():
+            shutil.rmtree(session.directory)
+            later.directory.rename(session.directory)
         copy(source, to)
 
-    monkeypatch.setattr(verify.shutil, "copy", trading_goes_on)
-    copies = tmp_path / "copies"
-    copies.mkdir()
-    verify._copy(session, copies)
-    counts = []
-    for folder in ("gateway", verify.REPORTS):
-        with closing(sqlite3.connect(copies / folder / JOURNAL_NAME)) as db:
-            counts.append(db.execute("SELECT COUNT(*) FROM reports").fetchone()[0])
-    assert counts == [1, 2]
+    monkeypatch.setattr(shutil, "copy", copy_after_more_trading)
+    verdict = verify.verify(session)
+    assert verdict.findings == []
+    assert (verdict.counts["orders at the venue"], verdict.counts["orders sent"]) == (ORDERS // 2, ORDERS)
 
 
-@pytest.mark.slow
+def test_orders_of_entries_that_no_log_or_history_holds_are_not_called_undecided(tmp_path: Path) -> None:
+    session = session_with_past(tmp_path)
+    for node in range(4):
+        sorted((session.directory / f"node-{node}" / "history").iterdir())[1].unlink()
+    verdict = verify.verify(session)
+    lost = verdict.counts["orders of entries behind the checkpoint"]
+    assert (verdict.findings, verdict.counts["decisions"] + lost) == ([], ORDERS)
+    assert verdict.unchecked == [f"the decisions of {lost} orders: no node's log or history here reaches back to them"]
+
+
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     """Exit code 1 says that there are findings: a traceback has it too."""
     data = tmp_path / "mine.csv"
@@ -76,17 +137,8 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
         said = str(caught.value)
         assert said.startswith("session cannot be verified: ")
         assert f"{path.parent.name}/{path.name}" in said
-        assert "tradetui-verify-" not in said, "the copy is gone by then"
+        assert "tradetui-orders-" not in said, "the copy is gone by then"
         path.write_bytes(sound)
     venue.unlink()
     with pytest.raises(SessionError, match=f"^session has no venue/{venue.name}; nothing was traded$"):
         verify.verify(session)
-
-
-def test_an_entry_between_the_end_of_one_log_and_the_beginning_of_the_others_is_cut() -> None:
-    """Orders of such entries were called undecided, where a node had been removed and the others cut their logs."""
-    comparison = object.__new__(verify._Comparison)
-    spans = ((0, 10), (100, 190), (120, 200))
-    books = [SimpleNamespace(base_index=base, state=SimpleNamespace(applied_index=last)) for base, last in spans]
-    comparison._books, comparison._longest = books, books[-1]
-    assert [index for index in (10, 11, 100, 101, 200, 201) if comparison._is_cut(index)] == [11, 100]

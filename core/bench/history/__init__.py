@@ -1,0 +1,1 @@
+"""`tradetui bench history`: what a long past costs the gateway, `verify` and the disk."""

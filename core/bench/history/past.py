@@ -1,0 +1,181 @@
+"""Gives a new session a past of filled orders, far faster than trading would.
+
+The orders are invented, but the product's own writers store them: the gateway's journal, the venue's journal, and each
+node's history. The nodes' logs start at a checkpoint after the last of them, as they would after compaction.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import random
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from typing import Final
+
+from core.gateway.connector import Balances
+from core.gateway.journal import OrderJournal
+from core.gateway.storage.archiver import SEGMENT_REPORTS
+from core.market.events import MarketData
+from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce, client_order_id
+from core.model.records import OrderState
+from core.model.scale import scale_of
+from core.model.toggles import parse_toggles
+from core.node.history import FILE_BYTES, HISTORY_FOLDER, EntryOrders, OrderHistoryWriter
+from core.runtime.session import Session
+from core.runtime.session_market import market_data
+from core.state.entries import REPORT_STATES
+from core.state.machine import SwarmState
+from core.state.portfolio import Fill
+from core.state.signed_changes import MODE_OF
+from core.state.snapshot import genesis_state, take_snapshot
+from core.venue.archive import ARCHIVE_NAME, OrderArchive
+from core.venue.events import AccountOpened, OrderAccepted, StepAdvanced, Traded, VenueEvent
+from core.venue.journal import SEGMENT_BYTES, VenueJournal
+from core.venue.process import TRADER, ReplayedPrices, journal_path
+from core.venue.state import ExchangeState
+from net.consensus.epoch import first_epoch
+from net.consensus.replica.checkpoint import Checkpoint, sign_checkpoint
+from net.identity import Identity
+from net.messages import CheckpointCertificate
+from net.storage.log import DurableLog
+from net.storage.records import CheckpointRecord, encode_record
+
+START_MS: Final = 1_767_225_600_000
+"""2026-01-01. The invented past has one market step per second from then on."""
+STEPS_PER_VENUE_CHECKPOINT: Final = 1_000
+
+
+def write_past(session: Session, orders: int, file_scale: float = 1.0) -> None:
+    """Store `orders` filled orders in a session that has never run. `file_scale` shrinks the archives' files."""
+    settings = session.settings()
+    data = market_data(session, settings)
+    state = genesis_state(settings, data.spec, session.roster())
+    histories = [
+        OrderHistoryWriter(session.folder(f"node-{node}") / HISTORY_FOLDER, int(FILE_BYTES * file_scale))
+        for node in state.membership.voters
+    ]
+    with ExitStack() as stack:
+        journal = OrderJournal(session.folder("gateway"), "NORMAL", int(SEGMENT_REPORTS * file_scale))
+        stack.enter_context(closing(journal))
+        journal.write(baseline=Balances(state.portfolio.cash, (0,) * state.portfolio.instruments))
+        venue = stack.enter_context(closing(_PastVenue(session, state, int(SEGMENT_BYTES * file_scale))))
+        for step, closes, filled in _steps(data, orders):
+            reports = _reports(filled, state.last_report)
+            journal.write(filled, reports)
+            journal.finish_archiving()
+            venue.trade(step, closes, filled)
+            _book(state, filled)
+            for history in histories:
+                history.add(state.applied_index, _entry(state, filled, reports))
+    for history in histories:
+        history.sync()
+    _write_logs(session, state)
+
+
+def _steps(data: MarketData, orders: int) -> Iterator[tuple[int, tuple[int, ...], list[Order]]]:
+    """Yield each market step with its closes and one order per instrument; every other step closes the positions."""
+    prices, source, least = ReplayedPrices(data), random.Random(0), scale_of(data.spec).order_lots
+    count, lots = len(least), list(least)
+    for step, first in enumerate(range(0, orders, count)):
+        closes = tuple(prices.advance_to(step))
+        lots = lots if step % 2 else [each * source.randint(1, 300) for each in least]
+        filled = []
+        for at in range(min(count, orders - first)):
+            name, number = client_order_id(1, step + 1, at, b""), first + at + 1
+            side, value = -1 if step % 2 else 1, lots[at] * closes[at]
+            request = OrderRequest(name, at, side, lots[at], closes[at] + side, TimeInForce.IOC, step, 1, step + 1, at)
+            filled.append(
+                Order(request, OrderState.FILLED, lots[at], value, value // 10**5, frozenset({number}), number)
+            )
+        yield step, closes, filled
+
+
+def _reports(orders: list[Order], last_report: int) -> list[ExecutionReport]:
+    """Return two reports per order: its acceptance and its fill."""
+    reports: list[ExecutionReport] = []
+    for order in orders:
+        r, lots = order.request, order.cumulative_quantity
+        time_ns = (START_MS + 1_000 * r.step + r.position) * 1_000_000
+        fill = (OrderState.FILLED, order.venue_order_id, lots, order.value_quanta // lots, order.fee_quanta, lots)
+        for change in ((OrderState.ACCEPTED, 0, 0, 0, 0, 0), fill):
+            key = (last_report + len(reports) + 1, r.instrument, r.side, r.epoch, r.index, r.position)
+            reports.append(ExecutionReport(r.client_order_id, *change, "", time_ns, *key))
+    return reports
+
+
+def _book(state: SwarmState, orders: list[Order]) -> None:
+    fills = []
+    for order in orders:
+        r, price = order.request, order.value_quanta // order.cumulative_quantity
+        terms = (r.instrument, r.side, r.quantity_lots, price, order.fee_quanta, r.step)
+        fills.append(Fill(r.client_order_id, order.venue_order_id, *terms))
+        state.marks[r.instrument] = price
+    state.portfolio.apply(fills)
+    state.decided_step[:] = orders[0].request.step
+    state.applied_index += 1
+    state.last_report += 2 * len(orders)
+    state.orders_closed[OrderState.FILLED] = state.last_report // 2
+
+
+def _entry(state: SwarmState, orders: list[Order], reports: list[ExecutionReport]) -> EntryOrders:
+    requests = (order.request for order in orders)
+    decisions = [(r.client_order_id, r.instrument, r.side, r.quantity_lots, r.limit_ticks, r.step, 0) for r in requests]
+    rows = [
+        (
+            *(r.sequence, r.trade_id, r.last_quantity, r.last_price_ticks, r.fee_quanta),
+            *(r.client_order_id.encode(), REPORT_STATES.index(r.state)),
+        )
+        for r in reports
+    ]
+    return EntryOrders(state.applied_index, 0, state.last_report, decisions, rows)
+
+
+class _PastVenue:
+    """The venue's state and files, without its order books."""
+
+    def __init__(self, session: Session, state: SwarmState, segment_bytes: int) -> None:
+        self._journal = VenueJournal(journal_path(session.folder("venue")), segment_bytes=segment_bytes)
+        self._archive = OrderArchive(session.folder("venue") / ARCHIVE_NAME)
+        self._state = ExchangeState(state.portfolio.instruments, self._archive)
+        self._append(AccountOpened(1, START_MS, TRADER, state.portfolio.cash))
+
+    def trade(self, step: int, closes: tuple[int, ...], orders: list[Order]) -> None:
+        self._append(StepAdvanced(self._state.events_total + 1, START_MS + 1_000 * step, step, closes))
+        for order in orders:
+            r, at, number = order.request, self._state.events_total + 1, order.venue_order_id
+            time_ms = START_MS + 1_000 * step + r.position
+            terms = (r.instrument, r.side, r.limit_ticks, r.quantity_lots, str(r.time_in_force), step)
+            self._append(
+                OrderAccepted(at, time_ms, number, r.client_order_id, TRADER, *terms),
+                Traded(at + 1, time_ms, number, number, closes[r.instrument], r.quantity_lots, order.fee_quanta, False),
+            )
+        if step % STEPS_PER_VENUE_CHECKPOINT == 0:
+            self._checkpoint()
+
+    def _append(self, *events: VenueEvent) -> None:
+        for event in events:
+            self._state.apply(event)
+        self._journal.append(events)
+
+    def _checkpoint(self) -> None:
+        self._state.checkpoint(self._journal.position)
+        self._journal.rotate_if_large()
+
+    def close(self) -> None:
+        self._checkpoint()
+        self._archive.close()
+        self._journal.close()
+
+
+def _write_logs(session: Session, state: SwarmState) -> None:
+    """Start each node's log with a checkpoint of `state` that all nodes have signed."""
+    settings, voters = session.settings(), state.membership.voters
+    epoch = first_epoch(MODE_OF[parse_toggles(settings.toggles).consensus], 0, state.membership, settings.rules)
+    state.recent.applied(state.applied_index, None)
+    checkpoint = Checkpoint(epoch, state.applied_index, hashlib.sha256().digest(), 1, 0, (), take_snapshot(state))
+    keys = {node: Identity.load_or_create(session.key_file(f"node-{node}"), node) for node in voters}
+    signatures = tuple(sign_checkpoint(checkpoint, node, key.sign).signature for node, key in keys.items())
+    certificate = CheckpointCertificate(checkpoint.index, checkpoint.statement, tuple(voters), signatures)
+    for node in voters:
+        with DurableLog(session.folder(f"node-{node}") / "log", "none") as log:
+            log.rewrite([encode_record(CheckpointRecord(checkpoint.encode(), certificate))])

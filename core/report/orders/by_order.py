@@ -1,0 +1,193 @@
+"""Brings together what each source says about the same order. The sort runs on disk, so memory stays bounded."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import groupby
+from operator import itemgetter
+from typing import Final
+
+import msgspec
+
+from core.model.orders import TRANSFER
+from core.report.orders.sources import FINAL_STATES, Report, Terms
+from core.venue.events import (
+    AccountOpened,
+    OrderAccepted,
+    OrderEnded,
+    OrderReplaced,
+    OrderStatus,
+    Traded,
+    VenueEvent,
+)
+
+CACHE_KIB: Final = 8_000
+"""Memory for SQLite's page cache, and as much for its sort."""
+
+
+class Decided(msgspec.Struct, array_like=True, tag=0, gc=False):
+    """A decision that the log accepted."""
+
+    terms: Terms
+    generation: int
+
+
+class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
+    """An order's row in one journal."""
+
+    source: int
+    terms: Terms
+    epoch: int
+    index: int
+    position: int
+    state: str
+    filled: tuple[int, int, int]
+    """Lots, value in quanta, fee in quanta."""
+    venue_order_id: int
+    reason: str
+
+
+class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
+    """The sum of an order's reports, up to one that ends it."""
+
+    terms: Terms | None
+    sources: list[int]
+    trade_ids: list[int]
+    state: str = ""
+    reason: str = ""
+    sequence: int = 0
+    """The last of these reports."""
+    filled: tuple[int, int, int] = (0, 0, 0)
+
+
+class AtVenue(msgspec.Struct, array_like=True, tag=3, gc=False):
+    """An order that the venue accepted."""
+
+    terms: tuple[int, int, int, int]
+    status: str
+    trades: list[tuple[int, int, int, int]]
+    """Trade id, lots, price in ticks and fee in quanta."""
+
+    @property
+    def filled(self) -> tuple[int, int, int]:
+        """Lots, value in quanta, fee in quanta."""
+        lots = value = fees = 0
+        for _, quantity, price, fee in self.trades:
+            lots, value, fees = lots + quantity, value + quantity * price, fees + fee
+        return lots, value, fees
+
+
+Fact = Decided | Journalled | Reported | AtVenue
+
+
+class FactsByOrder:
+    """A temporary database, in SQLite's temporary folder, that is deleted when it is closed."""
+
+    def __init__(self) -> None:
+        self._db = sqlite3.connect("")
+        self._db.executescript(
+            f"PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{CACHE_KIB};"
+            "CREATE TABLE facts (name TEXT, fact BLOB); CREATE TABLE trades (instrument INTEGER, id INTEGER);"
+        )
+
+    def close(self) -> None:
+        self._db.close()
+
+    def add(self, facts: Iterable[tuple[str, Fact]]) -> None:
+        """Store facts, each with its client order id."""
+        encode = msgspec.msgpack.Encoder().encode
+        self._db.executemany("INSERT INTO facts VALUES (?, ?)", ((name, encode(fact)) for name, fact in facts))
+
+    def add_trade(self, instrument: int, trade_id: int) -> None:
+        """Store a trade for `repeated_trades`."""
+        self._db.execute("INSERT INTO trades VALUES (?, ?)", (instrument, trade_id))
+
+    def repeated_trades(self) -> Iterable[tuple[int, int, int]]:
+        """Return instrument, id and count of each trade that was stored more than once."""
+        return self._db.execute("SELECT *, COUNT(*) FROM trades GROUP BY instrument, id HAVING COUNT(*) > 1")
+
+    def orders(self) -> Iterator[tuple[str, list[Fact]]]:
+        """Yield each client order id with its facts, in the order in which they were added."""
+        decode = msgspec.msgpack.Decoder(Fact).decode
+        for name, rows in groupby(self._db.execute("SELECT * FROM facts ORDER BY name, rowid"), itemgetter(0)):
+            yield name, [decode(fact) for _, fact in rows]
+
+
+def reported_orders(reports: Iterable[Report]) -> Iterator[tuple[str, Reported]]:
+    """Sum up reports by order. An order appears again for each report after its end, such as a late fill."""
+    open_orders: dict[str, Reported] = {}
+    for report in reports:
+        if report.name == TRANSFER:
+            continue
+        order = open_orders.pop(report.name, None) or Reported(report.terms, [], [])
+        order.state, order.reason, order.sequence = report.state, report.reason, report.sequence
+        if report.source not in order.sources:
+            order.sources.append(report.source)
+        if report.trade_id:
+            lots, value, fee = order.filled
+            order.filled = (lots + report.lots, value + report.lots * report.price_ticks, fee + report.fee_quanta)
+            order.trade_ids.append(report.trade_id)
+        if report.state in FINAL_STATES:
+            yield report.name, order
+        else:
+            open_orders[report.name] = order
+    yield from open_orders.items()
+
+
+def summed(parts: list[Reported]) -> Reported:
+    """Return the sum of all of one order's reports."""
+    if len(parts) == 1:
+        return parts[0]
+    last = parts[-1]
+    lots, value, fee = map(sum, zip(*(part.filled for part in parts), strict=True))
+    sources = sorted({source for part in parts for source in part.sources})
+    trade_ids = [trade_id for part in parts for trade_id in part.trade_ids]
+    return Reported(parts[0].terms, sources, trade_ids, last.state, last.reason, last.sequence, (lots, value, fee))
+
+
+@dataclass(slots=True)
+class VenueAccount:
+    """One account at the session's own venue, built from the venue's events."""
+
+    owner: int
+    lots: list[int]
+    cash_quanta: int | None = None
+    """None until the account is opened."""
+
+    def orders(self, events: Iterable[VenueEvent]) -> Iterator[tuple[str, AtVenue]]:
+        """Apply the events, and yield each of the account's orders when it ends, and the open ones last."""
+        open_orders: dict[int, tuple[str, AtVenue]] = {}
+        for event in events:
+            if isinstance(event, OrderAccepted):
+                if event.owner == self.owner:
+                    terms = (event.instrument, event.side, event.quantity_lots, event.price_ticks)
+                    open_orders[event.order_id] = (event.client_order_id, AtVenue(terms, OrderStatus.NEW, []))
+            elif isinstance(event, AccountOpened) and event.owner == self.owner:
+                self.cash_quanta = event.cash_quanta
+            elif isinstance(event, Traded | OrderEnded | OrderReplaced) and event.order_id in open_orders:
+                name, order = open_orders.pop(event.order_id)
+                self._apply(event, order)
+                name = event.client_order_id if isinstance(event, OrderReplaced) else name
+                if order.status in (OrderStatus.NEW, OrderStatus.PARTIALLY_FILLED):
+                    open_orders[event.order_id] = (name, order)
+                else:
+                    yield name, order
+        yield from open_orders.values()
+
+    def _apply(self, event: Traded | OrderEnded | OrderReplaced, order: AtVenue) -> None:
+        instrument, side = order.terms[:2]
+        if isinstance(event, OrderEnded):
+            order.status = event.status
+            return
+        if isinstance(event, OrderReplaced):
+            order.terms = (instrument, side, event.quantity_lots, event.price_ticks)
+        else:
+            lots = event.quantity_lots
+            order.trades.append((event.trade_id, lots, event.price_ticks, event.fee_quanta))
+            order.status = OrderStatus.PARTIALLY_FILLED
+            self.lots[instrument] += side * lots
+            self.cash_quanta = (self.cash_quanta or 0) - side * lots * event.price_ticks - event.fee_quanta
+        if order.filled[0] >= order.terms[2]:
+            order.status = OrderStatus.FILLED

@@ -1,0 +1,230 @@
+"""The rules that `verify` applies to each order: its decision, journal row, reports and the venue must agree."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from core.gateway.reconcile import NEVER_REACHED
+from core.model.orders import PREFIX, OrderRequest, TimeInForce
+from core.model.records import OrderState as S
+from core.model.rules import RULES_OF_OWN_UNITS
+from core.report.node_book import NodeBook
+from core.report.orders.by_order import AtVenue, Decided, Fact, Journalled, Reported, summed
+from core.report.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSources
+from core.venue.events import OrderStatus
+from net.consensus.membership import majority
+
+STATE_OF: Final = {
+    OrderStatus.NEW: S.ACCEPTED,
+    OrderStatus.PARTIALLY_FILLED: S.PARTIALLY_FILLED,
+    OrderStatus.FILLED: S.FILLED,
+    OrderStatus.CANCELED: S.CANCELLED,
+    OrderStatus.EXPIRED: S.EXPIRED,
+    OrderStatus.EXPIRED_IN_MATCH: S.EXPIRED,
+}
+NEVER_COMMITTED: Final = "prepared, and never committed in this place"  # stored in journals: do not reword
+"""The reason with which earlier releases denied orders that were prepared for a decision that never came."""
+
+_UNSENT: Final = (S.INITIALISED, S.DENIED)
+_UNSETTLED: Final = (S.SUBMITTED, S.UNKNOWN, S.PENDING_CANCEL)
+_WORKING: Final = (S.ACCEPTED, S.PARTIALLY_FILLED)
+
+
+class OrderChecks:
+    """Checks orders one at a time, and keeps only totals."""
+
+    def __init__(
+        self,
+        sources: OrderSources,
+        longest: NodeBook,
+        found: Callable[[str, object, str], None],
+        *,
+        running: bool,
+        has_venue: bool,
+        has_all_reports: bool,
+    ) -> None:
+        """`found` gets the rule, subject and text of each finding. `has_venue`: the venue's records are available."""
+        self._sources = sources
+        self._state = longest.state
+        self._covered = sources.covered()
+        self._found = found
+        self._running = running
+        self._has_venue = has_venue
+        self._has_all_reports = has_all_reports
+        self.counts: Counter[str] = Counter()
+        self.ended: Counter[str] = Counter()
+        """Orders by the state in which they ended, up to the last report that the log counts."""
+        self.unheard_cash_quanta = 0
+        self.unheard_lots = [0] * longest.state.portfolio.instruments
+        """The effect of fills of orders in doubt that no gateway has reported yet."""
+
+    def check(self, name: str, facts: list[Fact]) -> None:
+        """Apply every rule to one order."""
+        decision = next((fact for fact in facts if isinstance(fact, Decided)), None)
+        rows = {fact.source: fact for fact in facts if isinstance(fact, Journalled)}
+        parts = [fact for fact in facts if isinstance(fact, Reported)]
+        at_venue = [fact for fact in facts if isinstance(fact, AtVenue)]
+        self._count_end(parts)
+        self._was_sent_once(name, decision, rows, at_venue)
+        row = rows[max(rows)] if rows else None
+        reported = summed(parts) if parts else None
+        ours = self._as_known(decision, rows, reported)
+        if decision is not None:
+            self._decision_has_order(name, decision, ours)
+        if ours is not None and ours.state not in _UNSENT:
+            self.counts["orders sent"] += 1
+            if decision is None and row is not None:
+                self._order_has_decision(name, row)
+        self.counts["denied by the gateway"] += ours is not None and ours.state == S.DENIED
+        if self._has_venue:
+            self._venue_agrees(name, ours, at_venue[0] if at_venue else None, reported.filled if reported else None)
+
+    def _count_end(self, parts: list[Reported]) -> None:
+        for part in parts:
+            if part.state in FINAL_STATES and (part.state, part.reason) != (S.DENIED, NEVER_COMMITTED):
+                self.ended[part.state] += part.sequence <= self._state.last_report
+                return
+
+    def _was_sent_once(
+        self, name: str, decision: Decided | None, rows: dict[int, Journalled], at_venue: list[AtVenue]
+    ) -> None:
+        venue_ids = sorted({row.venue_order_id for row in rows.values()} - {0})
+        if len(at_venue) > 1:
+            self._found("order is sent once", name, f"the venue accepted it {len(at_venue)} times")
+        elif len(venue_ids) > 1:
+            self._found("order is sent once", name, f"the journals hold it as different venue orders: {venue_ids}")
+        if decision is None:
+            return
+        for source, row in rows.items():
+            journal = self._sources.journals[source]
+            if row.state == S.SUBMITTED and not journal.first_generation <= decision.generation <= journal.generation:
+                text = f"{journal.name} shows it as sent, but its decision names another gateway generation"
+                self._found("order is sent once", name, text)
+
+    def _as_known(
+        self, decision: Decided | None, rows: dict[int, Journalled], reported: Reported | None
+    ) -> Reported | None:
+        """Return the order as the swarm knows it; None if the journal that must hold it does not.
+
+        That is the journal's row if one journal handled the order from start to end, and otherwise its reports.
+        """
+        journals = self._sources.journals
+        source = max(rows, default=NODES) if reported is None else reported.sources[0]
+        is_counted = reported is not None and reported.state in FINAL_STATES
+        if (
+            source != NODES
+            and (reported is None or len(reported.sources) == 1)
+            and (is_counted or journals[source].counts_until == NEWEST)
+        ):
+            if (row := rows.get(source)) is None:
+                return None
+            trade_ids = [] if reported is None else reported.trade_ids
+            return Reported(row.terms, [source], trade_ids, row.state, row.reason, 0, row.filled)
+        if reported is not None:
+            self.counts["orders without a journal"] += not rows
+            # The nodes' copy has no reasons, and no terms for a report that came after the order's end.
+            terms = reported.terms or (decision.terms if decision is not None else None)
+            reason = reported.reason or (NEVER_REACHED if NODES in reported.sources else "")
+            return Reported(terms, reported.sources, reported.trade_ids, reported.state, reason, 0, reported.filled)
+        current = self._sources.current
+        is_lost = decision is not None and (current is None or decision.generation < current.first_generation)
+        if rows or (is_lost and self._state.rules > RULES_OF_OWN_UNITS):
+            return Reported(decision.terms if decision is not None else rows[max(rows)].terms, [], [], S.UNKNOWN)
+        return None
+
+    def _decision_has_order(self, name: str, decision: Decided, ours: Reported | None) -> None:
+        self.counts["decisions"] += 1
+        if ours is None or ours.state == S.INITIALISED:
+            if name in self._state.open_decisions:
+                self.counts["not handed over yet"] += 1
+            elif self._has_all_reports or self._state.rules <= RULES_OF_OWN_UNITS:
+                text = "the journal holds neither an order nor a denial for this decision"
+                self._found("decision has an order", name, text)
+        elif ours.terms != decision.terms:
+            text = f"instrument, side, lots, limit and step are {ours.terms}, but {decision.terms} were decided"
+            self._found("decision has an order", name, text)
+
+    def _order_has_decision(self, name: str, row: Journalled) -> None:
+        """Check a sent order whose decision is not on record.
+
+        A log marks an entry as decided a little after it is. So a session that was killed may hold an order whose
+        entry is in a quorum of logs, but marked in none: the leader of the next start decides it again.
+        """
+        if row.index > self._state.applied_index:
+            if self._running:
+                return
+        elif not any(after < row.index <= last for after, last in self._covered):
+            self.counts["orders of entries behind the checkpoint"] += 1
+            return
+        instrument, side, lots, limit, step = row.terms
+        request = OrderRequest(
+            name, instrument, side, lots, limit, TimeInForce.IOC, step, row.epoch, row.index, row.position
+        )
+        holders = sum(book.holds_undecided(request) for book in self._sources.books)
+        if holders >= majority(len(self._state.membership.voters)):
+            self.counts["orders of entries not noted as decided"] += 1
+        else:
+            self._found("order has a decision", name, f"no node's log marks it as decided; {holders} hold its entry")
+
+    def _venue_agrees(
+        self, name: str, ours: Reported | None, theirs: AtVenue | None, reported: tuple[int, int, int] | None
+    ) -> None:
+        self.counts["orders at the venue"] += theirs is not None
+        if ours is None:
+            if theirs is not None and not name.startswith(PREFIX):
+                self.counts["foreign orders"] += 1
+            elif theirs is not None and (self._has_all_reports or self._state.rules <= RULES_OF_OWN_UNITS):
+                self._found("order is in the journal", name, "the venue accepted it, but it is not in the journal")
+        elif self._is_in_doubt(ours, theirs):
+            self._in_doubt(name, ours, theirs)
+        elif theirs is None:
+            self._is_not_at_venue(name, ours)
+        elif not self._running or (ours.state in FINAL_STATES and STATE_OF[OrderStatus(theirs.status)] not in _WORKING):
+            self._compare(name, ours, theirs, reported or (0, 0, 0))
+
+    def _is_in_doubt(self, ours: Reported, theirs: AtVenue | None) -> bool:
+        """Return whether the venue may know more about an order than any gateway has reported."""
+        if self._running or theirs is None or ours.state not in _WORKING:
+            return ours.state in _UNSETTLED
+        return (ours.state, ours.filled[0]) != (STATE_OF[OrderStatus(theirs.status)], theirs.filled[0])
+
+    def _in_doubt(self, name: str, ours: Reported, theirs: AtVenue | None) -> None:
+        if not self._has_all_reports and not ours.sources and name not in self._state.open_decisions:
+            return  # its reports are among the lost ones
+        self.counts["orders in doubt"] += 1
+        if self._running:
+            return
+        there = "never received" if theirs is None else f"{theirs.status}, {theirs.filled[0]} lots filled"
+        remedy = "start the session again so that its gateway queries the venue"
+        self._found("order is known", name, f"{ours.state} in the journal, {there} at the venue; {remedy}")
+        if theirs is None:
+            return
+        instrument, side = theirs.terms[:2]
+        for trade_id, lots, price, fee in theirs.trades:
+            if trade_id not in ours.trade_ids:
+                self.unheard_lots[instrument] += side * lots
+                self.unheard_cash_quanta -= side * lots * price + fee
+
+    def _is_not_at_venue(self, name: str, ours: Reported) -> None:
+        if self._running or ours.state in (*_UNSENT, S.REJECTED):
+            return
+        if not (ours.state == S.EXPIRED and ours.reason.startswith(NEVER_REACHED)):
+            self._found("order is at the venue", name, f"it is {ours.state}, but the venue never accepted it")
+        if ours.filled[0]:
+            self._found("fills", name, f"{ours.filled[0]} lots filled, but the venue never accepted the order")
+
+    def _compare(self, name: str, ours: Reported, theirs: AtVenue, reported: tuple[int, int, int]) -> None:
+        if ours.terms is not None and ours.terms[:4] != theirs.terms:
+            self._found("order is at the venue", name, "the venue has it with different terms")
+        if ours.state != STATE_OF[OrderStatus(theirs.status)]:
+            self._found(
+                "order is at the venue", name, f"it is {ours.state} in the journal, {theirs.status} at the venue"
+            )
+        there = theirs.filled
+        filled = reported if ours.filled == there and self._has_all_reports else ours.filled
+        has_same_trades = set(ours.trade_ids) == {trade[0] for trade in theirs.trades}
+        if filled != there or (self._has_all_reports and not has_same_trades):
+            text = f"lots, value and fee are {filled} in the journal, {there} at the venue"
+            self._found("fills", name, text if filled != there else "the journal and the venue name different trades")
