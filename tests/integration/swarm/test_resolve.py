@@ -49,7 +49,7 @@ def test_a_lost_order_blocks_its_instrument_until_an_operator_resolves_it(
         venue.fix._handlers["D"] = lose_the_first
         away = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{venue.fix_port}", "pace": "5/s"}
         try:
-            async with running_swarm(tmp_path, **away, answer_timeout_ms=1_000, order_lifetime_s=3) as swarm:
+            async with running_swarm(tmp_path, **away, order_lifetime_s=3) as swarm:
                 await swarm.told("cannot limit how late an order may arrive")
                 await until(lambda: swarm.snapshot().orders_to_resolve == 1, 60, "the order is in doubt")
                 snapshot, (lost, symbol) = swarm.snapshot(), orders[0]
