@@ -1,7 +1,7 @@
 """Measures sessions with different numbers of past orders: disk space, `verify`, and the gateway's start.
 
-The gateway is a real process in a real swarm. Its start lasts until it has been appointed and has reconciled with the
-venue. Besides the elapsed time, its processor time is shown, which other work on the machine hardly affects.
+The gateway is a real process in a real swarm. Its start lasts from its predecessor's death until it has been appointed
+and has reconciled with the venue. Its processor time is shown too, because other work on the machine hardly affects it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import psutil
 from rich.console import Console
 
 from core.bench.history.past import write_past
@@ -87,9 +86,9 @@ async def _measure_gateway(session: Session) -> list[tuple[str, str, float]]:
         pid = await _connected_gateway(session, client, 0)
         for _ in range(STARTS):
             os.kill(pid, signal.SIGKILL)
-            pid = await _connected_gateway(session, client, pid)
-            elapsed_s = time.time() - psutil.Process(pid).create_time()
-            starts.append((elapsed_s, processor_s(pid), resident_bytes(pid) / 1e6))
+            killed_ns = time.time_ns()
+            pid = await _connected_gateway(session, client, killed_ns)
+            starts.append(((time.time_ns() - killed_ns) / 1e9, processor_s(pid), resident_bytes(pid) / 1e6))
     finally:
         await client.close()
         await started.stop()
@@ -97,18 +96,15 @@ async def _measure_gateway(session: Session) -> list[tuple[str, str, float]]:
     return [("gateway.start", "s", elapsed_s), ("gateway.start_cpu", "s", used_s), ("gateway.memory", "MB", memory_mb)]
 
 
-async def _connected_gateway(session: Session, client: SwarmClient, killed_pid: int) -> int:
-    """Wait until a gateway other than `killed_pid` has reconciled with the venue, and return its process id."""
-    deadline_s = time.monotonic() + START_TIMEOUT_S
+async def _connected_gateway(session: Session, client: SwarmClient, after_ns: int) -> int:
+    """Wait until a gateway has reconciled with the venue after `after_ns`, and return its process id."""
+    deadline_s, connected = time.monotonic() + START_TIMEOUT_S, f"venue is {VenueState.CONNECTED.value}"
     while time.monotonic() < deadline_s and not client.phase.startswith("failed"):
         await asyncio.sleep(POLL_S)
-        state = session.running()
-        pids = [each.pid for each in state.processes if each.name == "gateway"] if state is not None else []
-        if not pids or pids[0] in (0, killed_pid):
-            continue
-        with contextlib.suppress(psutil.Error):
-            born_ns = psutil.Process(pids[0]).create_time() * 1e9
-            connected = f"venue is {VenueState.CONNECTED.value}"
-            if any(each.time_ns > born_ns and each.text.startswith(connected) for each in client.snapshot().events):
-                return pids[0]
-    raise SessionError(f"the gateway did not connect to the venue: {client.phase}")
+        events = client.snapshot().events
+        if any(each.time_ns > after_ns and each.text.startswith(connected) for each in events) and (
+            state := session.running()
+        ):
+            return next(each.pid for each in state.processes if each.name == "gateway")
+    last = "; ".join(each.text for each in client.snapshot().events[-5:])
+    raise SessionError(f"the gateway did not connect to the venue ({client.phase}): {last}")

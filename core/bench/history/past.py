@@ -65,8 +65,9 @@ def write_past(session: Session, orders: int, file_scale: float = 1.0) -> None:
             journal.finish_archiving()
             venue.trade(step, closes, filled)
             _book(state, filled)
+            entry = _entry(state, filled, reports)
             for history in histories:
-                history.add(state.applied_index, _entry(state, filled, reports))
+                history.add(entry.entry, entry)
     for history in histories:
         history.sync()
     _write_logs(session, state)
