@@ -232,7 +232,7 @@ class BookSource(Protocol):
 
 @runtime_checkable
 class VenueClock(Protocol):
-    """A connector that can say when an order's deadline has passed at the venue (`core.gateway.doubt.watch`)."""
+    """A connector that can say when an order's deadline has passed at the venue (`core.gateway.doubts`)."""
 
     @property
     def enforces_deadlines(self) -> bool:

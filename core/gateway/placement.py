@@ -23,7 +23,7 @@ from core.gateway.connector import (
     VenueUpdate,
     fail,
 )
-from core.gateway.doubt.watch import DoubtWatch
+from core.gateway.doubts import DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import NEVER_REACHED, Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder

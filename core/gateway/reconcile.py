@@ -5,7 +5,7 @@ Each difference is shown and resolved by one of these rules:
 
 - For orders and trades the venue is right, and its answer becomes a report.
 - An order that the venue does not know, and that can no longer arrive, has expired. It is never sent again. While it
-  can still arrive, it is in doubt (`core.gateway.doubt.watch`), and balances are not compared.
+  can still arrive, it is in doubt (`core.gateway.doubts`), and balances are not compared.
 - If the venue had acknowledged an order and no longer knows it, the order has expired with the fills it had. A trade
   of it that turns up later still counts.
 - An open order with our prefix that is missing in the journal (because the journal was lost) is cancelled. Other
@@ -37,7 +37,7 @@ from core.gateway.connector import (
     VenueTrade,
     VenueUpdate,
 )
-from core.gateway.doubt.watch import DoubtWatch
+from core.gateway.doubts import DoubtWatch
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.model.orders import FINAL, OPEN, PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, TimeInForce

@@ -10,8 +10,7 @@ from typing import Final
 import numpy as np
 
 from core.gateway.connector import Connector
-from core.gateway.doubt.resolution import Resolutions
-from core.gateway.doubt.watch import NO_DEADLINES
+from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
 from core.gateway.guard import OrderGuard
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
@@ -20,6 +19,7 @@ from core.gateway.monitors import ROWS_KEPT, Ladders, MonitorFeed, Wire
 from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.order_trace import OrderTrace
+from core.gateway.resolution import Resolutions
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
 from core.model.messages import OrderKind

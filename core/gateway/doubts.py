@@ -2,7 +2,7 @@
 
 A doubt ends when the venue reports the order. It also ends when the venue's own clock is `SETTLE_MS` past the order's
 deadline and a lookup made after that finds nothing, but only where the venue enforces the deadline. Otherwise an
-operator has to end it (`core.gateway.doubt.resolution`).
+operator has to end it (`core.gateway.resolution`).
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from core.gateway.connector import ConnectorError, NoAnswer, VenueTrade, VenueUpdate
-from core.gateway.doubt.resolution import Resolutions
+from core.gateway.resolution import Resolutions
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState as S
 from core.model.resolution import Resolution

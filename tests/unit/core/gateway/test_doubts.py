@@ -13,7 +13,7 @@ import pytest
 
 from core.gateway.adapters.binance import connector as binance
 from core.gateway.connector import DEADLINE_PASSED, NoAnswer
-from core.gateway.doubt.watch import SETTLE_MS
+from core.gateway.doubts import SETTLE_MS
 from core.gateway.reconcile import NEVER_REACHED
 from core.model.orders import TRANSFER, Order, OrderRequest, initialise
 from core.model.records import OrderState as S

@@ -1,1 +1,0 @@
-"""Orders in doubt: those that the venue may or may not have received."""
