@@ -59,10 +59,15 @@ def write_past(session: Session, orders: int, file_scale: float = 1.0) -> None:
         stack.enter_context(closing(journal))
         journal.write(baseline=Balances(state.portfolio.cash, (0,) * state.portfolio.instruments))
         venue = stack.enter_context(closing(_PastVenue(session, state, int(SEGMENT_BYTES * file_scale))))
+        unwritten: tuple[list[Order], list[ExecutionReport]] = ([], [])
         for step, closes, filled in _steps(data, orders):
             reports = _reports(filled, state.last_report)
-            journal.write(filled, reports)
-            journal.finish_archiving()
+            unwritten[0].extend(filled)
+            unwritten[1].extend(reports)
+            if len(unwritten[1]) >= SEGMENT_REPORTS * file_scale or reports[-1].sequence == 2 * orders:
+                journal.write(*unwritten)
+                journal.finish_archiving()
+                unwritten = ([], [])
             venue.trade(step, closes, filled)
             _book(state, filled)
             entry = _entry(state, filled, reports)

@@ -40,6 +40,7 @@ class JournalReader:
         copy_journal(directory / JOURNAL_NAME, scratch)
         self._db = sqlite3.connect(scratch / JOURNAL_NAME)
         try:
+            self._db.execute("PRAGMA cache_size = 64")  # pages; a session may have many journals
             self._has_checksums = has_checksums(self._db)
             self._values = {row[0]: row[1] for row in self._select("meta")}
             last = self._db.execute("SELECT COALESCE(MAX(sequence), 0) FROM reports").fetchone()[0]

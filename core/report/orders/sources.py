@@ -35,6 +35,7 @@ FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 NEWEST: Final = sys.maxsize
 NOTES_MAX: Final = 1_000
 
+_NOT_YET_READ: Final = -2
 _STATE_NAMES: Final = tuple(str(state) for state in REPORT_STATES)
 
 Terms = tuple[int, int, int, int, int]
@@ -215,6 +216,8 @@ class OrderSources:
         journals = [self._journal_reports(at) for at in reversed(range(len(self.journals)))]
         before = None
         for report in heapq.merge(*journals, self._node_reports(), key=itemgetter(0)):
+            if report.source == _NOT_YET_READ:
+                continue
             if before is None or report.sequence > before.sequence:
                 before = report
                 yield report
@@ -224,6 +227,8 @@ class OrderSources:
 
     def _journal_reports(self, source: int) -> Iterator[Report]:
         journal = self.journals[source]
+        # `merge` takes the first item of every source at once. This one keeps it from loading a page of each journal.
+        yield Report(journal.reader.reports_before, "", "", 0, 0, 0, 0, 0, 0, _NOT_YET_READ, None)
         for page in journal.reader.pages():
             costs = {cost[:2]: cost for cost in page.costs}
             terms = {name: (*row[1:5], row[6]) for name, row in page.orders.items()}
