@@ -254,7 +254,7 @@ class Settings(BaseSettings):
     """Let nodes veto an order of your own strategy if similar trades lost money; runs can then differ."""
     gateways: Annotated[int, Field(ge=1, le=2)] = 1
     """Number of gateways; the second is a standby that takes over if the active one is dead, frozen or cut off."""
-    order_lifetime_s: Annotated[float, Field(ge=3, le=600)] = 10.0
+    order_lifetime_s: Annotated[float, Field(ge=3, le=600)] = 8.0
     """An order that has not reached the venue this long after its decision, plus 10 ms per instrument, expires. Raise
     it if a slow venue makes orders queue; an order in doubt then blocks its instrument for longer."""
 

@@ -111,8 +111,12 @@ class Kills:
 
     def summary(self, orders: list[OrderAccepted]) -> str:
         def delay_s(killed_ms: float, instrument: int | None) -> float:
-            later = (each for each in orders if each.time_ms > killed_ms + IN_FLIGHT_MS)
-            return (next(each for each in later if instrument in (None, each.instrument)).time_ms - killed_ms) / 1e3
+            traded_ms = [each.time_ms for each in orders if instrument in (None, each.instrument)]
+            # A later kill can catch the instrument's next order before it reaches the exchange.
+            caught_ms = [at_ms for at_ms, each in self.doubts.values() if each == instrument]
+            return (
+                min(at_ms for at_ms in (*traded_ms, *caught_ms) if at_ms > killed_ms + IN_FLIGHT_MS) - killed_ms
+            ) / 1e3
 
         def figures(delays_s: list[float]) -> str:
             return f"p50 {median(delays_s):.1f} s, maximum {max(delays_s):.1f} s" if delays_s else "none"
