@@ -9,6 +9,8 @@ from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
+from core.market.layout import STEPS_LEAST
+
 if TYPE_CHECKING:
     from core.market.spec import Instruments
 
@@ -108,7 +110,7 @@ STARTING_CASH: Final = 1_000_000.0
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What is decided about ticks and lots before the data is read."""
+    """What is decided about ticks, lots and length before the data is read."""
 
     cash: float = STARTING_CASH
     lots: Mapping[str, float] | None = None
@@ -117,6 +119,8 @@ class Wanted:
     """The instruments and units that an existing session has stored."""
     together: bool = False
     """One tick and one lot for all, as release 0.1 had them."""
+    steps_min: int = STEPS_LEAST
+    """Shorter data is refused. A backtest accepts less than a swarm, because it builds no pattern library."""
 
 
 NOTHING_WANTED: Final = Wanted()

@@ -38,13 +38,13 @@ class Layout:
         return self.first_trading_row + step % self.steps_per_lap
 
 
-def layout_of(steps_total: int) -> Layout:
+def layout_of(steps_total: int, steps_min: int = STEPS_LEAST) -> Layout:
     """The first 40 % to the library; of the live rest at most half, and at most HISTORY rows, to the warm-up.
 
-    Raises ValueError below STEPS_LEAST rows.
+    Raises ValueError below `steps_min` rows. Below STEPS_LEAST, no row may be left to trade.
     """
-    if steps_total < STEPS_LEAST:
-        raise ValueError(f"the market data's {steps_total} steps are too few: at least {STEPS_LEAST} are needed")
+    if steps_total < steps_min:
+        raise ValueError(f"the market data's {steps_total} steps are too few: at least {steps_min} are needed")
     library_rows = -(-steps_total * 2 // 5)  # ceil(0.4 * steps_total) in integers
     live_rows = steps_total - library_rows
     history_rows = min(HISTORY, max(SHORTEST_HISTORY, live_rows // 2))

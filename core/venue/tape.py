@@ -304,8 +304,8 @@ def _bar(found: PublicTrades, first: int, stop: int) -> Bar:
 
 def _prints_of_bars(rest: _Array, close: _Array, least: int, row_ends_us: _Array, bar_us: int) -> _Prints:
     """Return the fewest trades that reproduce each bar: the open, the low and high in the order that a rise or fall
-    suggests, then the close with the remaining volume. A bar without volume has no trade, except the first bar, which
-    must set a price.
+    suggests, then the close with the remaining volume. A bar without volume has trades only if its price moves, as in
+    a file of exchange rates, or if it is the first bar, which must set a price.
     """
     first, high, low, volume = rest.T
     rises = close >= first
@@ -313,9 +313,9 @@ def _prints_of_bars(rest: _Array, close: _Array, least: int, row_ends_us: _Array
     beyond_low, beyond_high = low < np.minimum(first, close), high > np.maximum(first, close)
     moved = (first != close) | beyond_low | beyond_high
     wanted = [moved, np.where(rises, beyond_low, beyond_high), np.where(rises, beyond_high, beyond_low)]
-    lots = np.stack([*wanted, np.ones_like(rises)], axis=1) * np.int64(least) * (volume > 0)[:, None]
+    has_trades = (volume > 0) | moved | (np.diff(close, prepend=0) != 0)
+    lots = np.stack([*wanted, has_trades], axis=1) * np.int64(least)
     lots[:, 3] += np.maximum(volume - lots.sum(axis=1), 0)
-    lots[0, 3] = max(least, lots[0, 3])
     times_us = row_ends_us[:, None] - bar_us + np.array([0, 1, 2, 4]) * (bar_us // 4) - np.array([0, 0, 0, 1])
     traded = lots > 0
     return _Prints(price[traded], lots[traded], times_us[traded])

@@ -77,6 +77,7 @@ def steps_to_play(
     step: NDArray[np.int64],
     instrument: NDArray[np.int64],
     choices: Choices,
+    steps_min: int = STEPS_LEAST,
 ) -> tuple[NDArray[np.int64], tuple[str, ...]]:
     """Choose the steps as `rows_to_play` does, from the step and instrument of each price, int64 [prices].
 
@@ -90,14 +91,14 @@ def steps_to_play(
     counts = np.bincount(instrument, minlength=len(symbols))
     order = np.argsort(counts, kind="stable")
     rare = [symbols[index] for index in order[counts[order] < counts.max()]]
-    if len(rows) < STEPS_LEAST:
+    if len(rows) < steps_min:
         names = named(rare or list(symbols))
-        carried = choices.gaps != "carry" and len(ts_ns) - start >= STEPS_LEAST
+        carried = choices.gaps != "carry" and len(ts_ns) - start >= steps_min
         remedy = f"Leave instruments out, as with without={(rare or list(symbols))[0]} in data_reading"
         latest = symbols[int(first_of_each.argmax())]
         raise MarketDataError(
             source,
-            f"only {len(rows)} steps have a price of every instrument, at least {STEPS_LEAST} are needed: "
+            f"only {len(rows)} steps have a price of every instrument, at least {steps_min} are needed: "
             f"{latest} begins on {day(ts_ns[start])}; {names} have the fewest prices",
             remedy + (", or carry the last price over gaps with gaps=carry in data_reading" if carried else ""),
         )

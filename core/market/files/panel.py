@@ -63,13 +63,18 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     ticks = prices.units(price, _tick_of_rows(units, instrument))
     rows, said = np.arange(len(steps)), tuple[str, ...]()
     if len(table) < len(steps) * len(symbols):
-        rows, said = steps_to_play(recording.source, steps, symbols, row_of_time, instrument, choices)
+        steps_min = recording.wanted.steps_min
+        rows, said = steps_to_play(recording.source, steps, symbols, row_of_time, instrument, choices, steps_min)
     close = closes_at(rows, len(symbols), row_of_time, instrument, ticks)
     rest = None
     if _BARS[0] in table.columns:
         played, row = rows_of_steps(rows, row_of_time)
         bars = Table(table.file, {name: table[name][played] for name in _BARS})
         rest = _rest_of_bars(bars, units, row, instrument[played], close)
+        if unusable := len(row) - np.count_nonzero(rest[:, :, 0]):
+            said += (f"bars reduced to their close, because open, high or low is missing or impossible: {unusable}",)
+    elif any(each.bars for each in files):
+        said += ("only closes are read, because some of the files lack open, high or low",)
     steps = steps[rows]
     return _finished(recording, units, steps.astype(np.int64), PanelEvents(close, _or_close(rest, close))), said
 
@@ -133,6 +138,8 @@ def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) 
         rows = kept if rows is None else rows[kept]
     for name, column in zip(_BARS, prices.bars, strict=False):
         columns[name] = table[column] if len(columns["time"]) == len(table) else table[column][kept]
+    if prices.bars and "volume" not in columns:
+        columns["volume"] = np.zeros(len(columns["time"]))
     found = Table(table.file, columns, rows)
     wrong = first_true(~(np.isfinite(found["price"]) & (found["price"] > 0.0)))
     if wrong is not None:

@@ -24,6 +24,7 @@ from core.market.files.recognise import (
     Form,
     Kind,
     Unrecognised,
+    bar_close,
     bar_columns,
     day_comes_first,
     has_only_days,
@@ -79,7 +80,7 @@ class Prices:
     said: tuple[str, ...]
     """What a reader of the file may not expect."""
     bars: tuple[str, ...] = ()
-    """Columns of a panel with the rest of each bar: open, high, low and volume. What is no number there is NaN."""
+    """Columns of a panel with open, high, low and, if the file has it, volume. Unreadable values are NaN."""
     may_be_local: bool = False
     """The times were read as UTC only because neither the file nor the user named a zone."""
     is_mid: bool = False
@@ -200,10 +201,8 @@ class _Reader:
             )
         if self._choices.unit != 1.0:
             table.columns[price] = self._scaled(table[price])
-        bars = bar_columns(names, form.prices[0]) if form.kind is Kind.PANEL and self._choices.unit == 1.0 else ()
-        for place, column in zip(bars, self._fetch([self._value(place, comma) for place in bars]), strict=True):
-            values = np.ma.filled(column.astype(np.float64), np.nan)
-            table.columns[names[place]] = values if rows is None else values[rows]
+        bars = self._rest_of_bars(table[price], rows, comma) if form.kind is Kind.PANEL else {}
+        table.columns.update(bars)
         instrument = None if form.instrument is None else names[form.instrument]
         quantity = None if form.quantity is None else names[form.quantity]
         if quantity is not None and (empty := np.count_nonzero(table[quantity] == 0)):
@@ -214,10 +213,31 @@ class _Reader:
         symbols = () if instrument is None else self._instruments[0]
         return Prices(
             *(form.kind, table, names[form.time], instrument, price, quantity, symbols, tuple(self._said)),
-            bars=tuple(names[place] for place in bars),
+            bars=tuple(bars),
             may_be_local=self._may_be_local,
             is_mid=form.ask is not None,
         )
+
+    def _rest_of_bars(
+        self, prices: NDArray[np.float64], rows: NDArray[np.int64] | None, comma: bool | None
+    ) -> dict[str, NDArray[np.float64]]:
+        """Return open, high, low and any volume by column name, with the prices on the same scale as `prices`."""
+        names, chosen = self._sheet.names, self._form.prices[0]
+        places, close = bar_columns(names, chosen), bar_close(names, chosen)
+        if close is None or not places:
+            return {}
+        fetched = self._fetch([self._value(place, comma) for place in places + (close,) * (close != chosen)])
+        columns = [np.ma.filled(each.astype(np.float64), np.nan) for each in fetched]
+        if rows is not None:
+            columns = [each[rows] for each in columns]
+        if close != chosen:
+            with np.errstate(all="ignore"):
+                factor = prices / columns.pop()
+                columns[:3] = [each * factor for each in columns[:3]]
+            self._said.append("open, high and low are adjusted by the same factor")
+        elif self._choices.unit != 1.0:
+            columns[:3] = map(self._scaled, columns[:3])
+        return {names[place]: column for place, column in zip(places, columns, strict=True)}
 
     def _check_some(self, rows: int) -> None:
         if not rows:
@@ -235,7 +255,8 @@ class _Reader:
         if sheet.is_text:
             return
         used = (form.time, form.clock, form.instrument, form.ask, form.quantity, *form.prices, *form.aside)
-        places = [place for place in (*used, *bar_columns(sheet.names, form.prices[0])) if place is not None]
+        bars = (*bar_columns(sheet.names, form.prices[0]), bar_close(sheet.names, form.prices[0]))
+        places = [place for place in (*used, *bars) if place is not None]
         for place in places:
             if is_nested(sheet.types[place]):
                 raise Unrecognised(

@@ -211,13 +211,24 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
 
 
 def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
-    """Open, high, low and volume beside a column of closes; none where one is missing, or where the closes are
-    adjusted and the others are not.
-    """
-    plain = [plain_name(name) for name in names]
-    found = [[place for place, name in enumerate(plain) if name in spellings] for spellings in _BAR_COLUMNS]
-    is_whole = plain[close] in CLOSES and all(len(places) == 1 for places in found)
-    return tuple(places[0] for places in found) if is_whole else ()
+    """Return the columns of open, high, low and, if there is one, volume; none if one of the prices is missing."""
+    found = [_only_column(names, spellings) for spellings in _BAR_COLUMNS]
+    if bar_close(names, close) is None or None in found[:3]:
+        return ()
+    return tuple(place for place in found if place is not None)
+
+
+def bar_close(names: Sequence[str], close: int) -> int | None:
+    """Return the column of closes that belongs to open, high and low: the unadjusted one if `close` is adjusted."""
+    name = plain_name(names[close])
+    if name in ADJUSTED:
+        return _only_column(names, CLOSES)
+    return close if name in CLOSES else None
+
+
+def _only_column(names: Sequence[str], spellings: Sequence[str]) -> int | None:
+    found = [place for place, name in enumerate(names) if plain_name(name) in spellings]
+    return found[0] if len(found) == 1 else None
 
 
 def _chosen(names: Sequence[str], price: str) -> int | None:

@@ -81,8 +81,10 @@ def finish(
     """
     steps = len(ts_ns)
     each = units if isinstance(units, Instruments) else Instruments(tuple(symbols), *units)
-    if steps < STEPS_LEAST:
-        problem = f"{steps} steps are too few: the pattern library and the warm-up need {STEPS_LEAST}"
+    steps_min = recording.wanted.steps_min
+    if steps < steps_min:
+        needs = "the pattern library and the warm-up need" if steps_min == STEPS_LEAST else "a backtest needs"
+        problem = f"{steps} steps are too few: {needs} {steps_min}"
         raise MarketDataError(recording.source, problem, "Give a longer recording", row=None)
     check_instruments(recording.source, len(symbols))
     count = f"{len(symbols)} instrument{'' if len(symbols) == 1 else 's'}"
@@ -101,4 +103,4 @@ def finish(
         lot_sizes=each.lot_sizes,
         order_lots=each.order_lots,
     )
-    return MarketData(spec, layout_of(steps), ts_ns, events, agreement)
+    return MarketData(spec, layout_of(steps, steps_min), ts_ns, events, agreement)

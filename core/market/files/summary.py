@@ -21,7 +21,8 @@ _FIXED_POINT_LEAST: Final = 1e8
 def unaffordable(data: MarketData, cash: float) -> str:
     """Names the instruments of which so much cash buys few orders or none; empty where there are none."""
     spec = data.spec
-    least = spec.price(data.events.closes(data.layout.first_trading_row, data.layout.first_trading_row + 1))[0]
+    row = min(data.layout.first_trading_row, spec.steps_total - 1)
+    least = spec.price(data.events.closes(row, row + 1))[0]
     least *= spec.quantity(np.array(spec.order_lots))
     dear = [f"{name} {cost:,.0f}" for name, cost in zip(spec.symbols, least, strict=True) if cost > _SHARE_MOST * cash]
     if not dear:

@@ -7,8 +7,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.market.events import PanelEvents
+from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
+from core.strategy.user.history import BarHistory
 from core.venue.tape import Pace, Tape
 
 ROWS = 200
@@ -52,6 +53,7 @@ def test_a_strategy_sees_the_bars_of_the_file(tmp_path: Path) -> None:
     [
         ("ts_ns,open,high,low,close,volume", True),
         ("ts_ns,<OPEN>,<HIGH>,<LOW>,<CLOSE>,<VOL>", True),
+        ("ts_ns,open,high,low,close,trades", True),
         ("ts_ns,open,high,low,adj close,volume", False),
         ("ts_ns,open,high,bottom,close,volume", False),
     ],
@@ -62,13 +64,53 @@ def test_bars_are_whole_or_closes_alone(tmp_path: Path, header: str, has_bars: b
     assert (events.rest is not None) == has_bars
 
 
+def prices_of(data: MarketData) -> np.ndarray:
+    """Return open, high, low and close of the first instrument, float64[rows, 4]."""
+    bars = BarHistory(data).until(ROWS - 1, ROWS)
+    return np.column_stack([each[0] for each in bars[:4]])
+
+
+def test_bars_without_volume_keep_their_prices_also_at_the_exchange(tmp_path: Path) -> None:
+    bars = whole_bars()[:, :4]
+    data = load_market(written(tmp_path / "EURUSD.csv", bars, "ts_ns,Open,High,Low,Close"))
+    assert prices_of(data) == pytest.approx(bars)
+    start_ms = 1_800_000_000_000
+    served = Tape(data, Pace(0, start_ms, SECOND_MS)).bars(0, [start_ms + at * SECOND_MS for at in range(ROWS)])
+    ticks = np.array([[bar.open, bar.high, bar.low, bar.close] for bar in served])
+    assert ticks * data.spec.tick_sizes[0] == pytest.approx(bars[: len(served)])
+
+
+def test_open_high_and_low_are_adjusted_like_the_close(tmp_path: Path) -> None:
+    bars = whole_bars()
+    raw = bars.copy()
+    raw[:100, :4] *= 2  # before a split
+    header = "ts_ns,Open,High,Low,Close,Volume,Adj Close"
+    data = load_market(written(tmp_path / "ABC.csv", np.column_stack([raw, bars[:, 3]]), header))
+    assert prices_of(data) == pytest.approx(bars[:, :4])
+    assert "Open, high and low are adjusted" in data.understood
+
+
+def test_the_unit_applies_to_all_prices_of_a_bar(tmp_path: Path) -> None:
+    bars = whole_bars()
+    data = load_market(written(tmp_path / "ABC.csv", bars * [100, 100, 100, 100, 1]), reading="unit=0.01")
+    assert prices_of(data) == pytest.approx(bars[:, :4])
+
+
+def test_a_folder_in_which_one_file_has_only_closes_says_so(tmp_path: Path) -> None:
+    written(tmp_path / "ABC.csv", whole_bars())
+    written(tmp_path / "DEF.csv", whole_bars()[:, 3:4], "ts_ns,Close")
+    assert "Only closes are read" in load_market(tmp_path).understood
+
+
 def test_a_missing_value_leaves_the_close(tmp_path: Path) -> None:
     path = written(tmp_path / "ABC.csv", whole_bars())
     lines = path.read_text(encoding="utf-8").splitlines()
     cells = lines[10].split(",")
     lines[10] = ",".join([cells[0], "", "n/a", cells[3], cells[4], ""])
     path.write_text("\n".join(lines), encoding="utf-8")
-    found = load_market(path).events.bars(9)
+    data = load_market(path)
+    assert "open, high or low is missing or impossible: 1." in data.understood
+    found = data.events.bars(9)
     assert found.open == found.high == found.low == found.close
     assert found.volume.tolist() == [0]
 
