@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
+import inspect
 import io
 import itertools
 import math
@@ -456,7 +457,8 @@ class GuardedStrategy:
         return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"
 
     def _mistake(self, problem: str) -> StrategyError:
-        code = getattr(getattr(type(self.strategy), "signals", None), "__code__", None)
+        signals: Any = getattr(type(self.strategy), "signals", None)
+        code = getattr(inspect.unwrap(signals), "__code__", None)
         return StrategyError(sentence(self._source, code and code.co_firstlineno, problem))
 
     def _is_wrong(self, fault: str, *, tell: bool) -> None:

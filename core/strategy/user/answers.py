@@ -16,6 +16,7 @@ from core.strategy.tradetui import Targets
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)
 """Types that carry no labels."""
+_NAN_HINT: Final = "; if a window is longer than the history, set `history` in the class"
 _SCALARS: Final = frozenset((float, int, bool))
 
 
@@ -95,14 +96,16 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
     shape = (n, len(agents)) if agents else (n,)
     signals = _numbers(value if isinstance(value, _PLAIN) else _aligned_signals(value, symbols, agents))
     if signals is None or not signals.ndim:
-        raise AnswerError(f"signals returned {value!r:.60}, must be {n} numbers, one for each instrument")
+        expected = f"{n} numbers, one for each instrument" if n > 1 else "a list with one number, such as [1.0]"
+        raise AnswerError(f"signals returned {value!r:.60}, must be {expected}")
     if signals.shape != shape:
         raise AnswerError(
             f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
         )
     if np.count_nonzero(np.abs(signals) <= 1.0) < signals.size:  # NaN fails too
         at = tuple(np.argwhere(~(np.abs(signals) <= 1.0))[0])
-        raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1")
+        hint = _NAN_HINT if math.isnan(signals[at]) else ""
+        raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1{hint}")
     return signals
 
 
@@ -159,10 +162,13 @@ def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = ma
     if isinstance(value, (float, int)) and not _is_invalid(name, value):
         return unset(n) if math.isnan(value) else constant(n, float(value))
     values = _numbers(_aligned(name, value, symbols, missing))
-    if values is None or values.shape not in ((), (n,)) or _is_invalid(name, values).any():
+    if values is None or values.shape not in ((), (n,)):
         raise AnswerError(
-            f"signals returned invalid {name}: expected one number or {n} numbers, each {_EXPECTED[name]}"
+            f"signals returned invalid {name}: expected one value, or one for each instrument ({n});"
+            f" a value must be {_EXPECTED[name]}"
         )
+    if (wrong := values[_is_invalid(name, values)]).size:
+        raise AnswerError(f"signals returned invalid {name}: {wrong[0]:g} must be {_EXPECTED[name]}")
     return values + np.zeros(n)
 
 
