@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from operator import itemgetter
 from pathlib import Path
@@ -17,7 +18,7 @@ from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
 from core.backtest.ledger import Ledger
 from core.backtest.outcome import FillRule, Outcome
-from core.backtest.period import Period, choose_period, time_text
+from core.backtest.period import BARS_MIN, Period, choose_period, time_text
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
@@ -126,7 +127,8 @@ def _source_of(strategy_class: type[Strategy]) -> StrategySource:
 
 def _load(settings: Settings) -> MarketData:
     try:
-        return load_market(settings.data, None, settings.data_reading, settings.wanted_units)
+        wanted = replace(settings.wanted_units, steps_min=HISTORY_MIN + BARS_MIN)
+        return load_market(settings.data, None, settings.data_reading, wanted)
     except (MarketDataError, OSError, ValueError) as error:
         raise ConfigError(f"--data: {error}") from error
 
@@ -257,7 +259,7 @@ class _Run:
             self._ledger.book(order, reason, step + at_open, state, fills)
 
     def _outcome(self) -> Outcome:
-        backtester, results = self._backtester, self._ledger.results
+        backtester = self._backtester
         curve, orders = self._ledger.finish(backtester.name)
         warnings = [warning for status in self._ensemble.status for warning in status.warnings]
         warnings += [] if self._extras is None else self._extras.warnings
@@ -275,8 +277,8 @@ class _Run:
             fill=backtester.fill,
             curve=curve,
             orders=orders,
-            closed_trades=results.closed_trades,
-            winning_trades=results.winning_trades,
+            round_trips=self._ledger.round_trips,
+            winning_round_trips=self._ledger.winning_round_trips,
             changes=self._changes.counts(),
             warnings=tuple(warnings),
         )

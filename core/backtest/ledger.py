@@ -14,7 +14,7 @@ from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES, in_units
 from core.market.events import MarketData
 from core.model.records import OrderState
 from core.report.profit import EquityCurve
-from core.state.portfolio import Fill, Portfolio, TradingResults
+from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
 """Bounds the temporary memory for valuing a long stretch without fills."""
@@ -26,7 +26,11 @@ class Ledger:
     def __init__(self, data: MarketData, portfolio: Portfolio) -> None:
         """`data` is laid out for the traded period."""
         self.portfolio = portfolio
-        self.results = TradingResults()
+        self.round_trips = self.winning_round_trips = 0
+        """Positions that were closed or reversed, and those among them with a profit after fees."""
+        self._profits = [0] * portfolio.instruments
+        """Realised so far by each open position, in quanta."""
+        self._turnover = 0
         self._data = data
         self._orders = array("q")
         self._money = np.empty((4, data.layout.steps_per_lap + 1))
@@ -46,14 +50,21 @@ class Ledger:
         money[0] = closes @ lots + portfolio.cash
         money[1] = closes @ np.abs(lots)
         money[2] = portfolio.fees_paid
-        money[3] = self.results.turnover
+        money[3] = self._turnover
 
     def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
         """Record an order that has ended, and apply its fills."""
         lots = value = fee = 0
         for fill in fills:
             lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
-        self.results.traded(value, self.portfolio.apply(fills))
+        self._turnover += value
+        at = order.instrument
+        held = int(self.portfolio.positions[at])
+        self._profits[at] += sum(trade.profit for trade in self.portfolio.apply(fills))
+        if 0 < -order.side * held <= lots:
+            self.round_trips += 1
+            self.winning_round_trips += self._profits[at] > 0
+            self._profits[at] = 0
         self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
 
     def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:

@@ -92,13 +92,20 @@ def _write_frame(frame: Any, path: Path) -> None:
     elif hasattr(frame, "to_csv"):
         # Plain row numbers are not data, but an unnamed index of dates is.
         is_numbered = frame.index.nlevels == 1 and frame.index.name is None and frame.index.dtype.kind in "iu"
-        if frame.index.nlevels == 1 and frame.index.name is None:
-            frame = frame.rename_axis("date")
+        levels = [frame.index.get_level_values(at) for at in range(frame.index.nlevels)]
+        frame = frame.rename_axis(index=[_level_name(level, len(levels)) for level in levels])
         if frame.ndim == 1:
             frame = frame.rename("close")
         frame.to_csv(path, index=not is_numbered)
     else:
         raise ConfigError(f"data must be a path or a pandas or Polars DataFrame, not a {type(frame).__name__} object")
+
+
+def _level_name(level: Any, levels: int) -> Any:
+    """Name an unnamed level of a pandas index, as `pandas.concat({"A": a, "B": b})` makes one."""
+    if level.name is not None:
+        return level.name
+    return "date" if levels == 1 or level.inferred_type in ("datetime64", "datetime", "date", "period") else "symbol"
 
 
 def _adopted(strategy: type) -> type[tradetui.Strategy]:

@@ -12,7 +12,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from core.analysis.equity import largest_drawdown
 from core.backtest.period import Period, time_text
-from core.market.events import MarketData
+from core.market.events import MarketData, PanelEvents
 from core.market.spec import scaled
 from core.model.proposals import Reason
 from core.model.records import OrderState
@@ -62,8 +62,9 @@ class Outcome:
     """Values at each bar's close, before the orders decided on it, and one more after the final close."""
     orders: NDArray[np.void]
     """ORDER_DTYPE[k]: the orders that were sent, in order."""
-    closed_trades: int
-    winning_trades: int
+    round_trips: int
+    """Positions that were closed or reversed, however many orders and fills that took."""
+    winning_round_trips: int
     changes: tuple[ChangeCount, ...]
     warnings: tuple[str, ...]
 
@@ -77,6 +78,12 @@ class Outcome:
         """The market time of each value of `curve`."""
         times = self.data.ts_ns[self.period.first : self.period.stop]
         return np.append(times, times[-1])
+
+    @property
+    def has_opens(self) -> bool:
+        """Whether the data has opening prices; without them, `next-open` fills at the next close."""
+        events = self.data.events
+        return not isinstance(events, PanelEvents) or events.rest is not None
 
     @property
     def fee_bps(self) -> float:
@@ -97,8 +104,8 @@ class Outcome:
             "fees": float(curve.fees[-1]),
             "time_in_market": curve.time_in_market,
             "final_close_orders": int((self.orders["reason"] == Reason.END_OF_LAP.value).sum()),
-            "closed_trades": self.closed_trades,
-            "winning_trades": self.winning_trades,
+            "round_trips": self.round_trips,
+            "winning_round_trips": self.winning_round_trips,
         }
 
     def to_dict(self) -> dict[str, Any]:
@@ -116,6 +123,7 @@ class Outcome:
             "bars": len(self.period),
             "bars_per_year": self.curve.steps_per_year,
             "fill": str(self.fill),
+            "has_opens": self.has_opens,
             "fee_bps": self.fee_bps,
             "spread_bps": self.exchange.liquidity.spread_bps,
         }

@@ -18,7 +18,6 @@ from core.runtime.settings import ConfigError
 
 TRIALS_SHOWN: Final = 10
 ORDERS_SHOWN: Final = 200
-_FILLS: Final = {FillRule.NEXT_OPEN: "the next bar's open", FillRule.CLOSE: "the close"}
 
 
 def title(outcome: Outcome) -> str:
@@ -36,7 +35,10 @@ def conditions(outcome: Outcome) -> str:
         if recorded
         else f"modelled liquidity, spread {outcome.exchange.liquidity.spread_bps:g} bps"
     )
-    return f"{len(outcome.period):,} bars; fills at {_FILLS[outcome.fill]}; fee {outcome.fee_bps:g} bps; {quotes}"
+    price = "the close"
+    if outcome.fill is FillRule.NEXT_OPEN:
+        price = "the next bar's open" if outcome.has_opens else "the next close (the data has no opens)"
+    return f"{len(outcome.period):,} bars; fills at {price}; fee {outcome.fee_bps:g} bps; {quotes}"
 
 
 def summary_rows(outcome: Outcome) -> tuple[tuple[str, str], ...]:
@@ -49,7 +51,7 @@ def summary_rows(outcome: Outcome) -> tuple[tuple[str, str], ...]:
         ("Sharpe ratio, annualised", outcome.curve.sharpe_ratio_told),
         ("orders", f"{found['orders']:,}"),
         ("of which at the final close", f"{found['final_close_orders']:,}"),
-        ("winning / closed trades", f"{found['winning_trades']:,} / {found['closed_trades']:,}"),
+        ("winning / all round trips", f"{found['winning_round_trips']:,} / {found['round_trips']:,}"),
         ("turnover", f"{found['turnover']:,.2f}"),
         ("fees", f"{found['fees']:,.2f}"),
     )

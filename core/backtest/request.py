@@ -48,7 +48,7 @@ def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | Non
     backtester = Backtester(request.settings, FillRule(request.fill), request.strategy_class)
     data = backtester.data
     for text in filter(None, (data.understood, unaffordable(data, request.settings.starting_cash))):
-        console.print(f"{data.spec.name}: {text}", style="dim", highlight=False)
+        console.print(f"{data.spec.name}: {text}", style="dim", highlight=False, soft_wrap=True)
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         console.print(f"the data ends at {time_text(data, -1)}, before --until", style="yellow", highlight=False)

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from core.backtest.outcome import Outcome
+from core.backtest.presentation import conditions
 from core.runtime.settings import ConfigError
 from core.strategy.load import StrategyError
 from core.strategy.tradetui import Market, Targets
@@ -44,7 +45,23 @@ def test_an_order_fills_by_the_rule_and_the_last_bar_closes_it(gap: Path, fill: 
 
 def test_a_file_of_closes_fills_at_the_next_close(tmp_path: Path) -> None:
     file = write_bars(tmp_path / "a.csv", [100.0] * (HISTORY + 1) + [103.5] * (ROWS - HISTORY - 1))
-    assert orders_of(run(HOLD, file), "average_price")[0] == (103.5,)
+    outcome = run(HOLD, file)
+    assert orders_of(outcome, "average_price")[0] == (103.5,)
+    assert "fills at the next close (the data has no opens)" in conditions(outcome)
+
+
+def test_a_round_trip_counts_once_however_many_fills_it_takes(gap: Path) -> None:
+    strategy = strategy_of(lambda market: Targets([1.0 if market.step < 9 else -1.0], sizes=0.2, rebalance=False))
+    found = run(strategy, gap, venue_depth_notional=20_000).figures()
+    assert found["orders"] > 5
+    assert (found["winning_round_trips"], found["round_trips"]) == (1, 2)
+
+
+def test_a_file_that_is_too_short_for_a_swarm_can_be_backtested(tmp_path: Path) -> None:
+    file = write_walk(tmp_path / "a.csv", rows=HISTORY + 10)
+    assert orders_of(run(HOLD, file), "market_time") == [(day(HISTORY),), (day(HISTORY + 9),)]
+    with pytest.raises(ConfigError, match="10 steps are too few: a backtest needs 23"):
+        run(HOLD, write_walk(tmp_path / "b.csv", rows=10))
 
 
 def test_spread_and_fee_are_paid_on_both_sides(gap: Path) -> None:

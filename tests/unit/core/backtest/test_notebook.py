@@ -55,6 +55,7 @@ def test_mistakes_raise_value_errors(installed: Any, tmp_path: Path) -> None:
     failing = cross_in_a_cell(CROSS.replace("sizes=0.05", "sizes=1 / 0"))
     for arguments, options, message in (
         ((failing, data), {}, "<cell 3>, line 12: ZeroDivisionError"),
+        ((cross_in_a_cell(CROSS.replace("sizes=0.05", "sizes=-2")), data), {}, "<cell 3>, line 10: .*sizes: -2 must"),
         ((cross(), data), {}, "must be a class or the path of a file"),
         ((dict, data), {}, "must inherit from tradetui.Strategy"),
         ((cross, [1.0, 2.0]), {}, "must be a path or a pandas or Polars DataFrame"),
@@ -76,7 +77,8 @@ def test_a_data_frame_trades_like_its_file(installed: Any, tmp_path: Path) -> No
     wide = long.pivot(index="date", columns="symbol", values="close")
     levels = pandas.concat({"A": bars}, axis=1, names=["Ticker", "Price"]).swaplevel(axis=1).rename_axis("Date")
     expected = installed.backtest(cross, file, fill="close").equity.tolist()
-    for frame in (long, long.set_index(["date", "symbol"]), bars, bars.tz_localize("UTC"), bars["Close"], wide, levels):
+    indexed = (long.set_index(["date", "symbol"]), pandas.concat({"A": bars}))
+    for frame in (long, *indexed, bars, bars.tz_localize("UTC"), bars["Close"], wide, levels):
         assert installed.backtest(cross, frame, fill="close").equity.tolist() == expected
     with pytest.raises(ValueError, match="the DataFrame"):
         installed.backtest(cross, bars.iloc[:10])
