@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from importlib.util import find_spec
 from pathlib import Path
 
 from rich.console import Console
@@ -53,7 +54,8 @@ def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | Non
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         console.print(f"the data ends at {time_text(data, -1)}, before --until", style="yellow", highlight=False)
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
-    with Progress(console=console, transient=True, disable=not (console.is_interactive or console.is_jupyter)) as bar:
+    can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
+    with Progress(console=console, transient=True, disable=not can_draw) as bar:
         task = bar.add_task(label, total=None)
 
         def progress(done: int, total: int) -> None:

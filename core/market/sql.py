@@ -76,7 +76,7 @@ def connect(
     name = ":memory:" if database is None else str(database.absolute())
     connection = duckdb.connect(name, read_only=read_only, config={**(config or {}), **_NO_EXTENSIONS})
     try:
-        if connection.execute("SELECT system.main.current_setting('lock_configuration')").fetchall() == [(True,)]:
+        if _is_on(connection, "lock_configuration"):
             return connection
         if scratch is not None:
             connection.execute(f"SET temp_directory = {literal(scratch.absolute() / 'spill')}")
@@ -88,7 +88,9 @@ def connect(
             # COPY replaces an existing file by way of a temporary one with this name.
             files += [str(path), str(path.with_name(f"tmp_{path.name}"))]
         connection.execute(f"SET allowed_paths = {_list(files)}")
-        connection.execute("SET enable_progress_bar = false")
+        # In Jupyter without ipywidgets the bar is already off, and DuckDB refuses any change of this setting.
+        if _is_on(connection, "enable_progress_bar"):
+            connection.execute("SET enable_progress_bar = false")
         connection.execute("SET python_enable_replacements = false")
         connection.execute("SET enable_external_access = false")
         connection.execute("SET lock_configuration = true")
@@ -96,6 +98,10 @@ def connect(
         connection.close()
         raise
     return connection
+
+
+def _is_on(connection: duckdb.DuckDBPyConnection, setting: str) -> bool:
+    return connection.execute(f"SELECT system.main.current_setting({literal(setting)})").fetchall() == [(True,)]
 
 
 def _spellings(path: Path) -> set[str]:

@@ -1,5 +1,7 @@
 """Quoting, and what a confined connection can and cannot reach."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import duckdb
@@ -70,3 +72,20 @@ def test_a_database_is_written_through_two_connections(tmp_path: Path) -> None:
         first.execute("CHECKPOINT")
     with connect(path, read_only=True) as reader:
         assert reader.execute("SELECT sum(x) FROM t").fetchall() == [(3,)]
+
+
+IN_JUPYTER = """
+import sys, types
+shell = types.SimpleNamespace(config={"IPKernelApp": {}})
+sys.modules["IPython"] = types.SimpleNamespace(get_ipython=lambda: shell)
+sys.modules["ipywidgets"] = None
+from core.market.sql import connect
+print(connect().execute("SELECT current_setting('enable_progress_bar')").fetchall())
+"""
+
+
+@pytest.mark.slow
+def test_a_connection_opens_in_jupyter_without_ipywidgets() -> None:
+    # DuckDB looks for Jupyter once per process.
+    done = subprocess.run([sys.executable, "-c", IN_JUPYTER], capture_output=True, text=True, check=False)
+    assert done.stdout == "[(False,)]\n", done.stderr
