@@ -62,6 +62,9 @@ def run_backtest(
     for sentence in said:
         console.print(sentence, style="yellow", highlight=False, soft_wrap=True)
     lines = [title(outcome), conditions(outcome), *(f"{name:<28}{text:>20}" for name, text in summary_rows(outcome))]
+    if search is not None:
+        start, until = search.dates
+        lines.append(f"the parameters are the best of {len(search.trials):,} combinations from {start} to {until}")
     return {
         **{name: figures[name] for name in ("final_equity", "orders", "max_drawdown", "sharpe")},
         "summary": to_dict(outcome, search),

@@ -48,6 +48,7 @@ def test_a_class_trades_like_its_file(installed: Any, tmp_path: Path) -> None:
 def test_a_grid_may_be_a_dict(installed: Any, tmp_path: Path) -> None:
     result = installed.backtest(cross_in_a_cell(), write_walk(tmp_path / "a.csv"), grid={"fast": range(2, 8, 2)})
     assert sorted(each["parameters"]["fast"] for each in result["grid"]["trials"]) == [2, 4, 6]
+    assert f"the best of 3 combinations from {day(30)} to {result['grid']['until']}" in repr(result)
 
 
 def test_mistakes_raise_value_errors(installed: Any, tmp_path: Path) -> None:
