@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from core.gateway.connector import Connector
 from core.gateway.generations.candidate import Candidate
-from core.gateway.generations.journals import open_journal
+from core.gateway.generations.journals import open_journal, open_only_journal
 from core.gateway.generations.term import Term, TermParts
 from core.gateway.in_force import GatewayMembers
 from core.gateway.journal import OrderJournal
@@ -61,8 +61,7 @@ class Office:
         self.term: Term | None = None
         parts.feed.is_standby = True
         if gateway_id == GATEWAY_ID and not self._has_generations():
-            settings = parts.settings
-            self._begin(OrderJournal(settings.directory, settings.synchronous), None)
+            self._begin(open_only_journal(parts.settings), None)
 
     async def start(self) -> None:
         """Connect to the venue in the background if no appointment is needed, and start the periodic checks."""
