@@ -612,7 +612,7 @@ class SwarmState:
         closed_trades: list[ClosedTrade] = []
         strays: list[str] = []
         fills: list[Fill] = []
-        for _, trade_id, quantity, price, fee, order, code in rows:
+        for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
             name = order.decode(errors="replace")
             if name == TRANSFER and self.rules >= RULES_OF_OWN_UNITS:
                 self._transfer(trade_id, price, -fee)
@@ -621,6 +621,10 @@ class SwarmState:
             if decision is None:
                 strays += [name] if quantity > 0 else []
                 continue
+            # Earlier rules kept no list of an open order's fills, so a successor may report a booked one again.
+            predates_generations = current.number > 0 and decision.generation == 0
+            if predates_generations and self.portfolio.has_booked(decision.instrument, trade_id):
+                quantity, rows[at] = 0, (sequence, trade_id, 0, price, 0, order, code)
             if quantity > 0:
                 fills.append(_fill(decision, trade_id, quantity, price, fee))
                 closed = self.portfolio.apply(fills[-1:])

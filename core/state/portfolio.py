@@ -185,10 +185,14 @@ class Portfolio:
                 " side must be 1 (buy) or -1 (sell), and the quantity and price must be positive"
             )
 
+    def has_booked(self, instrument: int, trade_id: int) -> bool:
+        """Return whether `apply` would ignore this trade as a duplicate."""
+        return trade_id <= self._floor[instrument] or trade_id in self._seen[instrument]
+
     def _is_new(self, instrument: int, trade_id: int) -> bool:
-        seen = self._seen[instrument]
-        if trade_id <= self._floor[instrument] or trade_id in seen:
+        if self.has_booked(instrument, trade_id):
             return False
+        seen = self._seen[instrument]
         seen.add(trade_id)
         if len(seen) > TRADE_IDS_MAX:
             ordered = sorted(seen)

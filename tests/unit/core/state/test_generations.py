@@ -6,14 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.proposals import Veto
+from core.model.proposals import Side, Veto
 from core.model.records import OrderState
+from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import DecisionBatch, PayloadError, decode, encode_appointment, encode_trading_change
 from core.state.generations import sign_candidacy
 from core.state.snapshot import restore_snapshot, take_snapshot
 from tests.support.state.generations import DEADLINE_MS, PRICE_TICKS, SIGNING_KEYS, STANDBY_ID, Log, signer
-from tests.support.state.machine import encoded
+from tests.support.state.machine import encoded, judged, proposals
 from tests.support.state.trading import ACTIVE, HALTED, press
 
 
@@ -105,3 +106,15 @@ def test_a_snapshot_keeps_generations_deadlines_and_doubts(log: Log) -> None:
     restore_snapshot(restored.state, take_snapshot(log.state))
     assert restored.state.state_hash() == log.state.state_hash()
     assert restored.appoint() == log.appoint()
+
+
+def test_a_fill_booked_before_the_upgrade_is_not_counted_again_by_a_successor() -> None:
+    log = Log(rules=2)
+    (order,) = log.apply(encoded(judged(log.state, proposals(0, (0, Side.BUY, 10, PRICE_TICKS))))).accepted
+    log.apply(log.report(order.client_order_id, OrderState.PARTIALLY_FILLED, trade_id=1, lots=4))
+    log.state.rules = RULES_OF_GENERATIONS
+    log.appoint()
+    ((_, again),) = log.apply(log.report(order.client_order_id, OrderState.PARTIALLY_FILLED, trade_id=1, lots=4)).parts
+    assert (again.fills, [row[2] for row in again.reports]) == ((), [0])
+    ((_, rest),) = log.apply(log.report(order.client_order_id, OrderState.FILLED, trade_id=2, lots=6)).parts
+    assert ([fill.quantity for fill in rest.fills], log.state.portfolio.positions[0]) == ([6], 10)
