@@ -1,4 +1,4 @@
-"""`tradetui sim`: consensus under simulated faults, seed by seed, checked after every event."""
+"""`tradetui sim`: consensus and gateways under simulated faults, seed by seed, checked after every event."""
 
 from __future__ import annotations
 
@@ -14,29 +14,38 @@ from rich.table import Table
 
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
+from core.runtime.process_care import tune_garbage_collection
+from core.simulation.runs import GATEWAY_FAMILY, GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
 from net.simulation.families import BROKEN, FAMILIES, KINDS, Tally, Violation, run_seeds
 from net.simulation.scenario import Scenario
 
 CHUNK = 20
 """Seeds of one task of a worker process."""
+KINDS_OF_FAMILY = {
+    **{family: tuple(kinds) for family, kinds in FAMILIES.items()},
+    GATEWAY_FAMILY: tuple(GATEWAY_KINDS),
+    "all": (*KINDS, *GATEWAY_KINDS),
+}
 
 
 def simulate(
     family: str, seeds: int, first: int, events: int, jobs: int, json_file: Path | None, console: Console
 ) -> bool:
-    """Spread `seeds` evenly over the kinds of `family` (or all); print what came of it. False after a violation."""
-    kinds = list(KINDS if family == "all" else FAMILIES[family])
+    """Spread `seeds` evenly over the kinds of `family` (or all) and print the results. Return False on a violation."""
+    kinds = KINDS_OF_FAMILY[family]
     shares = {name: seeds // len(kinds) + (at < seeds % len(kinds)) for at, name in enumerate(kinds)}
     tallies = {name: Tally() for name in kinds}
     began = time.perf_counter()
-    remarks(console).print(
-        f"simulating {seeds:,} clusters, {events:,} events or more in each; results come at the end", style="dim"
-    )
+    length = "" if family == GATEWAY_FAMILY else f", {events:,} events or more in each"
+    remarks(console).print(f"simulating {seeds:,} clusters{length}; results come at the end", style="dim")
     columns = (TextColumn("seeds"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=remarks(console), transient=True) as progress, ProcessPoolExecutor(jobs) as pool:
+    with (
+        Progress(*columns, console=remarks(console), transient=True) as progress,
+        ProcessPoolExecutor(jobs, initializer=tune_garbage_collection) as pool,
+    ):
         task = progress.add_task("seeds", total=seeds)
         work = {
-            pool.submit(run_seeds, name, first + at, min(CHUNK, shares[name] - at), events): name
+            pool.submit(_run_seeds, name, first + at, min(CHUNK, shares[name] - at), events): name
             for at in range(0, max(shares.values()), CHUNK)
             for name in kinds
             if at < shares[name]
@@ -65,13 +74,19 @@ def simulate(
     return not total.violations
 
 
+def _run_seeds(name: str, first: int, count: int, events: int) -> Tally:
+    return run_gateway_seeds(name, first, count) if name in GATEWAY_KINDS else run_seeds(name, first, count, events)
+
+
 def _values(tally: Tally) -> dict[str, object]:
     # `asdict` makes a Counter of the items of a Counter.
     return asdict(replace(tally, counts=Counter())) | {"counts": dict(tally.counts)}
 
 
 def replay(name: str, seed: int, events: int, console: Console) -> bool:
-    """One seed, with everything that happened, line by line. False where it fails."""
+    """Run one seed and print everything that happened. Return False on a violation."""
+    if name in GATEWAY_KINDS:
+        return _replay_gateways(name, seed, console)
     scenario = Scenario(seed, KINDS[name])
     failed: Exception | None = None
     try:
@@ -86,16 +101,27 @@ def replay(name: str, seed: int, events: int, console: Console) -> bool:
     return failed is None
 
 
+def _replay_gateways(name: str, seed: int, console: Console) -> bool:
+    scenario, error = run_gateway_seed(name, seed)
+    world = scenario.world
+    for line in world.trace:
+        console.print(line, highlight=False, markup=False)
+    counts = f"{world.scheduler.events:,} events, {world.counts['orders']} orders, {world.counts['fills']} fills"
+    console.print(f"{name}, seed {seed}: {counts}; {error or 'no violation'}", markup=False)
+    return not error
+
+
 def _show(violation: Violation, events: int, console: Console) -> None:
-    console.print(f"{violation.kind}, seed {violation.seed}: {violation.error}", style="bold red")
+    console.print(f"{violation.kind}, seed {violation.seed}: {violation.error}", style="bold red", markup=False)
     for line in violation.trace:
-        console.print(f"  {line}", highlight=False)
-    console.print(f"  shortened to {len(violation.steps)} simulation steps that still cause the violation:")
+        console.print(f"  {line}", highlight=False, markup=False)
+    if violation.steps:
+        console.print(f"  shortened to {len(violation.steps)} simulation steps that still cause the violation:")
     for step in violation.steps:
         console.print(f"  {step}", highlight=False)
-    console.print(
-        f'  to replay this failure: tradetui sim --replay {violation.seed} --kind "{violation.kind}" --events {events}'
-    )
+    command = f'tradetui sim --replay {violation.seed} --kind "{violation.kind}"'
+    length = "" if violation.kind in GATEWAY_KINDS else f" --events {events}"
+    console.print(f"  to replay this failure: {command}{length}", soft_wrap=True)
 
 
 def _table(tallies: dict[str, Tally]) -> Table:

@@ -148,21 +148,25 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
 def add_sim_command(commands: Commands) -> None:
     """Add `tradetui sim`."""
     sim = commands.add_parser(
-        "sim", help="simulate consensus under faults, checking its safety properties after every event"
+        "sim", help="simulate consensus and gateways under faults, checking their safety properties after every event"
     )
     sim.add_argument(
         "--seeds", type=int, default=200, metavar="N", help="number of simulated clusters, one for each random seed"
     )
     sim.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
-    families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "all")
+    families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "gateways", "all")
     sim.add_argument(
         "--family",
         choices=families,
         default="all",
-        help="kinds of cluster to simulate, by consensus mode and type of fault",
+        help="kinds of cluster to simulate, by consensus mode and type of fault; gateways: takeovers and lost journals",
     )
     sim.add_argument(
-        "--events", type=int, default=2_000, metavar="N", help="minimum number of events to simulate in each cluster"
+        "--events",
+        type=int,
+        default=2_000,
+        metavar="N",
+        help="minimum number of events to simulate in each cluster; does not apply to the family gateways",
     )
     sim.add_argument("--jobs", type=int, default=os.cpu_count() or 1, metavar="N", help="worker processes")
     add_json_flag(sim)
@@ -181,12 +185,11 @@ def add_sim_command(commands: Commands) -> None:
 
 
 def _simulate(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.sim import replay, simulate
-    from net.simulation.families import KINDS
+    from core.commands.sim import KINDS_OF_FAMILY, replay, simulate
 
     if arguments.replay is not None:
-        if arguments.kind not in KINDS:
-            raise ConfigError(f"--kind {arguments.kind!r}: expected one of {', '.join(map(repr, KINDS))}")
+        if arguments.kind not in (kinds := KINDS_OF_FAMILY["all"]):
+            raise ConfigError(f"--kind {arguments.kind!r}: expected one of {', '.join(map(repr, kinds))}")
         return 0 if replay(arguments.kind, arguments.replay, arguments.events, console) else 1
     if min(arguments.seeds, arguments.jobs) < 1:
         raise ConfigError("--seeds and --jobs must be at least 1")

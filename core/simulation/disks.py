@@ -1,0 +1,61 @@
+"""The folders of simulated gateways. They hold real journals, which are copied, lost and damaged."""
+
+from __future__ import annotations
+
+import random
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+from core.gateway.journal import JOURNAL_NAME
+
+
+class Disks:
+    """Gives each start of a gateway a folder of its own, because a killed process keeps its files open here."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._made = 0
+
+    def empty(self) -> Path:
+        self._made += 1
+        folder = self._root / str(self._made)
+        folder.mkdir()
+        return folder
+
+    def copy(self, source: Path) -> Path:
+        """Return a new folder with the files that a process would leave in `source` if it died now."""
+        folder = self.empty()
+        for file in source.iterdir():
+            if file.is_file() and file.suffix not in (".sqlite-shm", ".lock"):
+                shutil.copyfile(file, folder / file.name)
+        return folder
+
+
+def damage(folder: Path, chance: random.Random) -> str:
+    """Damage the journal in a folder that no process uses. Return how, or "" if there is no sound journal."""
+    file, log = folder / JOURNAL_NAME, folder / f"{JOURNAL_NAME}-wal"
+    if not file.exists():
+        return ""
+    how = chance.choice(("last fill", "last fill", "bit", "log"))
+    if how == "log" and log.exists():
+        # SQLite takes a damaged frame for the end of its write-ahead log, and silently drops the later transactions.
+        log.write_bytes(log.read_bytes()[: -chance.randint(1, 100_000)])
+        return "the end of its write-ahead log is lost"
+    try:
+        with closing(sqlite3.connect(file, isolation_level=None)) as db:
+            db.execute("PRAGMA synchronous = OFF")
+            last_fill = "SELECT MAX(sequence) FROM reports WHERE quantity > 0"
+            change = f"UPDATE reports SET quantity = quantity + 1 WHERE sequence = ({last_fill})"
+            if db.execute(change if how == "last fill" else last_fill).rowcount > 0:
+                return "the quantity of its last fill is changed"
+    except (sqlite3.Error, UnicodeDecodeError):
+        return ""
+    data = bytearray(file.read_bytes())
+    at = chance.randrange(len(data))
+    at = len(data) - len(data[at:].lstrip(b"\0")) if any(data[at:]) else at  # most bytes are unused zeros
+    at = min(at + chance.randrange(40), len(data) - 1)
+    data[at] ^= 1 << chance.randrange(8)
+    file.write_bytes(data)
+    return f"a bit of byte {at} is flipped"

@@ -1,0 +1,175 @@
+"""Runs the real `GatewayProcess` in the simulation, by replacing its clock, keys, randomness and sockets.
+
+The replacements are global, so `sandbox` must not be used in a process that trades.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import cache, partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+from core.gateway import gateway, in_force, journal, process
+from core.gateway.adapters.binance import connection
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.journal import JOURNAL_NAME, OrderJournal
+from core.gateway.ledger import OrderLedger
+from core.gateway.monitors import MonitorFeed
+from core.gateway.process import GatewayProcess
+from core.gateway.settings import GatewaySettings
+from core.model.scale import MarketScale
+from core.protocols.credentials import Credentials
+from core.runtime.session import Session, gateway_name
+from core.runtime.settings import Settings
+from core.simulation.network import Port
+from core.simulation.scheduler import PollingProcess
+from core.simulation.venue_link import VenueRoute, VenueSocket
+from core.simulation.world import SPEC, Key, World, is_signed
+from net import identity
+from net.identity import Roster
+from net.transport.settings import PeerEvent
+
+
+@dataclass(frozen=True)
+class _Session(Session):
+    """A session whose settings and roster are in memory, and whose only folder is the gateway's."""
+
+    world: World
+
+    def settings(self, *, to_run: bool = False) -> Settings:
+        return self.world.settings
+
+    def roster(self) -> Roster:
+        return self.world.roster
+
+    def folder(self, name: str) -> Path:
+        return self.directory
+
+
+class SimulatedGateway(PollingProcess):
+    """One start of a gateway process."""
+
+    def __init__(self, world: World, gateway_id: int, folder: Path) -> None:
+        super().__init__(world.scheduler, f"{gateway_name(gateway_id)} (start {folder.name})")
+        self.folder, self._world = folder, world
+        self.port = Port(world.network, gateway_id, self)
+        self.route = VenueRoute(world, self, self._on_order)
+        self.is_dead = False
+        self.has_confirmed_halt = False
+        """Whether this process, or an earlier one with the same disk, told the operator that it is halted."""
+        world.network.gateways.append(self.port)
+        self.wake()
+        self.spawn(self._start())
+
+    async def _start(self) -> None:
+        await GatewayProcess(_Session(self.folder, self._world), gateway_id=self.port.id).start()
+
+    def bind(self, on_message: Callable[..., None], on_peer: Callable[..., None]) -> Port:
+        def wake_on_peer(event: PeerEvent) -> None:
+            self.wake()
+            on_peer(event)
+
+        self.port.on_message, self.port.on_peer = on_message, wake_on_peer
+        return self.port
+
+    def kill(self) -> None:
+        """Stop the process between two callbacks, as SIGKILL does. Its files stay as they are."""
+        self.is_dead, self.port.is_up = True, False
+        self.freeze()
+        self.route.cut()
+        self._world.network.gateways.remove(self.port)
+        self._world.network.refresh()
+
+    def _on_order(self, client_id: str) -> None:
+        self.wake()
+        self._world.note(f"sends {client_id}")
+        if self.has_confirmed_halt:
+            self._world.judge.fail(f"kill switch ignored: {self.name} confirmed the halt and then sent {client_id}")
+        self._world.on_moment("order")
+
+
+@cache
+def _empty_journal() -> bytes:
+    """Return the file of a new journal. Copying it is several times faster than creating its tables."""
+    with tempfile.TemporaryDirectory() as folder:
+        OrderJournal(Path(folder)).close()
+        return (Path(folder) / JOURNAL_NAME).read_bytes()
+
+
+@contextlib.contextmanager
+def sandbox(world: World) -> Iterator[None]:
+    """Connect the product's code to `world` for the duration of one simulation."""
+    scheduler = world.scheduler
+    empty_journal = _empty_journal()
+    real_open, real_close = OrderJournal.__init__, OrderJournal.close
+    journals: list[OrderJournal] = []
+    """The open journals, which killed processes never close."""
+
+    def running() -> SimulatedGateway:
+        return cast(SimulatedGateway, scheduler.running)
+
+    def connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> object:
+        credentials = Credentials("simulated", "simulated")
+        return BinanceConnector(lambda: ("simulated", 1), lambda: credentials, scale, chosen, replays=False)
+
+    def open_journal(opened: OrderJournal, folder: Path, synchronous: str) -> None:
+        if not (folder / JOURNAL_NAME).exists():
+            (folder / JOURNAL_NAME).write_bytes(empty_journal)
+        real_open(opened, folder, cast(Any, "OFF"))
+        journals.append(opened)
+
+    def close_journal(closed: OrderJournal) -> None:
+        if closed in journals:
+            journals.remove(closed)
+        real_close(closed)
+
+    replacements: list[tuple[object, str, Any]] = [
+        (time, "monotonic", scheduler.monotonic),
+        (time, "time_ns", scheduler.time_ns),
+        (gateway, "OrderLedger", partial(OrderLedger, clock_ns=scheduler.time_ns)),
+        (os, "urandom", world.chance.randbytes),
+        (identity, "is_surely_signed", is_signed),
+        (process, "Identity", SimpleNamespace(load_or_create=lambda file, gateway_id: Key(gateway_id))),
+        (process, "Endpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),
+        (process, "market_data", lambda session, settings: SimpleNamespace(spec=SPEC)),
+        (process, "make_connector", connector),
+        (connection, "WebSocketConnection", lambda protocol, handler, path: VenueSocket(running().route, handler)),
+        (OrderJournal, "__init__", open_journal),
+        (OrderJournal, "close", close_journal),
+        (MonitorFeed, "start", lambda feed: None),
+        (MonitorFeed, "event", lambda feed, severity, text: world.note(text)),
+        # No power is cut, so nothing needs to be synced.
+        (journal, "sync_folder", lambda folder: None),
+        (in_force, "replace_file", lambda file, data, durable: file.write_bytes(data)),
+    ]
+    with contextlib.ExitStack() as stack:
+        for owner, name, replacement in replacements:
+            stack.callback(setattr, owner, name, getattr(owner, name))
+            setattr(owner, name, replacement)
+        stack.enter_context(contextlib.redirect_stderr(_TraceWriter(world)))
+        try:
+            yield
+        finally:
+            for each in journals:
+                real_close(each)
+
+
+class _TraceWriter(io.StringIO):
+    """Puts what a process prints into the trace."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__()
+        self._world = world
+
+    def write(self, text: str) -> int:
+        if text.strip():
+            self._world.note(text.rstrip())
+        return len(text)

@@ -1,0 +1,85 @@
+"""Compares the exchange's own record with what the log decided and booked. It uses none of the gateway's code."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
+
+
+class BrokenPromiseError(Exception):
+    """The product broke one of its guarantees. The text starts with the name of that guarantee."""
+
+
+class Judge:
+    """Collects violations as they happen. It raises none, because the product would catch the exception."""
+
+    def __init__(self, limit_lots: int) -> None:
+        self.violation = ""
+        self._limits = [limit_lots]
+        """Every position limit that the log has had, oldest first."""
+        self._decided: dict[str, tuple[str, int, int, int]] = {}
+        """Symbol, side, lots, and index into `_limits`, by client order id."""
+        self._deadlines_ms: dict[str, int] = {}
+        self._overdue: list[str] = []
+        """Orders whose request was valid beyond their deadline. Reported last, because real harm says more."""
+        self._requested: set[str] = set()
+        self._trades: dict[int, Trade] = {}
+        self._booked: set[int] = set()
+        self._positions: Counter[str] = Counter()
+        self._cash = 0
+
+    def fail(self, text: str) -> None:
+        """Record a violation; only the first one is kept."""
+        self.violation = self.violation or text
+
+    def limit_changed(self, limit_lots: int) -> None:
+        self._limits.append(limit_lots)
+
+    def decided(self, client_id: str, instrument: int, side: int, lots: int, deadline_ms: int) -> None:
+        """Record an order that the log accepted; `deadline_ms` is 0 under rules without deadlines."""
+        self._deadlines_ms[client_id] = deadline_ms
+        self._decided[client_id] = SYMBOLS[instrument], side, lots, len(self._limits) - 1
+
+    def requested(self, client_id: str, valid_until_ms: int) -> None:
+        """Check a request to place an order as it arrives at the exchange."""
+        if client_id in self._requested:
+            self.fail(f"order sent twice: {client_id}")
+        if client_id not in self._decided:
+            self.fail(f"order not decided: the log never accepted {client_id}")
+        if 0 < self._deadlines_ms.get(client_id, 0) < valid_until_ms:
+            self._overdue.append(client_id)
+        self._requested.add(client_id)
+
+    def traded(self, trade: Trade) -> None:
+        """Check a trade against its decision, and against the widest limit in force since that decision."""
+        order = trade.order
+        self._trades[trade.id] = trade
+        self._positions[order.symbol] += order.side * trade.quantity
+        self._cash -= order.side * trade.quantity * PRICE + FEE
+        *terms, since = self._decided.get(order.client_id, (0,))
+        if terms != [order.symbol, order.side, order.quantity]:
+            self.fail(f"order not decided: {order.client_id} differs from its decision {terms}")
+        elif order.side * (lots := self._positions[order.symbol]) > (limit := max(self._limits[since:])):
+            self.fail(f"limit exceeded: {order.client_id} takes {order.symbol} to {lots} lots; the limit is {limit}")
+
+    def booked(self, client_id: str, trade_id: int, lots: int) -> None:
+        """Check a fill that the log booked."""
+        trade = self._trades.get(trade_id)
+        if trade is None or (trade.order.client_id, trade.quantity) != (client_id, lots):
+            self.fail(f"fill miscounted: the exchange has no trade {trade_id} of {lots} lots for {client_id}")
+        if trade_id in self._booked:
+            self.fail(f"fill miscounted: trade {trade_id} of {client_id} was booked twice")
+        self._booked.add(trade_id)
+
+    def close_books(self, positions: Sequence[int], cash_change: int) -> None:
+        """Check the log's books once nothing is under way any more."""
+        for trade in self._trades.values():
+            if trade.id not in self._booked:
+                self.fail(f"fill uncounted: trade {trade.id} of {trade.order.client_id}, {trade.quantity} lots")
+        ours, theirs = (list(positions), cash_change), ([self._positions[symbol] for symbol in SYMBOLS], self._cash)
+        if ours != theirs:
+            self.fail(f"books differ: the log has positions and cash {ours}, the exchange {theirs}")
+        for client_id in self._overdue:
+            self.fail(f"deadline ignored: the request for {client_id} was valid beyond its deadline")

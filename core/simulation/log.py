@@ -1,0 +1,131 @@
+"""Stands in for consensus: one ordered log with delays, changes of leader, and nodes that lag behind.
+
+`net.simulation` checks that the real protocols give these guarantees. Entries carry certificates that the gateway's
+guard verifies, and they are applied by the real state machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from core.model.rules import RULES_OF_GENERATIONS
+from core.runtime.session import OPERATOR_ID
+from core.simulation.exchange import PRICE
+from core.simulation.scheduler import Process
+from core.simulation.world import NODES, SPEC, Key, World
+from core.state.entries import Applied, PayloadKind, payload_kind
+from core.state.generations import Candidacy
+from core.state.signed_changes import MODE_OF, LimitsChange, TradingState
+from core.state.snapshot import genesis_state
+from net.consensus.certificate import GENESIS_DIGEST, entry_digest, signed_bytes
+from net.consensus.epoch import first_epoch, make_epoch, sign_change
+from net.consensus.payload_batch import encode_payloads
+from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
+
+SIGNERS: Final = NODES[:3]
+
+
+class OrderedLog:
+    """Orders what leaders propose, and reports the effects to the judge."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.state = state = genesis_state(world.settings, SPEC, world.roster)
+        """The state after the newest entry; the nodes' own states follow it."""
+        self.epoch = first_epoch(MODE_OF[state.toggles.consensus], 0, state.membership, state.rules)
+        self.leader, self.term = 0, 1
+        self.delay_s = 0.0
+        """Added to the time that an entry takes to commit."""
+        self.followers: list[tuple[Process, Callable[[Committed], None], Callable[[int, int], None]]] = []
+        """Each node's process, and its callbacks for an entry and for a new leader with its term."""
+        self._held: list[list[bytes]] | None = None
+        self._digest = GENESIS_DIGEST
+        self._commit_s = 0.0
+        self._arrival_s: dict[Process, float] = {}
+
+    def propose(self, term: int, payloads: list[bytes]) -> None:
+        """Commit payloads as one entry after a delay, unless a later leader discards them."""
+        world = self._world
+        if self._held is not None and payload_kind(payloads[0]) is not PayloadKind.APPOINTMENT:
+            self._held.append(payloads)
+            return
+        now_s = world.scheduler.now_s
+        self._commit_s = max(self._commit_s + 1e-6, now_s + 0.002 + 0.01 * world.chance.random() + self.delay_s)
+        if term == self.term:
+            world.scheduler.world.after(self._commit_s - now_s, self._commit, term, payloads)
+
+    def hold(self) -> None:
+        """Let the next appointment overtake everything that is proposed before it."""
+        self._held = self._held or []
+
+    def release(self) -> None:
+        """Commit what `hold` has held back."""
+        held, self._held = self._held or [], None
+        for payloads in held:
+            self.propose(self.term, payloads)
+
+    def elect(self, leader: int) -> None:
+        self.leader, self.term = leader, self.term + 1
+        for process, _, on_leader in self.followers:
+            self._tell(process, on_leader, leader, self.term)
+
+    def upgrade(self) -> None:
+        """Begin an epoch under the rules that have gateway generations, as `tradetui members rules` does."""
+        members, sign = self.state.membership, Key(OPERATOR_ID).sign
+        self._append(EntryKind.MEMBERSHIP, sign_change(self.epoch, members, 0, OPERATOR_ID, sign, RULES_OF_GENERATIONS))
+        number, index = self.epoch.number + 1, self.state.applied_index
+        self.epoch = make_epoch(number, self.epoch.mode, index, self._digest, 0, members, RULES_OF_GENERATIONS)
+
+    def _commit(self, term: int, payloads: list[bytes]) -> None:
+        if term != self.term and self._world.chance.random() < 0.5:
+            return
+        if len(payloads) == 1:
+            self._append(EntryKind.DATA, payloads[0])
+        else:
+            self._append(EntryKind.BATCH, encode_payloads(payloads))
+
+    def _append(self, kind: EntryKind, payload: bytes) -> None:
+        epoch, index, parent = self.epoch, self.state.applied_index + 1, self._digest
+        entry = Entry(index, self.term, kind, payload)
+        digest = self._digest = entry_digest(parent, entry)
+        signers = SIGNERS if epoch.mode is Mode.BFT else ()  # in Raft the leader signs when it hands an entry over
+        vote = signed_bytes(epoch.context, Phase.FINALIZE, self.term, index, digest)
+        place = (epoch.mode, epoch.number, epoch.context, Phase.FINALIZE, self.term, index, parent, digest)
+        certificate = Certificate(*place, signers, tuple(Key(node).sign(vote) for node in signers))
+        committed = Committed(epoch.number, entry, certificate)
+        was_halted, active = self.state.trading is TradingState.HALTED, self.state.generations.current
+        for _, applied in self.state.apply(committed).parts:
+            self._observe(index, applied, was_halted)
+        if (current := self.state.generations.current) is not active:
+            self._world.note(f"entry {index} appoints gateway {current.gateway} as generation {current.number}")
+            self._world.counts["takeovers"] += active.number > 0
+            self._world.counts["takeovers by another gateway"] += current.gateway != active.gateway
+            self._world.counts["orders inherited"] += len(self.state.open_decisions)
+            self._world.on_moment("appointment")
+            self.release()
+        for process, on_entry, _ in self.followers:
+            self._tell(process, on_entry, committed)
+
+    def _observe(self, index: int, applied: Applied, was_halted: bool) -> None:
+        world = self._world
+        if applied.problem and not isinstance(applied.payload, Candidacy):
+            world.note(f"entry {index} changes nothing: {applied.problem}")
+        elif isinstance(applied.payload, LimitsChange):
+            world.judge.limit_changed(applied.payload.limits.position_notional_max // PRICE)
+        for order in applied.accepted:
+            name = order.client_order_id
+            world.note(f"entry {index} decides {name}: {order.side * order.quantity:+} of {order.instrument}")
+            world.judge.decided(name, order.instrument, order.side, order.quantity, order.deadline_ms)
+            if was_halted:
+                world.judge.fail(f"kill switch ignored: {name} was decided while trading was halted")
+            world.on_moment("decision")
+        for fill in applied.fills:
+            world.note(f"entry {index} books trade {fill.trade_id} of {fill.client_order_id}")
+            world.judge.booked(fill.client_order_id, fill.trade_id, fill.quantity)
+
+    def _tell(self, process: Process, callback: Callable[..., None], *arguments: object) -> None:
+        now_s = self._world.scheduler.now_s
+        arrival_s = max(self._arrival_s.get(process, 0.0) + 1e-6, now_s + 0.005 * self._world.chance.random())
+        self._arrival_s[process] = arrival_s
+        process.after(arrival_s - now_s, callback, *arguments)

@@ -1,0 +1,256 @@
+"""A simulated node: the real state machine, leader, order flow and gateway links, with a random strategy."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from types import SimpleNamespace
+from typing import Any, cast
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.messages import OrderKind, application, unpack
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
+from core.model.records import Severity, VenueState
+from core.model.rules import RULES_OF_GENERATIONS
+from core.model.toggles import Toggles
+from core.node.agreement import Decided, LeadershipLostError, PendingCommits
+from core.node.execution import Fence, OrderFlow
+from core.node.gateways.links import GatewayLinks
+from core.node.leader import Leader
+from core.runtime.session import GATEWAY_ID
+from core.simulation.exchange import PRICE, SYMBOLS
+from core.simulation.log import OrderedLog
+from core.simulation.network import Port
+from core.simulation.scheduler import PollingProcess
+from core.simulation.world import LIMIT_LOTS, NODES, SPEC, Key, World
+from core.state.deadlines import deadlines_of
+from core.state.entries import (
+    Applied,
+    DecisionBatch,
+    ReportBatch,
+    SignedOpinions,
+    decode,
+    encode_decisions,
+    encode_limits_change,
+    encode_reports,
+    encode_trading_change,
+    opinion_bytes,
+)
+from core.state.signed_changes import LimitsChange, TradingChange, decode_trading
+from core.state.snapshot import genesis_state
+from core.tracing.tracer import CycleTracer
+from net.consensus.certificate import with_word
+from net.consensus.membership import encode_membership
+from net.consensus.payload_batch import payloads_of
+from net.messages import ENDS_EPOCH, Application, Channel, Committed, Entry
+from net.transport.settings import PeerEvent, PeerEventKind
+
+
+@dataclass(slots=True)
+class Appetite:
+    """What the strategy does; the scenario changes it."""
+
+    steps: int = 0
+    """How many more steps to trade. Most of a run is spent waiting, and steps are what costs time."""
+    is_greedy: bool = True
+    """True: push against the position limit. False: trade one lot towards a flat position, which no limit denies."""
+
+
+def _is_routine(entry: Entry) -> bool:
+    if entry.kind in ENDS_EPOCH:
+        return False
+    return all(isinstance(decode(payload), DecisionBatch | ReportBatch) for payload in payloads_of(entry))
+
+
+class SimulatedNode:
+    """Also stands in for the `Agreement` and the `Cycle` that the real parts call."""
+
+    def __init__(self, world: World, log: OrderedLog, node: int, appetite: Appetite) -> None:
+        self._world, self._log, self._node, self._appetite = world, log, node, appetite
+        self.process = PollingProcess(world.scheduler, f"node {node}")
+        self.port = port = Port(world.network, node, self.process)
+        self.state = state = genesis_state(world.settings, SPEC, world.roster)
+        self._unapplied: list[Committed] = []
+        self._key, self._pending = Key(node), PendingCommits()
+        self._deadlines = deadlines_of(world.settings, len(SYMBOLS))
+        self._epoch, self._leader_id, self._term = 1, -1, 0
+        tracer = CycleTracer()
+        tracer.timing = False
+        self._orders = OrderFlow(port, GATEWAY_ID, tracer, self._certify, lambda reason: None)
+        stand_in, checkpoint = cast(Any, self), cast(Any, SimpleNamespace(entries_unproven=0))
+        self._leader = Leader(
+            world.settings, state, stand_in, self._orders, stand_in, checkpoint, self._event, lambda record: None
+        )
+        self._gateways = GatewayLinks(
+            state,
+            port,
+            self._orders,
+            stand_in,
+            sign=self._key.sign,
+            on_venue=self._leader.venue_changed,
+            on_trading=lambda change: self.submit(encode_trading_change(decode_trading(change))),
+            event=self._event,
+        )
+        port.on_message, port.on_peer = self._on_message, self._on_peer
+        world.network.nodes.append(port)
+        log.followers.append((self.process, self._on_entry, self._on_leader))
+        self.process.spawn(port.start())
+        self.process.spawn(self._gateways.run())
+
+    def submit(self, payload: bytes) -> None:
+        """Propose an operator's or a gateway's change if this node leads."""
+
+        async def commit() -> None:
+            with contextlib.suppress(LeadershipLostError):
+                await self.commit(payload)
+
+        if self.leads():
+            self.process.spawn(commit())
+
+    def _event(self, severity: Severity, text: str) -> None:
+        self._world.note(text)
+
+    def _certify(self, committed: Committed) -> Committed:
+        return with_word(committed, self._node, self._key.sign)
+
+    # As `Node` and `ConsensusObserver`
+
+    def _on_message(self, sender: int, message: Application) -> None:
+        if message.kind != OrderKind.REPORTS:
+            self.process.wake()
+        self._gateways.deliver(sender, message)
+        if message.kind == OrderKind.VENUE and unpack(message.body)["state"] == VenueState.CONNECTED:
+            self._repeat_old_requests(sender)
+
+    def _repeat_old_requests(self, gateway: int) -> None:
+        """Sometimes send a gateway that has just started the latest certified decisions again, as any node could."""
+        world = self._world
+        if self.state.rules >= RULES_OF_GENERATIONS and world.network.executes and world.chance.random() < 0.15:
+            world.fault("repeated decisions", f"to gateway {gateway}")
+            for request in tuple(world.network.executes):
+                self.port.send(gateway, request)
+
+    def _on_peer(self, event: PeerEvent) -> None:
+        assert event.peer is not None
+        self.process.wake()
+        if event.kind is PeerEventKind.CONNECTED:
+            self._gateways.connected(event.peer)
+            self._tell_members()
+            self._tell_changes()
+        else:
+            self._gateways.lost(event.peer)
+
+    def _on_entry(self, committed: Committed) -> None:
+        self._unapplied.append(committed)
+        # To save time, a follower leaves decisions and reports unapplied until something depends on them.
+        if self.leads() or not _is_routine(committed.entry):
+            self._catch_up()
+
+    def _catch_up(self) -> None:
+        entries, self._unapplied = self._unapplied, []
+        for committed in entries:
+            self._apply(committed)
+
+    def _apply(self, committed: Committed) -> None:
+        applied = self.state.apply(committed)
+        self._gateways.follow_log(committed.epoch)
+        if committed.entry.kind in ENDS_EPOCH:
+            self._epoch += 1
+            self._tell_members()
+        for payload, part in applied.parts:
+            if isinstance(part.payload, TradingChange | LimitsChange) and not part.problem:
+                self._tell_changes()
+            self._pending.committed(payload, (committed, part))
+
+    def _on_leader(self, leader: int, term: int) -> None:
+        self._pending.fail("another node became leader")
+        self._leader.stop()
+        self._leader_id, self._term = leader, term
+        if self.leads():
+            self.process.wake()
+            self._catch_up()
+            self._tell_changes()
+            self._leader.start()
+
+    def _tell_members(self) -> None:
+        state = self.state
+        body = {"epoch": self._epoch, "mode": int(self._log.epoch.mode), "rules": state.rules}
+        members = {"membership": encode_membership(state.membership), "last_report": state.last_report}
+        self._tell_gateways(OrderKind.MEMBERS, body | members)
+        self._gateways.announce()
+
+    def _tell_changes(self) -> None:
+        if self.state.trading_change is not None:
+            self._tell_gateways(OrderKind.TRADING, {"applied": encode_trading_change(self.state.trading_change)})
+        if self.state.limits_change is not None:
+            self._tell_gateways(OrderKind.TRADING, {"applied": encode_limits_change(self.state.limits_change)})
+
+    def _tell_gateways(self, kind: OrderKind, body: dict[str, Any]) -> None:
+        message = application(Channel.ORDER, kind, body)
+        for gateway in self.state.generations.keys:
+            self.port.send(gateway, message)
+
+    # As `Agreement`
+
+    def leads(self) -> bool:
+        return self._leader_id == self._node
+
+    def place(self) -> tuple[int, int]:
+        return self._epoch, self._term
+
+    async def commit(self, payload: bytes) -> Applied:
+        return (await self._agree([payload]))[0][1]
+
+    async def _agree(self, payloads: list[bytes]) -> list[Decided]:
+        return await self._pending.agree(payloads, lambda values: self._log.propose(self._term, values))
+
+    # As `Cycle`
+
+    forget_last: Callable[[], None] = staticmethod(lambda: None)
+    begins_lap: Callable[[int], bool] = staticmethod(lambda step: False)
+
+    async def run(self, step: int, toggles: Toggles) -> SimpleNamespace:
+        """Trade one step, or only book the gateway's reports if the strategy has no appetite."""
+        await asyncio.sleep(0.1)
+        reported = self._orders.take_reports(self.state.last_report)
+        payloads = [] if reported is None else [encode_reports(reported, toggles.serialization)]
+        if self._appetite.steps > 0:
+            self._appetite.steps -= 1
+            self.process.wake()
+            payloads.append(encode_decisions(self._decide(step), toggles.serialization))
+            if toggles.optimistic_execution:
+                self._orders.prepare(self._epoch, self.state.applied_index + 1, payloads[-1])
+        decided = await self._agree(payloads) if payloads else []
+        if accepted := [decision for _, applied in decided for decision in applied.accepted]:
+            await self._orders.execute(accepted, toggles, len(SYMBOLS), Fence(*self.place()))
+        return SimpleNamespace(step=0)
+
+    def _decide(self, step: int) -> DecisionBatch:
+        rows = np.array([self._proposal(step, at) for at in range(len(SYMBOLS))], PROPOSAL_DTYPE)
+        generation = self.state.generations.current.number
+        deadline_ms = self._deadlines.at(time.time_ns() // 1_000_000) if generation else 0
+        peers = self._world.chance.sample([node for node in NODES if node != self._node], 2)
+        opinions = tuple(self._opinion(peer, rows, deadline_ms) for peer in peers)
+        batch = DecisionBatch(step, self._node, rows, opinions, *self.state.judge_limits(rows))
+        return replace(batch, generation=generation, deadline_ms=deadline_ms)
+
+    def _proposal(self, step: int, instrument: int) -> tuple[float, ...]:
+        chance, held = self._world.chance, self.state.portfolio.positions.item(instrument)
+        side, lots = -1 if held > 0 else 1, 1
+        if self._appetite.is_greedy:
+            side = side if abs(held) > 2 else (1, -1)[instrument]
+            lots = chance.randint(LIMIT_LOTS // 2, LIMIT_LOTS - 2)
+        return step, lots, PRICE, 0, 1.0, instrument, side, 0
+
+    def _opinion(self, peer: int, rows: NDArray[np.void], deadline_ms: int) -> SignedOpinions:
+        """Return a peer's opinion: it vetoes only a deadline that is too far ahead of its own clock."""
+        error_s = self._log.followers[peer][0].clock_error_s - self.process.clock_error_s
+        is_too_far = self._deadlines.is_too_far(deadline_ms, time.time_ns() // 1_000_000 + round(error_s * 1e3))
+        veto = Veto.CLOCK_SKEW if is_too_far else Veto.NONE
+        opinions = np.array([(row[0], 1.0, row[5], row[6], veto) for row in rows.tolist()], OPINION_DTYPE)
+        return SignedOpinions(peer, opinions, Key(peer).sign(opinion_bytes(peer, rows, opinions, None, deadline_ms)))

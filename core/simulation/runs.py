@@ -1,0 +1,38 @@
+"""The kinds of gateway simulation that `tradetui sim` runs, and the results of a range of seeds for one kind."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from core.simulation.scenario import GatewayKind, Scenario
+from net.simulation.families import Tally, Violation
+
+GATEWAY_FAMILY: Final = "gateways"
+GATEWAY_KINDS: Final = {
+    "gateways, no standby": GatewayKind(1),
+    "gateways, a standby": GatewayKind(2),
+    "gateways, upgrade": GatewayKind(1, upgrades=True),
+}
+
+
+def run_gateway_seed(name: str, seed: int) -> tuple[Scenario, str]:
+    """Run one seed of kind `name`. Return the finished scenario, and the violation or an empty string."""
+    scenario = Scenario(seed, GATEWAY_KINDS[name])
+    try:
+        scenario.run()
+    except Exception as error:  # a broken promise, or a bug in the product that must be shown with its seed
+        return scenario, f"{type(error).__name__}: {error}"
+    return scenario, ""
+
+
+def run_gateway_seeds(name: str, first: int, count: int, trace_lines: int = 40) -> Tally:
+    """Run seeds `first` to `first + count - 1` of kind `name`."""
+    tally, began = Tally(), time.perf_counter()
+    for seed in range(first, first + count):
+        scenario, error = run_gateway_seed(name, seed)
+        world, events = scenario.world, scenario.world.scheduler.events
+        violations = [Violation(name, seed, error, tuple(world.trace[-trace_lines:]), ())] if error else []
+        tally.add(Tally(1, events, events, scenario.log.state.decisions_committed, 0.0, world.counts, violations))
+    tally.seconds = time.perf_counter() - began
+    return tally

@@ -1,0 +1,157 @@
+"""One seed: trade under faults, heal, check that trading goes on, and compare the books with the exchange."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from core.model.rules import RULES_OF_GENERATIONS
+from core.simulation.disks import Disks
+from core.simulation.exchange import SYMBOLS, Trade
+from core.simulation.faults import Faults
+from core.simulation.gateway import sandbox
+from core.simulation.judge import BrokenPromiseError
+from core.simulation.log import OrderedLog
+from core.simulation.node import Appetite, SimulatedNode
+from core.simulation.world import NODES, World, settings_of
+from core.state.signed_changes import TradingState
+
+RECOVERY_S: Final = 150.0
+"""After the last fault, the time for all doubts to end, and again for trading to go on."""
+_MEMORY: Final = Path("/dev/shm")
+"""On Linux, files here never wait for a disk."""
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayKind:
+    """The sessions that one row of `tradetui sim` simulates."""
+
+    gateways: int
+    upgrades: bool = False
+    """The session starts under the rules before generations, and is upgraded among the faults."""
+
+
+class Scenario:
+    """Everything follows from the seed and the kind."""
+
+    def __init__(self, seed: int, kind: GatewayKind) -> None:
+        chance = random.Random(f"{seed} {kind.gateways} {kind.upgrades}")
+        toggles = chance.choice(("baseline", "p", "o,p,c", "c")) + chance.choice(("", ",m=raft"))
+        rules = RULES_OF_GENERATIONS - kind.upgrades
+        self.world = world = World(chance, settings_of(kind.gateways, rules, toggles, chance.choice((3.0, 10.0))))
+        self.log = OrderedLog(world)
+        self._appetite = Appetite()
+        self._awaited: tuple[str, asyncio.Future[None]] | None = None
+        world.on_moment = self._on_moment
+        world.exchange.on_request = world.judge.requested
+        world.exchange.on_trade = self._on_trade
+        world.note(f"toggles {toggles}, rules {rules}, order_lifetime_s {world.settings.order_lifetime_s:g}")
+
+    def run(self) -> None:
+        """Raises BrokenPromiseError, or whatever the product's code raises and does not handle."""
+        world, scheduler = self.world, self.world.scheduler
+        with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as root, sandbox(world):
+            world.root = root
+            nodes = [SimulatedNode(world, self.log, node, self._appetite) for node in NODES]
+            faults = Faults(world, self.log, nodes, Disks(Path(root)))
+            self.log.elect(0)
+            story = scheduler.world.spawn(self._play(faults))
+            try:
+                scheduler.run(lambda: bool(world.judge.violation) or story.done())
+                violation = world.judge.violation
+                if not violation:
+                    story.result()
+            except SystemExit:
+                violation = f"process ended: {scheduler.running.name} failed; the trace shows the error"
+            finally:
+                self._clean_up()
+        if violation:
+            raise BrokenPromiseError(violation)
+
+    def _clean_up(self) -> None:
+        """End the tasks of all processes, dead ones too. Nothing that happens here is counted or traced."""
+        world, scheduler = self.world, self.world.scheduler
+        counts, lines, events = world.counts.copy(), len(world.trace), scheduler.events
+        scheduler.shut_down()
+        world.counts, scheduler.events = counts, events
+        del world.trace[lines:]
+
+    def _on_trade(self, trade: Trade) -> None:
+        self.world.note(f"trade {trade.id}: {trade.quantity} lots of {trade.order.client_id}")
+        self.world.judge.traded(trade)
+        self._on_moment("trade")
+
+    def _on_moment(self, moment: str) -> None:
+        if self._awaited is not None and self._awaited[0] == moment and not self._awaited[1].done():
+            self._awaited[1].set_result(None)
+
+    async def _until_moment(self, moment: str) -> None:
+        self._awaited = moment, self.world.scheduler.world.create_future()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(6.0):
+                await self._awaited[1]
+
+    async def _play(self, faults: Faults) -> None:
+        world, chance, state = self.world, self.world.chance, self.log.state
+        world.exchange.trouble = chance.choice((0.0, 0.3, 0.8))
+        await self._until_moment("appointment" if state.rules >= RULES_OF_GENERATIONS else "")
+        if chance.random() < 0.1:
+            faults.put_leader_ahead()
+        rounds = chance.randint(2, 3)
+        upgrade_at = chance.randrange(rounds) if state.rules < RULES_OF_GENERATIONS else -1
+        for at in range(rounds):
+            if at == 0 or chance.random() < 0.3:
+                faults.back_up()
+            self._appetite.steps = 2
+            await self._until_moment(chance.choice(("decision", "order", "trade", "trade", "appointment")))
+            await asyncio.sleep(chance.choice((0.0, 0.0, 0.003, 0.01, 0.5)))
+            if at == upgrade_at:
+                world.fault("upgrades", f"to rules {RULES_OF_GENERATIONS}")
+                self.log.upgrade()
+            faults.inject(keeps_journals=not state.generations.current.number)
+            await asyncio.sleep(chance.choice((0.0, 1.0, 3.0, 8.0, 30.0)))
+        world.note("all faults end")
+        world.exchange.trouble, world.exchange.is_liquid, self._appetite.steps = 0.0, True, 0
+        faults.heal()
+        await self._check_recovery(faults)
+
+    async def _check_recovery(self, faults: Faults) -> None:
+        world, state, trades = self.world, self.log.state, self.world.exchange.trades
+
+        def is_settled() -> bool:
+            return not state.open_decisions and world.scheduler.now_s > world.exchange.busy_until_s
+
+        def resume_if_halted() -> None:
+            if state.trading is not TradingState.ACTIVE or any(each.has_confirmed_halt for each in faults.started):
+                faults.resume()
+
+        def trade_again() -> None:
+            resume_if_halted()
+            self._appetite.steps = int(not state.open_decisions)
+
+        await self._until(is_settled, resume_if_halted, "orders are still open or in doubt")
+        before, self._appetite.is_greedy = len(trades), False
+        await self._until(
+            lambda: {trade.order.symbol for trade in trades[before:]} == set(SYMBOLS),
+            trade_again,
+            "trading has not resumed on every instrument",
+        )
+        self._appetite.steps = 0
+        await self._until(is_settled, resume_if_halted, "the last orders are still open")
+        portfolio = state.portfolio
+        world.judge.close_books(portfolio.positions.tolist(), portfolio.cash - portfolio.starting_cash)
+
+    async def _until(self, is_reached: Callable[[], bool], act: Callable[[], None], complaint: str) -> None:
+        until_s = self.world.scheduler.now_s + RECOVERY_S
+        while not is_reached():
+            if self.world.scheduler.now_s > until_s:
+                names = ", ".join(self.log.state.open_decisions) or "none"
+                raise BrokenPromiseError(f"no recovery: {complaint} after {RECOVERY_S:g} s; open orders: {names}")
+            act()
+            await asyncio.sleep(1.0)

@@ -1,0 +1,103 @@
+"""What all parts of one simulation share: time, randomness, the network, the exchange, the judge and the trace."""
+
+from __future__ import annotations
+
+import hashlib
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+from core.market.spec import Instrument, MarketSpec
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, gateway_name
+from core.runtime.settings import Settings
+from core.simulation.exchange import PRICE, SYMBOLS, Exchange
+from core.simulation.judge import Judge
+from core.simulation.network import Network
+from core.simulation.scheduler import Scheduler
+from net.identity import Roster, RosterEntry
+
+NODES: Final = (0, 1, 2, 3)
+LIMIT_LOTS: Final = 8
+"""The first position limit. Orders have at least half of it, so that one forgotten order can exceed it."""
+SPEC: Final = MarketSpec(
+    name="simulated",
+    title="two instruments at a constant price",
+    instruments=tuple(Instrument(at, symbol) for at, symbol in enumerate(SYMBOLS)),
+    tick_size=1.0,
+    lot_size=1.0,
+    steps_total=1_000_000,
+    step_label="second",
+    has_depth=False,
+    source="simulation",
+    annualisation=1.0,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """Stands in for `net.identity.Identity`. A hash replaces Ed25519 for speed; nobody forges signatures here."""
+
+    id: int
+
+    @property
+    def public_key(self) -> bytes:
+        return self.id.to_bytes(32, "big")
+
+    def sign(self, data: bytes) -> bytes:
+        return hashlib.sha512(self.public_key + data).digest()
+
+
+def is_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
+    """Return whether the `Key` with this public key made the signature."""
+    return hashlib.sha512(public_key + data).digest() == signature
+
+
+@cache
+def roster_of(gateways: int) -> Roster:
+    members = [(node, f"node-{node}", "node") for node in NODES] + [(OPERATOR_ID, "operator", "operator")]
+    members += [(each, gateway_name(each), "gateway") for each in range(GATEWAY_ID, GATEWAY_ID + gateways)]
+    return Roster([RosterEntry(*each, Key(each[0]).public_key, ("127.0.0.1", 1 + each[0])) for each in members])
+
+
+@cache
+def settings_of(gateways: int, rules: int, toggles: str, order_lifetime_s: float) -> Settings:
+    """Return the default settings with these changes. Neither the environment nor a file has any effect."""
+    return Settings.model_construct(
+        gateways=gateways,
+        rules=rules,
+        toggles=toggles,
+        order_lifetime_s=order_lifetime_s,
+        position_notional_max=float(LIMIT_LOTS * PRICE),
+        durability="none",
+        venue_address="simulated",
+    )
+
+
+class World:
+    """One seed's shared state."""
+
+    def __init__(self, chance: random.Random, settings: Settings) -> None:
+        self.chance, self.settings, self.roster = chance, settings, roster_of(settings.gateways)
+        self.scheduler = Scheduler()
+        self.counts: Counter[str] = Counter()
+        self.trace: list[str] = []
+        self.root = ""
+        """The temporary folder of this run, which is left out of the trace so that a seed repeats exactly."""
+        self.network = Network(self.scheduler, chance)
+        self.judge = Judge(LIMIT_LOTS)
+        self.exchange = Exchange(self.scheduler, chance, self.counts)
+        self.on_moment: Callable[[str], None] = lambda moment: None
+        """Called with "decision", "order", "trade" or "appointment": the moments at which a fault hurts most."""
+
+    def note(self, text: str) -> None:
+        """Add a line to the trace."""
+        text = text.replace(self.root, "") if self.root else text
+        self.trace.append(f"{self.scheduler.now_s:8.3f} {self.scheduler.running.name}: {text}")
+
+    def fault(self, kind: str, details: str) -> None:
+        """Count and trace an injected fault."""
+        self.counts[kind] += 1
+        self.note(f"FAULT {kind}: {details}")

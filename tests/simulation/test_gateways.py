@@ -1,0 +1,98 @@
+"""Gateways under faults, judged by the exchange's own record (`core.simulation`)."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psutil
+import pytest
+from rich.console import Console
+
+from core.commands.sim import replay, simulate
+from core.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
+from tests.support.simulation.gateway_mutations import MUTATIONS
+
+pytestmark = pytest.mark.slow
+
+SEARCHED_KINDS = ("gateways, no standby", "gateways, a standby")
+RUNS_MAX = 2_000
+FAULTS = {
+    *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
+    *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
+}
+
+
+def first_failing_run(violations: tuple[str, ...], start: int) -> int | None:
+    """Return the first run from `start` on with one of these violations. Runs alternate between the kinds."""
+    for run in range(start, start + RUNS_MAX):
+        _, error = run_gateway_seed(SEARCHED_KINDS[run % 2], run // 2)
+        if error.startswith(tuple(f"BrokenPromiseError: {each}" for each in violations)):
+            return run
+    return None
+
+
+def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -> None:
+    output = io.StringIO()
+    assert simulate("gateways", 60, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
+    counts = json.loads((tmp_path / "sim.json").read_text())["total"]["counts"]
+    assert {*FAULTS, "takeovers", "takeovers by another gateway", "orders", "fills"} <= {
+        name for name, count in counts.items() if count
+    }
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(3_600)
+@pytest.mark.parametrize("kind", GATEWAY_KINDS)
+def test_many_seeds_keep_every_promise(kind: str) -> None:
+    assert [(each.seed, each.error) for each in run_gateway_seeds(kind, 0, 3_334).violations] == []
+
+
+@pytest.mark.parametrize("name", MUTATIONS)
+def test_the_simulation_fails_without_a_safeguard(name: str) -> None:
+    """A change to the product can make another seed the first to fail, so the search goes on from the known one."""
+    mutation = MUTATIONS[name]
+    with pytest.MonkeyPatch.context() as patch:
+        mutation.plant(patch)
+        run = first_failing_run(mutation.violations, mutation.known_run)
+    assert run is not None
+    assert run_gateway_seed(SEARCHED_KINDS[run % 2], run // 2)[1] == ""
+
+
+def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    MUTATIONS["a doubt ends at the first lookup that finds nothing"].plant(monkeypatch)
+    monkeypatch.setattr("core.commands.sim.ProcessPoolExecutor", lambda jobs, initializer: ThreadPoolExecutor(1))
+    output = io.StringIO()
+    assert not simulate("gateways", 12, 0, 0, 1, None, Console(file=output))
+    command = re.search(r'tradetui sim --replay (\d+) --kind "(.+)"\n', output.getvalue())
+    assert command is not None
+    assert not replay(command[2], int(command[1]), 0, Console(file=output))
+
+
+def test_a_seed_repeats_exactly_in_another_process() -> None:
+    script = (
+        "from core.simulation.runs import run_gateway_seed\n"
+        "for seed in range(6): print(run_gateway_seed('gateways, a standby', seed)[0].world.trace)"
+    )
+    other = subprocess.run(
+        [sys.executable, "-c", script],
+        capture_output=True,
+        text=True,
+        check=True,
+        env=os.environ | {"PYTHONHASHSEED": "7"},
+    )
+    here = [str(run_gateway_seed("gateways, a standby", seed)[0].world.trace) for seed in range(6)]
+    assert other.stdout.splitlines() == here
+
+
+def test_a_simulation_leaves_no_open_files() -> None:
+    run_gateway_seed("gateways, a standby", 0)
+    before = psutil.Process().num_fds()
+    run_gateway_seeds("gateways, a standby", 1, 5)
+    assert psutil.Process().num_fds() <= before

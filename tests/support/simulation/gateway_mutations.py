@@ -1,0 +1,150 @@
+"""Planted bugs: each removes one safeguard of gateway generations, and the simulation must find it."""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.doubts import DoubtWatch
+from core.gateway.generations import journals
+from core.gateway.generations.candidate import Candidate
+from core.gateway.generations.term import Term
+from core.gateway.in_force import TradingGate
+from core.gateway.kill_switch import KillSwitch
+from core.gateway.order_desk import OrderDesk
+from core.gateway.placement import Placement
+from core.gateway.reconcile import Reconciler
+from core.gateway.storage import rows
+from core.node.execution import OrderFlow
+from core.node.leader import Leader
+from core.state.deadlines import Deadlines
+from core.state.handover import Handover
+from core.state.machine import SwarmState
+from core.state.portfolio import Portfolio
+
+Edit = tuple[Callable[..., Any], str, str]
+"""A function, a part of its source, and what replaces that part."""
+
+
+@dataclass(frozen=True)
+class Mutation:
+    edits: tuple[Edit, ...]
+    """More than one where several checks back each other up."""
+    violations: tuple[str, ...]
+    """The violations that the missing safeguard explains."""
+    known_run: int = 0
+    """The first run that was seen to fail: twice the seed, plus one with a standby."""
+
+    def plant(self, patch: pytest.MonkeyPatch) -> None:
+        for function, old, new in self.edits:
+            source = textwrap.dedent(inspect.getsource(function))
+            assert source.count(old) == 1, f"{function.__qualname__} has changed; update this mutation"
+            defined: dict[str, Any] = {}
+            exec(source.replace(old, new), function.__globals__, defined)
+            patch.setattr(function, "__code__", defined[function.__name__].__code__)
+
+
+TWICE, UNCOUNTED, MISCOUNTED = ("order sent twice",), ("fill uncounted",), ("fill miscounted", "books differ")
+STUCK, HALT_IGNORED = ("no recovery",), ("kill switch ignored",)
+
+ANY_GENERATION: Edit = (OrderDesk._release, "refuse_other_generation(", "(")
+FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
+
+MUTATIONS = {
+    "a successor sends its predecessor's decisions": Mutation(
+        (
+            ANY_GENERATION,
+            (OrderFlow.execute, " if each.generation == self._generation]", "]"),
+            (Leader._reconcile, " if name not in in_doubt]", "]"),
+            (Handover.books, "if left > 0:", "if False:"),
+            (Placement.inherit, "if known is None:", "if known is None:\n            continue"),
+        ),
+        TWICE,
+        7,
+    ),
+    "an order without a response is sent again": Mutation(
+        (
+            (
+                Placement._unanswered,
+                "self._ask_after(order)",
+                "self._connector.place(self._connector.encode(order.request), lambda answer: None)",
+            ),
+        ),
+        TWICE,
+        1,
+    ),
+    "a duplicate process acts on another's appointment": Mutation(
+        ((Candidate.confirm, "!= (self._gateway, self._nonce)", "!= (self._gateway, handover.generation.nonce)"),),
+        TWICE + UNCOUNTED + MISCOUNTED,
+        1,
+    ),
+    "an order is sent after its deadline": Mutation(
+        (FULL_WINDOW, (Placement._reason_to_withhold, "if request.deadline_ms and", "if False and")), UNCOUNTED, 109
+    ),
+    "voters accept any deadline": Mutation(((Deadlines.is_too_far, "return ", "return False and "),), STUCK, 10),
+    "a doubt ends at the deadline, without the 15 s": Mutation(
+        ((DoubtWatch.settles_at_ms, "else SETTLE_MS", "else 0"),), UNCOUNTED
+    ),
+    "a doubt ends at the first lookup that finds nothing": Mutation(
+        ((DoubtWatch._check, "if left_ms < 0 and", "if"),), UNCOUNTED
+    ),
+    "an unknown error code counts as a refusal": Mutation(
+        ((BinanceConnector._order_answer, "if is_definite(code, message)", "if True"),), UNCOUNTED, 15
+    ),
+    "a 5xx response counts as a refusal": Mutation(
+        (
+            (
+                BinanceConnector._order_answer,
+                "if not 400 <= status",
+                "if status >= 500:\n        return Refusal(code, message)\n    if not 400 <= status",
+            ),
+        ),
+        UNCOUNTED,
+        9,
+    ),
+    "open orders reserve nothing": Mutation(
+        ((Portfolio.reserve, "self._refuse_bad(", "return\n    self._refuse_bad("),), ("limit exceeded",), 12
+    ),
+    "a successor does not inherit open orders": Mutation(
+        ((Term._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
+    ),
+    "the log books a replaced generation's reports": Mutation(
+        ((SwarmState._apply_reports, "!= (current.number, current.gateway)", "is None"),),
+        UNCOUNTED + MISCOUNTED + STUCK,
+        72,
+    ),
+    "a restored journal is continued": Mutation(
+        ((journals._usable, "if continues_log(", "if True or continues_log("),), UNCOUNTED + MISCOUNTED + STUCK, 4
+    ),
+    "checksums are not checked": Mutation(((rows.is_intact, "return ", "return True or "),), MISCOUNTED, 17),
+    "balances are compared while an order is in doubt": Mutation(
+        ((Reconciler._watched, "return []", "return [] if True else []"),), MISCOUNTED, 103
+    ),
+    "a halt is forgotten at a restart": Mutation(
+        ((TradingGate._keep, "replace_file(", "False and replace_file("),), HALT_IGNORED, 94
+    ),
+    "a standby forgets a halt when it takes over": Mutation(
+        (
+            (KillSwitch.remind, "if change is not None", "if False and change is not None"),
+            (
+                KillSwitch.attach,
+                "self._gateway = gateway",
+                "if self._gateway_id != GATEWAY_ID:\n        self._gate.state = TradingState.ACTIVE\n"
+                "    self._gateway = gateway",
+            ),
+        ),
+        HALT_IGNORED,
+        153,
+    ),
+    "a gateway accepts another generation's decisions": Mutation((ANY_GENERATION,), TWICE, 1),
+    "a receive window reaches beyond the deadline": Mutation((FULL_WINDOW,), ("deadline ignored",), 34),
+    "a successor reports booked fills again": Mutation(
+        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 15
+    ),
+}
