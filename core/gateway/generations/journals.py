@@ -31,6 +31,17 @@ def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[
     return journal
 
 
+def open_only_journal(settings: GatewaySettings) -> OrderJournal:
+    """Open the journal under rules 1 and 2, where no other record says what was sent. Raises GatewayJournalError."""
+    try:
+        return OrderJournal(settings.directory, settings.synchronous)
+    except JournalDamagedError as error:
+        raise JournalDamagedError(
+            f"{error}. Move {settings.directory} away and start the gateway again. It will halt trading; then run "
+            "`tradetui members rules` and `tradetui resume`"
+        ) from error
+
+
 def _usable(
     settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]
 ) -> OrderJournal | None:
