@@ -15,7 +15,8 @@ pytestmark = [pytest.mark.swarm, pytest.mark.prove, pytest.mark.timeout(200)]
 
 def test_a_raft_leader_that_keeps_proposing_beyond_the_limits_hands_over(tmp_path: Path) -> None:
     async def work() -> None:
-        async with running_swarm(tmp_path, toggles="b,m=raft,p", pace="10/s") as swarm:
+        # The fault spoils the first proposal of each batch, so without batching it spoils all.
+        async with running_swarm(tmp_path, toggles="m=raft", pace="10/s") as swarm:
             leader = swarm.snapshot().leader
             assert leader is not None
             await swarm.client.set_fault(leader, Fault.OVERLIMIT)
