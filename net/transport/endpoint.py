@@ -104,7 +104,11 @@ class Endpoint(PeerLinks):
         self.settings = replace(self.settings, codec=kind)
 
     def set_multiplexing(self, on: bool) -> None:
-        """How messages are spread over streams from now on; those around the switch may pass each other."""
+        """Set how messages are spread over streams.
+
+        Consensus, opinions and gossip switch at once and may be reordered. Orders, telemetry and control keep their
+        order: they switch when the peer has acknowledged everything that was sent.
+        """
         self.settings = replace(self.settings, multiplexing=on)
 
     def set_zero_rtt(self, on: bool) -> None:
@@ -164,8 +168,8 @@ class Endpoint(PeerLinks):
     def send(self, peer_id: int, message: Message, *, round_id: int = 0) -> bool:
         """Encode and send to one peer; False when it was shed, because the peer is absent or too slow.
 
-        `round_id` names the in-flight round of a consensus message or opinion (0: none); with multiplexing on it gets a
-        stream of its own. Raises ValueError for an unknown peer, WireError for a message that does not fit the wire.
+        `round_id` names the in-flight round of a consensus message or opinion (0: none); with multiplexing on it
+        selects the stream. Raises ValueError for an unknown peer, WireError for a message that does not fit the wire.
         """
         peer = self._peer(peer_id)
         if peer.link is None and peer.early is None:

@@ -29,6 +29,10 @@ CONTROL_STREAM: Final = 0
 UNPROVEN_FRAME_BYTES_MAX: Final = 2_048
 """A proof is far shorter; the rest is for what a HELLO carries."""
 EARLY_MESSAGE_BYTES_MAX: Final = UNPROVEN_FRAME_BYTES_MAX - 16
+ROUND_STREAMS: Final = 8
+"""With multiplexing, rounds take turns on this many streams, so a lost packet delays only every eighth round in flight.
+The streams last as long as the link: opening one costs more than sending a message, and each open one adds a little to
+the cost of every packet."""
 APPLICATION_ERROR: Final = 1
 _LINK_FRAME_MAX: Final = 15
 _ROUTING_EVENTS: Final = (events.ConnectionIdIssued, events.ConnectionIdRetired)
@@ -77,6 +81,9 @@ UP: Final = LinkState.UP
 CLOSED: Final = LinkState.CLOSED
 _DIGEST: Final = StreamKind.DIGEST
 _OPINION: Final = StreamKind.OPINION
+_ORDERED: Final = frozenset({StreamKind.ORDER, StreamKind.TELEMETRY, StreamKind.CONTROL})
+"""Kinds whose receivers rely on the order: a late "venue is down" must not overwrite "venue is connected"."""
+_FIRST_ROUND_STREAM: Final = len(StreamKind)
 
 
 class HandshakeRefusal:
@@ -147,8 +154,9 @@ class Link:
         "_framers",
         "_hello_heard",
         "_host",
-        "_kind_streams",
+        "_multiplexed",
         "_newest_packet",
+        "_streams",
         "address",
         "bytes_received",
         "bytes_sent",
@@ -221,7 +229,10 @@ class Link:
         self._hello_heard = False
         self._newest_packet = -1
         self._framers: dict[int, Framer] = {}
-        self._kind_streams: dict[StreamKind, int] = {}
+        self._streams: dict[int, int] = {}
+        """Ids of the streams opened for multiplexing, keyed by kind, or by a round's turn after the kinds."""
+        self._multiplexed: dict[StreamKind, bool] = {}
+        """Whether each ordered kind last used its own stream."""
 
     # Events of the connection
 
@@ -438,7 +449,11 @@ class Link:
 
     def _write(self, kind: StreamKind, round_id: int, data: bytes) -> None:
         quic = self.quic
-        if kind is _DIGEST and self._host.settings.multiplexing:
+        multiplexing = self._host.settings.multiplexing
+        if kind in _ORDERED:
+            if self._multiplexed.get(kind) is not multiplexing:
+                multiplexing = self._switch_in_order(kind, multiplexing)
+        elif kind is _DIGEST and multiplexing:
             # Unreliable: the next digest says it all again.
             body = data[framing.LENGTH_BYTES :]
             if quic.takes_datagram(len(body)):
@@ -446,16 +461,20 @@ class Link:
                 return
             kind = StreamKind.GOSSIP
         self.unacknowledged_bytes += len(data)
-        if not self._host.settings.multiplexing:
+        if not multiplexing:
             quic.send_stream_data(CONTROL_STREAM, data)
-        elif round_id and kind <= _OPINION:
-            # Finished at once: the cost of every packet grows with the streams that are open.
-            quic.send_stream_data(quic.get_next_available_stream_id(is_unidirectional=True), data, end_stream=True)
-        else:
-            stream_id = self._kind_streams.get(kind)
-            if stream_id is None:
-                stream_id = self._kind_streams[kind] = quic.get_next_available_stream_id(is_unidirectional=True)
-            quic.send_stream_data(stream_id, data)
+            return
+        key = _FIRST_ROUND_STREAM + round_id % ROUND_STREAMS if round_id and kind <= _OPINION else kind
+        stream_id = self._streams.get(key)
+        if stream_id is None:
+            stream_id = self._streams[key] = quic.get_next_available_stream_id(is_unidirectional=True)
+        quic.send_stream_data(stream_id, data)
+
+    def _switch_in_order(self, kind: StreamKind, wanted: bool) -> bool:
+        """Return whether `kind` uses its own stream. It changes streams only when it can overtake nothing."""
+        if kind not in self._multiplexed or not self.quic.unacknowledged_bytes():
+            self._multiplexed[kind] = wanted
+        return self._multiplexed[kind]
 
     def transmit(self, send: Callable[[bytes, Address], object]) -> None:
         """Build every datagram that may leave now and hand them to `send`."""

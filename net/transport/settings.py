@@ -22,7 +22,7 @@ class TransportSettings:
     codec: CodecKind = CodecKind.MSGPACK
     """The codec that this side sends with; it can read every codec."""
     multiplexing: bool = False
-    """Off: one ordered stream a peer. On: one stream per message kind and one per in-flight round."""
+    """Off: one ordered stream per peer. On: one stream per message kind, and a fixed number on which rounds rotate."""
     zero_rtt: bool = False
     """Resume reconnects with a session ticket and early data."""
     heartbeat_s: float = 0.1

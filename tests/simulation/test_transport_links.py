@@ -81,7 +81,7 @@ def test_a_delay_is_what_a_round_takes() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("link", ["delay=20ms,loss=1%"])
-def test_a_lost_packet_holds_up_its_own_round_alone(link: str) -> None:
+def test_a_lost_packet_holds_up_fewer_rounds_with_multiplexing(link: str) -> None:
     figures = {}
     for multiplexing in (False, True):
         settings = replace(PATIENT, links=parse_links(link), multiplexing=multiplexing)
@@ -89,6 +89,6 @@ def test_a_lost_packet_holds_up_its_own_round_alone(link: str) -> None:
         figures[multiplexing] = (percentile(latencies, 0.5), percentile(latencies, 0.99))
     print(
         f"{link}: one stream p50 {figures[False][0]:.1f} p99 {figures[False][1]:.1f} ms; "
-        f"a stream a round p50 {figures[True][0]:.1f} p99 {figures[True][1]:.1f} ms"
+        f"multiplexed p50 {figures[True][0]:.1f} p99 {figures[True][1]:.1f} ms"
     )
     assert figures[True][1] < figures[False][1]

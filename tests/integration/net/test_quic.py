@@ -15,7 +15,7 @@ from net.messages import Application, Channel, Message, Phase, Vote
 from net.transport import connection, qh3_connection
 from net.transport.endpoint import Endpoint, PeerEventKind, TransportSettings
 from net.transport.fast_path import PLAIN_LIBRARIES
-from net.transport.link import Link
+from net.transport.link import ROUND_STREAMS, Link
 from net.transport.one_rtt.writing import SteadyConnection
 from net.transport.qh3_connection import Qh3Connection
 from net.transport.udp import Address
@@ -152,7 +152,7 @@ def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
 
 @pytest.mark.slow
 @each_library
-def test_streams_of_finished_rounds_are_gone_on_both_sides() -> None:
+def test_rounds_share_a_fixed_number_of_lasting_streams() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
             for number in range(1_000):
@@ -160,9 +160,42 @@ def test_streams_of_finished_rounds_are_gone_on_both_sides() -> None:
                 if number % 20 == 0:
                     await asyncio.sleep(0.002)
             await until(lambda: len(b.messages) == 1_000, "all rounds")
+            assert a.endpoint.links()[0].open_streams == 1 + ROUND_STREAMS
+            assert len(b.endpoint._peers[0].link._framers) == 1 + ROUND_STREAMS
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.slow
+@each_library
+def test_a_peer_of_an_earlier_release_may_open_a_stream_for_each_message() -> None:
+    async def scenario() -> None:
+        async with pair(TransportSettings(multiplexing=True)) as (a, b):
+            link = a.endpoint._peers[1].link
+            for number in range(500):  # more than the peer allows at once
+                stream_id = link.quic.get_next_available_stream_id(is_unidirectional=True)
+                link.quic.send_stream_data(stream_id, a.endpoint._encode(vote(number)), end_stream=True)
+            a.endpoint.mark_dirty(link)
+            await until(lambda: len(b.messages) == 500, "all rounds")
             # One control stream, plus the last ones whose acknowledgement may still be under way.
             await until(lambda: a.endpoint.links()[0].open_streams <= 2, "the dialler's streams end")
             await until(lambda: b.endpoint.links()[0].open_streams <= 2, "the acceptor's streams end")
+
+    asyncio.run(scenario())
+
+
+@each_library
+@pytest.mark.parametrize("before", [False, True])
+def test_orders_keep_their_order_when_multiplexing_is_switched(before: bool) -> None:
+    async def scenario() -> None:
+        async with pair(TransportSettings(multiplexing=before)) as (a, b):
+            # The first takes many packets, so the second would overtake it on another stream.
+            sent = [Application(Channel.ORDER, 1, 0, 0, 0, b"", bytes(size)) for size in (200_000, 1)]
+            a.endpoint.send(1, sent[0])
+            a.endpoint.set_multiplexing(not before)
+            a.endpoint.send(1, sent[1])
+            await until(lambda: len(b.messages) == 2, "both messages")
+            assert [len(message.body) for _, message in b.messages] == [200_000, 1]
 
     asyncio.run(scenario())
 

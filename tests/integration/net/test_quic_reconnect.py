@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from core.model.messages import Control, OrderKind, application
 from net.identity import Identity, Roster
-from net.messages import GossipDelta, GossipDigest, GossipVersion, Message, Phase, Vote
+from net.messages import Channel, GossipDelta, GossipDigest, GossipVersion, Message, Phase, Vote
 from net.transport.endpoint import Endpoint, TransportSettings
 from net.transport.tickets import TICKETS_MAX, TicketStore
 from tests.support.net.endpoints import Member, each_library, on_its_library, pair, roster_of, started, until
@@ -122,7 +123,16 @@ def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @each_library
-def test_only_questions_ride_in_early_data(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "message",
+    [
+        Vote(1, Phase.NOTARIZE, 1, 1, b"d" * 32, 0, b"s" * 64),
+        application(Channel.ORDER, OrderKind.EXECUTE, {}),
+        application(Channel.CONTROL, Control.TRADING, {}),
+    ],
+    ids=["vote", "order", "operator command"],
+)
+def test_only_questions_ride_in_early_data(tmp_path: Path, message: Message) -> None:
     async def scenario() -> None:
         kept = Kept(tmp_path)
         acceptor, dialler = kept.member(1), kept.member(0)
@@ -130,7 +140,7 @@ def test_only_questions_ride_in_early_data(tmp_path: Path) -> None:
             async with started(dialler):
                 await connected(dialler, acceptor)
             again = kept.member(0)
-            again.endpoint.early_message = lambda peer: Vote(1, Phase.NOTARIZE, 1, 1, b"d" * 32, 0, b"s" * 64)
+            again.endpoint.early_message = lambda peer: message
             async with started(again):
                 again.endpoint.dial(1, acceptor.address)
                 await until(lambda: acceptor.endpoint.refusals, "the refusal")
