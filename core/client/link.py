@@ -17,6 +17,7 @@ from typing import Any, Final, Required, TypedDict
 from core.client.place import Address, LocalPlace, RemotePlace, SwarmPlace
 from core.client.pushes import CYCLES_KEPT, STALE_AFTER_S, OrderChanges, SwarmNews
 from core.model.book_ladder import BookLadder
+from core.model.link_toggles import LinkToggles
 from core.model.messages import Control, Telemetry, application, unpack
 from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.price_chart import PriceChart
@@ -156,6 +157,7 @@ class SwarmLink:
         self._news.session, self._news.settings = self._place.name, self._place.settings
         self._questions = Questions()
         self._dialled: set[int] = set()
+        self._link_toggles: LinkToggles | None = None
         self._first_peers: frozenset[int] = frozenset()
         self._ready = False
         self._identity: Identity | None = None
@@ -356,6 +358,13 @@ class SwarmLink:
             report = self._news.hear(sender, message.kind, message.body)
             if report is not None and report.status.replica is not None:
                 self._dial(dict.fromkeys((*report.status.replica.voters, *report.status.replica.learners)))
+                if report.status.replica.leader == sender:  # a follower may lag behind a change
+                    self._follow_toggles(LinkToggles.of(report.toggles))
+
+    def _follow_toggles(self, toggles: LinkToggles) -> None:
+        if toggles != self._link_toggles and self._endpoint is not None:
+            self._link_toggles = toggles
+            toggles.apply(self._endpoint)
 
     async def _follow(self) -> None:
         """Follow what the place tells beside the nodes."""

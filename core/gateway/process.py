@@ -19,9 +19,11 @@ from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace, TraceAnswers, VenueTimes
 from core.gateway.settings import GatewaySettings
+from core.gateway.toggles import GatewayToggles
 from core.market.live.books import LiveBooks
 from core.market.live.opening import source_for, source_of
 from core.market.live.pause import Pause
+from core.model.link_toggles import LinkToggles
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
 from core.model.records import Severity, VenueState
@@ -61,7 +63,8 @@ class GatewayProcess:
         data = market_data(session, settings)
         self._identity = Identity.load_or_create(session.key_file(name), gateway_id)
         state = genesis_state(settings, data.spec, roster)
-        first_mode = MODE_OF[parse_toggles(settings.toggles).consensus]
+        first_toggles = parse_toggles(settings.toggles)
+        first_mode = MODE_OF[first_toggles.consensus]
         operators = {each.id: each.public_key for each in roster.of_role("operator")}
         warrants = Warrants(operators, fast_path=settings.fast_path)
         self._members = GatewayMembers(state.membership, first_mode, folder / "members", settings.rules, warrants)
@@ -77,6 +80,7 @@ class GatewayProcess:
             self._on_peer,
             tickets=folder / "tickets",
         )
+        self._toggles = GatewayToggles(self._endpoint, LinkToggles.of(first_toggles), folder / "toggles")
         self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step), name)
         self._switch = KillSwitch(
             TradingGate(state.trading_signers, gateway_id, folder / "trading"),
@@ -169,6 +173,8 @@ class GatewayProcess:
             self._tell_venue(peer)
         elif event.kind is PeerEventKind.DISCONNECTED and peer >= OPERATOR_ID:
             self._feed.unsubscribe(peer)
+        elif event.kind is PeerEventKind.DISCONNECTED:
+            self._toggles.forget(peer)
 
     def _tell_venue(self, node: int) -> None:
         if (term := self._office.term) is not None:
@@ -195,8 +201,8 @@ class GatewayProcess:
             self._on_order(sender, message)
 
     def _listens_to(self, sender: int, kind: int) -> bool:
-        """An unknown node's reports of members and generation are kept, because it may turn out to be a new voter."""
-        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION):
+        """Keep an unknown node's reports of members, generation and toggles: it may turn out to be a new voter."""
+        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES):
             return sender < GATEWAY_ID
         return sender in self._members.membership.nodes
 
@@ -229,6 +235,8 @@ class GatewayProcess:
             self._endpoint.send(sender, term.reports_message(int(values["sequence"])))
         elif message.kind == OrderKind.GENERATION:
             self._office.hear(sender, values)
+        elif message.kind == OrderKind.TOGGLES:
+            self._toggles.hear(sender, LinkToggles.from_dict(values), self._members.membership.voters)
         elif message.kind == OrderKind.TRADING:
             if "applied" in values:
                 self._switch.on_applied(sender, bytes(values["applied"]))

@@ -1,6 +1,6 @@
 """Messages between monitors and the swarm: the bodies of `Application` messages, as MessagePack.
 
-They are part of no measured cycle, and always use MessagePack, whatever the serialization toggle says.
+The serialization toggle selects the codec of the message around a body; the body itself is always MessagePack.
 """
 
 from __future__ import annotations
@@ -137,6 +137,8 @@ class OrderKind(IntEnum):
     (`core.state.handover`)."""
     CANDIDACY = 17
     """Gateway to node: the body is an encoded `core.state.generations.Candidacy`."""
+    TOGGLES = 18
+    """Node to gateway: the toggles that apply to links; the body is a `core.model.link_toggles.LinkToggles`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
+from core.model.link_toggles import LinkToggles
 from core.model.messages import OrderKind, application
 from core.model.proposals import Veto
 from core.model.records import Severity
@@ -24,7 +25,6 @@ from core.node.opinions import Opinions
 from core.node.results import NodeResults
 from core.runtime.process_care import end_process
 from core.state.entries import (
-    CODEC_OF,
     Applied,
     DecisionBatch,
     encode_limits_change,
@@ -107,11 +107,13 @@ class ConsensusObserver:
         self.denied = DeniedDecisions(state.spec)
 
     def apply_toggles(self) -> None:
-        """Have the links follow the toggles."""
-        toggles = self._state.toggles
-        self._endpoint.set_codec(CODEC_OF[toggles.serialization])
-        self._endpoint.set_multiplexing(toggles.stream_multiplexing)
-        self._endpoint.set_zero_rtt(toggles.zero_rtt)
+        """Make the links of this node and of the gateways follow the toggles."""
+        LinkToggles.of(self._state.toggles).apply(self._endpoint)
+        self._tell_toggles()
+
+    def _tell_toggles(self) -> None:
+        body = LinkToggles.of(self._state.toggles).to_dict()
+        self._tell_gateways(application(Channel.ORDER, OrderKind.TOGGLES, body))
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
         order = self._state.switch_order
@@ -294,6 +296,7 @@ class ConsensusObserver:
         if replica.log.warrant is not None:
             body["warrant"] = encode_record(replica.log.warrant)
         self._tell_gateways(application(Channel.ORDER, OrderKind.MEMBERS, body))
+        self._tell_toggles()  # the gateway may be new, or may count other voters now
         if self._gateways is not None:
             self._gateways.announce()
 
