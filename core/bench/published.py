@@ -15,6 +15,8 @@ BEGIN = "<!-- bench: written by `tradetui bench table --readme`, do not edit -->
 END = "<!-- /bench -->"
 HEADLINE = "all.cycles_per_s.3ms"
 """The row of all optimisations on against all off."""
+BATCHING = "toggle.b.others_on"
+"""Factors multiply, so batching is most of the headline if its ratio exceeds the headline's square root."""
 FILE_BYTES_MAX = 4 * MIB
 
 _METHOD = """\
@@ -75,6 +77,12 @@ def to_readme(document: Mapping[str, Any]) -> str:
         lines.append(
             f"- With all optimisations on, the median cycle is **{_times(rows[HEADLINE])}** as fast as with all off."
         )
+        batching = rows.get(BATCHING)
+        if batching is not None and (batching.ratio or 0.0) ** 2 > (rows[HEADLINE].ratio or 0.0):
+            lines.append(
+                "- Most of that factor comes from batching, which decides a cycle's 20 proposals in one round instead "
+                f"of 20: with all other optimisations on, it makes the median cycle {_times(batching)} as fast."
+            )
     toggles = {_words(name): rows[f"toggle.{key}"] for key, name in FIELD_OF_KEY.items() if f"toggle.{key}" in rows}
     for label, chosen in (("Optimisations that help", is_gain), ("Optimisations that hurt", is_loss)):
         if found := [f"{_times(row)} as fast with {name}" for name, row in toggles.items() if chosen(row)]:

@@ -134,7 +134,7 @@ async def _rounds(cluster: QuicCluster, **command: Any) -> dict[str, Any]:
 
 
 async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """A stream per round against one ordered stream, rounds at an even rate over links that lose and delay."""
+    """Multiplexed streams against one ordered stream, rounds at an even rate over links that lose and delay."""
     console.print(
         f"measuring stream multiplexing at {PACED_PER_S:g} rounds/s, with injected link faults: {BAD_LINK}", style="dim"
     )
@@ -256,11 +256,16 @@ async def _stranger(address: tuple[str, int], answers: bool) -> AsyncIterator[Fl
 
 async def reconnects(folder: Path, rounds: int, console: Console) -> list[Row]:
     """Node 0 is ended and started again: from its dial to the first answer of a peer, resumed and in full."""
-    cluster = QuicCluster(folder / "reconnect", 2, "endpoint", {"zero_rtt": True})
+    return [await reconnect_row(folder, max(rounds, RECONNECTS))]
+
+
+async def reconnect_row(folder: Path, rounds: int, link: str = "") -> Row:
+    """Measure `rounds` restarts with 0-RTT and as many without, over a link given as for `--link`."""
+    cluster = QuicCluster(folder / "reconnect", 2, "endpoint", {"zero_rtt": True, "links": link})
     found: dict[bool, list[float]] = {True: [], False: []}
     try:
         await cluster.start(1)
-        for number in range(2 * max(rounds, RECONNECTS) + 1):
+        for number in range(2 * rounds + 1):
             resumes = number % 2 == 0
             await cluster.start(0, zero_rtt=resumes)
             reply = await cluster.ask(0, do="reconnect")
@@ -275,7 +280,7 @@ async def reconnects(folder: Path, rounds: int, console: Console) -> list[Row]:
             found[resumes].append(reply["first_message_ms"])
     finally:
         await cluster.close()
-    return [row_of_pairs("quic.reconnect.first_message", "ms", found[True], "full handshake", found[False])]
+    return row_of_pairs("quic.reconnect.first_message", "ms", found[True], "full handshake", found[False])
 
 
 async def soak(folder: Path, seconds: float, console: Console) -> list[Row]:

@@ -248,7 +248,7 @@ def _bench_orders(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_bench_all(subjects: Any) -> None:
-    """Add both to the subjects of `tradetui bench`; each sets `run`."""
+    """Add `all`, `table` and `toggles` to the subjects of `tradetui bench`; each sets `run`."""
     every = subjects.add_parser(
         "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
     )
@@ -286,6 +286,28 @@ def add_bench_all(subjects: Any) -> None:
         help="also write the headline benchmark figures into this README file, between its `bench` comment markers",
     )
     table.set_defaults(run=_table)
+    toggles = subjects.add_parser(
+        "toggles", help="measure each toggle under the condition that it is made for, such as a slow link or venue"
+    )
+    toggles.add_argument("keys", nargs="*", metavar="KEY", help="keys of the toggles to measure; all nine if omitted")
+    toggles.add_argument("--short", action="store_true", help="measure for less time, with wider confidence intervals")
+    add_json_flag(toggles)
+    toggles.set_defaults(run=_toggles)
+
+
+def _toggles(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.cluster import ClusterError
+    from core.bench.toggles.measure import KEYS, bench_toggles
+
+    if unknown := [key for key in arguments.keys if key not in KEYS]:
+        raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
+    keys = list(dict.fromkeys(arguments.keys or KEYS))
+    try:
+        asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
+    except ClusterError as error:
+        print_error(error, console)
+        return 1
+    return 0
 
 
 def _all(arguments: argparse.Namespace, console: Console) -> int:

@@ -201,6 +201,14 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
         write_readme(readme, document)
 
 
+@pytest.mark.parametrize(("batching", "is_most"), [(6.5, True), (2.0, False)])
+def test_the_readme_credits_batching_only_if_the_results_do(tmp_path, batching, is_most):
+    document = read_document(document_of(tmp_path))
+    measured = [("all.cycles_per_s.3ms", 10.6), ("toggle.b.others_on", batching)]
+    document["rows"] = [asdict(Row(name, "ms", 1.0, "off", 2.0, ratio, 1.5, 20.0)) for name, ratio in measured]
+    assert ("Most of that factor comes from batching" in to_readme(document)) is is_most
+
+
 def test_a_loss_is_reported_as_a_loss(tmp_path):
     document = read_document(document_of(tmp_path))
     document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]

@@ -1,0 +1,1 @@
+"""`tradetui bench toggles`: each toggle under the condition that it is made for."""
