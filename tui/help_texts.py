@@ -17,12 +17,13 @@ class Key(NamedTuple):
 KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
     "Toggles": (
         Key("b", "batching",
-            "batching: one message per proposal, or one message and one round for the whole cycle. Pays whenever a"
-            " cycle has several instruments: `tradetui bench toggles b`",
+            "batching: one message per proposal, or one message and one round for the whole cycle. Pays with many"
+            " proposals per cycle. To measure it: `tradetui bench toggles b`",
             "batching"),
         Key("s", "serialization",
-            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. Made for large batches;"
-            " no clear gain was measured with 20 instruments. To measure it with 500: `tradetui bench toggles s`",
+            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. No clear gain with 20"
+            " instruments. It is made for large batches, which have no published result. To measure it with 500"
+            " instruments: `tradetui bench toggles s`",
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (bft), Raft, or auto, where critical decisions need a Byzantine certificate. Raft"
@@ -30,32 +31,32 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " links: `tradetui bench toggles m`",
             "consensus"),
         Key("o", "optimistic",
-            "optimistic execution: build the order while the vote runs; nothing is sent before the certificate. Made"
-            " for slow links; no clear gain was measured on loopback. To measure it over slow links: `tradetui bench"
-            " toggles o`",
+            "optimistic execution: build the order while the vote runs; nothing is sent before the certificate. No"
+            " clear gain on loopback. It is made for slow links, which have no published result. To measure it there:"
+            " `tradetui bench toggles o`",
             "optimistic_execution"),
         Key("x", "multiplexing",
             "stream multiplexing: one ordered QUIC stream per peer, or one per message kind and eight on which"
-            " rounds rotate. Shortens the slowest rounds when packets are lost with many rounds in flight; no gain in"
-            " cycle time was measured: `tradetui bench toggles x`",
+            " rounds rotate. Shortens the slowest rounds when packets are lost with many rounds in flight; a gain in"
+            " cycle time has not been shown. To measure it: `tradetui bench toggles x`",
             "stream_multiplexing"),
         Key("z", "0-RTT",
             "0-RTT: a full handshake at each reconnect, or a resumed connection with early data. Pays only when"
-            " nodes reconnect, never in a steady cycle; orders and commands always wait for the handshake: `tradetui"
-            " bench toggles z`",
+            " nodes reconnect, never in a steady cycle; orders and commands always wait for the handshake. To measure"
+            " it: `tradetui bench toggles z`",
             "zero_rtt"),
         Key("p", "parallel orders",
-            "parallel orders: one after another, or 8 in flight. Pays with a slow venue while `c` is off: `tradetui"
-            " bench toggles p`",
+            "parallel orders: one after another, or 8 in flight. Pays with a slow venue while `c` is off. To measure"
+            " it: `tradetui bench toggles p`",
             "parallel_orders"),
         Key("c", "async confirmation",
             "asynchronous confirmation: wait for each fill, or confirm in the background. Pays when the venue takes"
-            " milliseconds to respond: `tradetui bench toggles c`",
+            " milliseconds to respond. To measure it: `tradetui bench toggles c`",
             "async_confirmation"),
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."
-            " Pruned top-k shortens pattern matching in large libraries; no clear gain in cycle time was measured up"
-            " to 10,000 patterns. To measure it with 40,000: `tradetui bench toggles d`",
+            " Pruned top-k shortens pattern matching in large libraries, but gives no clear gain in cycle time up to"
+            " 10,000 patterns. To measure 40,000, which have no published result: `tradetui bench toggles d`",
             "dtw_kernel"),
         Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
@@ -268,9 +269,9 @@ REFUSALS: Final[dict[str, str]] = {
     "daily loss": "the day's loss exceeds its limit",
     "clock skew": "the clocks of two nodes are too far apart",
     "short sale": "the order would sell more than may be sold short",
+    "bar differs": "the node received different prices from the exchange",
     "replaced gateway": "another gateway took over while the order was being decided",
     "in doubt": "an earlier order of this instrument may or may not have reached the venue",
-    "bar differs": "the node received different prices from the exchange",
 }
 """Why a node or the swarm's rules deny a decision, keyed by the name of each `core.model.proposals.Veto`."""
 
