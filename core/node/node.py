@@ -376,7 +376,9 @@ class Node(FormerNodeMethods):
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())
         self._spawn(
-            resign_when_unfit(self._resignation, self._state, self._agreement, self._gossip, self._leader, self._event)
+            resign_when_unfit(
+                self._resignation, self._state, self._agreement, self._gossip, self._gateways, self._event
+            )
         )
         if self._prices is not None:
             self._spawn(self._prices.run())

@@ -8,10 +8,10 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from core.model.records import Severity, VenueState
+from core.model.records import Severity
 from core.node.agreement import Agreement
+from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
-from core.node.leader import Leader
 from core.node.resignation import ResignationPolicy
 from core.state.machine import SwarmState
 
@@ -23,13 +23,13 @@ async def resign_when_unfit(
     state: SwarmState,
     agreement: Agreement,
     gossip: NodeGossip,
-    leader: Leader,
+    gateways: GatewayLinks,
     event: Callable[[Severity, str], None],
 ) -> None:
     """Run until cancelled, on every node: followers tell the leader whether they reach the gateway."""
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
-        reaches_gateway = leader.venue is not VenueState.UNKNOWN
+        reaches_gateway = gateways.reaches_gateway()
         gossip.publish_gateway_link(reaches_gateway)
         due = policy.check(
             time.monotonic(),

@@ -78,6 +78,10 @@ class Appointer:
             self._cut_off = current.number
         return True
 
+    def reaches_gateway(self, current: Generation, now_s: float) -> bool:
+        """Return whether this node could trade as leader: it reaches the appointed gateway, or one to appoint."""
+        return self.venue(current) is not VenueState.UNKNOWN or self.choose(current, now_s) is not None
+
     def choose(self, current: Generation, now_s: float) -> Candidacy | None:
         """Return the candidacy that a leader should put into the log now, if any."""
         offers = {gateway: offer for gateway, offer in self._offers.items() if offer.succeeds == current.number}

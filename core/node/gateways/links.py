@@ -63,6 +63,10 @@ class GatewayLinks:
         """Return the roster id of the appointed gateway."""
         return self._state.generations.current.gateway
 
+    def reaches_gateway(self) -> bool:
+        """Return whether this node reaches the appointed gateway, or one that it would appoint as leader."""
+        return self._appointer.reaches_gateway(self._known, time.monotonic())
+
     def follow_log(self, epoch: int | None) -> None:
         """Act on a new appointment. Call it after each applied entry with its epoch, and after a restore with None."""
         current = self._state.generations.current

@@ -40,6 +40,14 @@ def test_a_restarted_gateway_is_appointed_at_once(appointer: Appointer) -> None:
     assert appointer.choose(FIRST, 0) == again
 
 
+def test_a_gateway_that_waits_for_its_appointment_counts_as_reached() -> None:
+    """Otherwise a leader that is cut from a restarted gateway neither appoints it nor resigns."""
+    leader, follower = Appointer(), Appointer()
+    follower.connected(GATEWAY_ID)
+    follower.offered(Candidacy(GATEWAY_ID, b"3", 1, b""))
+    assert (leader.reaches_gateway(FIRST, 0), follower.reaches_gateway(FIRST, 0)) == (False, True)
+
+
 def test_only_one_standby_tries_a_venue_that_is_down(appointer: Appointer) -> None:
     appointer.serves(GATEWAY_ID, 1, VenueState.DOWN)
     assert [appointer.wants_standby(FIRST, now_s) for now_s in (0, ABSENT_S, CUT_OFF_S)] == [False, False, True]
