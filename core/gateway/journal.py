@@ -27,8 +27,8 @@ from core.gateway.storage import rows
 from core.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, TRADE_IDS, JournalArchive, Segment, Totals
 from core.gateway.storage.archiver import SEGMENT_REPORTS, Archiver, archived_totals
 from core.gateway.storage.rows import FORMAT as FORMAT
-from core.gateway.storage.rows import PUT_META, REPORTS_BEFORE, SET_ASIDE_NOTE, Row, sealed
 from core.gateway.storage.rows import JOURNAL_NAME as JOURNAL_NAME
+from core.gateway.storage.rows import PUT_META, REPORTS_BEFORE, SET_ASIDE_NOTE, Row, sealed
 from core.gateway.storage.rows import Cost as Cost
 from core.gateway.storage.rows import JournalDamagedError as JournalDamagedError
 from core.model.orders import FINAL, OPEN, ExecutionReport, Order, OrderRequest
@@ -371,17 +371,27 @@ class OrderJournal:
         raise damage from error
 
 
+def journal_parts(directory: Path) -> list[Path]:
+    """Return the existing files and folders of a journal, in the order in which `set_aside` moves them."""
+    # The note moves last: after a crash in between, the journal does not open and is set aside again.
+    names = (f"{JOURNAL_NAME}-wal", f"{JOURNAL_NAME}-shm", JOURNAL_NAME, ARCHIVE_FOLDER, SET_ASIDE_NOTE)
+    return [directory / name for name in names if (directory / name).exists()]
+
+
 def set_aside(directory: Path, label: str = "damaged") -> Path:
     """Move a closed journal and its archive to a new subfolder `LABEL-N`, and return that. Nothing is deleted."""
-    folders = (directory / f"{label}-{number}" for number in itertools.count(1))
-    folder = next(folder for folder in folders if not (folder / SET_ASIDE_NOTE).exists())
-    folder.mkdir(mode=0o700, exist_ok=True)
     if not (directory / SET_ASIDE_NOTE).exists():
         (directory / SET_ASIDE_NOTE).write_text(f"it was being set aside as {label}\n", encoding="utf-8")
-    # The note moves last: after a crash in between, the journal does not open and is set aside again.
-    for name in (f"{JOURNAL_NAME}-wal", f"{JOURNAL_NAME}-shm", JOURNAL_NAME, ARCHIVE_FOLDER, SET_ASIDE_NOTE):
-        if (directory / name).exists():
-            (directory / name).replace(folder / name)
+    parts = journal_parts(directory)
+    # A folder that an interrupted move began comes first, so that the parts of one journal stay together.
+    folders = itertools.chain(
+        sorted([*directory.glob("damaged-*"), *directory.glob("replaced-*")]),
+        (directory / f"{label}-{number}" for number in itertools.count(1)),
+    )
+    folder = next(folder for folder in folders if not any((folder / part.name).exists() for part in parts))
+    folder.mkdir(mode=0o700, exist_ok=True)
+    for part in parts:
+        part.replace(folder / part.name)
     sync_folder(folder)
     sync_folder(directory)
     return folder

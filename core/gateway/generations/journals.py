@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal, set_aside
+from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal, journal_parts, set_aside
 from core.gateway.permit import continues_log
 from core.gateway.settings import GatewaySettings
 from core.model.records import Severity
@@ -46,6 +46,9 @@ def _usable(
     settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]
 ) -> OrderJournal | None:
     if not (settings.directory / JOURNAL_NAME).exists():
+        if journal_parts(settings.directory):
+            folder = set_aside(settings.directory)
+            event(Severity.WARNING, f"{JOURNAL_NAME} is missing. The journal's other files were moved to {folder}")
         return None
     try:
         journal = OrderJournal(settings.directory, settings.synchronous)

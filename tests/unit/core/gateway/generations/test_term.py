@@ -10,10 +10,10 @@ import numpy as np
 import pytest
 
 from core.gateway.connector import VenueTrade, VenueUpdate
-from core.gateway.generations.journals import open_journal
+from core.gateway.generations.journals import open_journal, open_only_journal
 from core.gateway.generations.lost_journal import JournalCheck
 from core.gateway.generations.term import Term, TermParts
-from core.gateway.journal import JOURNAL_NAME
+from core.gateway.journal import JOURNAL_NAME, JournalDamagedError
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
 from core.gateway.settings import GatewaySettings
@@ -28,7 +28,7 @@ from net.wire.kinds import CodecKind
 from tests.support.gateway.fake_connector import FakeConnector
 from tests.support.gateway.guard import byzantine, make_guard
 from tests.support.gateway.kill_switch import FakeWire
-from tests.support.state.generations import PRICE_TICKS, Log, signer
+from tests.support.state.generations import PRICE_TICKS, STANDBY_ID, Log, signer
 from tests.support.state.machine import SPEC, make_state
 
 NOW_NS = 1_800_000_000 * 10**9
@@ -115,6 +115,36 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
         assert sum("moved to" in text for text in second.events) == (journal in ("restored", "damaged"))
 
     asyncio.run(work())
+
+
+@pytest.mark.parametrize("moves", [0, 1, 2])
+def test_a_crash_while_a_journal_is_set_aside_loses_no_part_of_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moves: int
+) -> None:
+    log, settings = Log(), GatewaySettings(tmp_path, synchronous="NORMAL")
+
+    def start() -> None:
+        open_journal(settings, log.appoint(), lambda severity, text: None).close()
+
+    start()
+    (tmp_path / "archive").mkdir()
+    before = (tmp_path / JOURNAL_NAME).read_bytes()
+    log.appoint(STANDBY_ID)
+    move, left = Path.replace, iter(range(moves))
+    monkeypatch.setattr(Path, "replace", lambda path, target: (next(left), move(path, target)))
+    with pytest.raises(StopIteration):
+        start()
+    monkeypatch.undo()
+    start()
+    (folder,) = tmp_path.glob("*-[0-9]")
+    assert sorted(path.name for path in folder.iterdir()) == ["archive", JOURNAL_NAME, "reason.txt"]
+    assert (folder / JOURNAL_NAME).read_bytes() == before
+
+
+def test_under_older_rules_a_damaged_journal_stops_the_gateway_with_a_remedy(tmp_path: Path) -> None:
+    (tmp_path / JOURNAL_NAME).write_bytes(b"\xff" * 8_192)
+    with pytest.raises(JournalDamagedError, match=r"is damaged.*`tradetui members rules`"):
+        open_only_journal(GatewaySettings(tmp_path))
 
 
 def test_under_older_rules_one_node_ahead_of_the_journal_is_refused_and_two_halt() -> None:
