@@ -66,9 +66,6 @@ async def _connected(session: Session, arguments: argparse.Namespace, console: C
     client = SwarmClient(session, owns_swarm=False)
     await client.connect()
     try:
-        deadline = time.monotonic() + CONNECT_TIMEOUT_S
-        while not client.snapshot().gateway_connected and time.monotonic() < deadline:
-            await asyncio.sleep(0.02)
         return await resolve_orders(client, arguments, console)
     finally:
         await client.close()
@@ -78,6 +75,7 @@ async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, con
     """Do what the arguments ask and return the exit code. Raises SessionError if the gateway does not respond."""
     from core.runtime.session import SessionError
 
+    await _until_a_gateway_is_active(client)
     if arguments.order:
         console.print(await client.resolve_order(arguments.order, arguments.filled, arguments.price, arguments.fee))
         return 0
@@ -96,6 +94,13 @@ async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, con
             remarks(console).print(str(error))
             failed += 1
     return 1 if failed else 0
+
+
+async def _until_a_gateway_is_active(client: SwarmClient) -> None:
+    """A link is not enough: only the gateways' first reports say which of them is the standby."""
+    deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    while all(each.state != "active" for each in client.snapshot().gateways) and time.monotonic() < deadline:
+        await asyncio.sleep(0.02)
 
 
 def _table(orders: Sequence[OrderInDoubt]) -> Table:
