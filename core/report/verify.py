@@ -328,5 +328,10 @@ class _Comparison:
             unchecked.append(f"the decisions of {orders:,} orders: no node's log or history here reaches back to them")
         if self._account is None:
             unchecked.append("the venue's own records of orders and balances: the session trades at an outside venue")
+            if in_doubt := sorted(self._longest.state.generations.in_doubt):
+                unchecked.append(
+                    f"the fills of orders in doubt ({len(in_doubt):,}, such as {in_doubt[0]}): the venue has not"
+                    " reported their outcome; `tradetui resolve` lists them while the swarm runs"
+                )
         elif self._running:
             unchecked.append("orders in flight and the venue's balances: the swarm is running")

@@ -13,6 +13,7 @@ import pytest
 from core.gateway.connector import Balances
 from core.gateway.journal import JOURNAL_NAME, OrderJournal, set_aside
 from core.report import verify
+from core.report.node_book import NodeBook, replay_node
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from core.venue.events import OrderAccepted, OrderEnded
@@ -53,6 +54,19 @@ def test_without_the_gateways_journal_the_nodes_copy_is_checked(tmp_path: Path, 
     verdict = verify.verify(session)
     assert verdict.findings == []
     assert verdict.unchecked[0].startswith("reports 1 to ")
+
+
+def test_orders_in_doubt_at_an_outside_venue_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def with_a_doubt(session: Session, node: int, log: Path) -> NodeBook:
+        book = replay_node(session, node, log)
+        book.state.generations.in_doubt["tt-lost"] = 0
+        return book
+
+    session = session_with_past(tmp_path)
+    outside = session.settings().model_copy(update={"venue_address": "ws://127.0.0.1:9"})
+    monkeypatch.setattr(Session, "settings", lambda self: outside)
+    monkeypatch.setattr("core.report.orders.sources.replay_node", with_a_doubt)
+    assert "orders in doubt (1, such as tt-lost)" in verify.verify(session).unchecked[-1]
 
 
 def test_an_order_that_the_venue_accepted_twice_is_found(tmp_path: Path) -> None:
