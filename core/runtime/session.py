@@ -191,8 +191,8 @@ class Session:
 
     @property
     def live_file(self) -> Path:
-        """Holds the address of the venue beyond this machine that a person let this session trade with."""
-        return self.directory / "gateway" / "live"
+        """Holds the address of the outside venue that a person confirmed. It must outlast any gateway's folder."""
+        return self.directory / "live-permission"
 
     def key_file(self, name: str) -> Path:
         return self.directory / "keys" / f"{name}.key"

@@ -161,7 +161,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
 
 
 def give_leave(session: Session, settings: Settings, live: bool) -> None:
-    """Write the leave where `live`, and take an old one away. Raises SessionError where it is needed and not given."""
+    """Replace any earlier permission with one for this venue. Raises SessionError if one is needed without `live`."""
     take_leave_away(session)
     if not needs_leave(settings):
         return
@@ -170,7 +170,6 @@ def give_leave(session: Session, settings: Settings, live: bool) -> None:
             f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started without "
             "--live and a typed confirmation"
         )
-    session.live_file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     descriptor = os.open(session.live_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(settings.venue_address)
@@ -182,7 +181,7 @@ def take_leave_away(session: Session) -> None:
 
 
 def refuse_without_leave(session: Session, settings: Settings) -> None:
-    """The gateway's own look, whoever started it. Raises SessionError."""
+    """Check the permission in the gateway itself, whoever started it. Raises SessionError."""
     if not needs_leave(settings):
         return
     if reason := why_kept_here(settings):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -186,6 +187,7 @@ def test_nothing_starts_and_no_gateway_connects_without_the_leave(tmp_path: Path
         make_connector(session, far, SCALE, chosen)
     give_leave(session, far, live=True)
     assert session.live_file.stat().st_mode & 0o777 == 0o600
+    shutil.rmtree(session.folder("gateway"))  # the permission outlasts a gateway's disk
     assert make_connector(session, far, SCALE, chosen).replays is False
     with pytest.raises(SessionError, match="--live"):
         make_connector(session, settings("wss://elsewhere.example"), SCALE, chosen)
