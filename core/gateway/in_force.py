@@ -75,6 +75,8 @@ class TradingGate:
             elif self._before_own_halt.state is TradingState.ACTIVE:
                 self._before_own_halt = self._uncommitted_before = change
         if STRICTNESS[change.state] <= STRICTNESS[self.state]:
+            if not is_own and change.state is self.state is not TradingState.ACTIVE:
+                self._renew(change)
             return False
         if is_own:
             self._before_own_halt = TradingChange(
@@ -86,6 +88,13 @@ class TradingGate:
         self._keep(change)
         return True
 
+    def _renew(self, change: TradingChange) -> None:
+        """Keep a repeated halt, or a resume that was signed before it and arrives after it would end it."""
+        if change.pressed_ns > self.pressed_ns:
+            self.uncommitted = change
+            self._obey(change)
+            self._keep(change)
+
     def withdraw_own_halt(self) -> bool:
         """Undo an uncommitted halt by this gateway, because it was replaced and the swarm ignores that halt.
 
@@ -96,7 +105,7 @@ class TradingGate:
             return False
         self.state, self.reason, self.pressed_ns = before.state, before.reason, before.pressed_ns
         self.uncommitted = self._uncommitted_before
-        self._keep(before)
+        self._keep(self.uncommitted or before)
         return True
 
     def committed(self, committed: Committed) -> bool:
@@ -150,7 +159,7 @@ class TradingGate:
         self.pressed_ns = max(change.pressed_ns, self.pressed_ns)
 
     def _keep(self, change: TradingChange) -> None:
-        """The file is our own, nobody checks the signature in it: so its time may be that of the latest change."""
+        """Store a change with the latest date that was obeyed. If that is not its own, its signature is void."""
         replace_file(self._file, encode_trading(replace(change, pressed_ns=self.pressed_ns)), durable=True)
 
     def _read(self) -> None:
@@ -162,6 +171,8 @@ class TradingGate:
             self.state, self.reason = TradingState.HALTED, f"{self._file.name} is damaged"
             return
         self.state, self.reason, self.pressed_ns = change.state, change.reason, change.pressed_ns
+        if change.state is not TradingState.ACTIVE and change.is_signed(self._keys):
+            self.uncommitted = change  # until the nodes report that the log has it
 
 
 class LimitsGate:

@@ -58,7 +58,8 @@ class OrderDesk:
         self._wire = wire
         self._replays = replays
         self._trace = trace
-        self._asked_by: dict[str, int] = {}
+        self._asked_by: dict[str, set[int]] = {}
+        """All of them get the outcome: the last to ask may be a former leader, while the current one waits."""
         self._held: deque[tuple[int, dict[str, Any], int, list[str], asyncio.TimerHandle]] = deque()
         """Orders of an epoch that is not known yet, oldest first."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
@@ -168,7 +169,7 @@ class OrderDesk:
 
     def _remember(self, sender: int, names: list[str]) -> None:
         for name in names:
-            self._asked_by[name] = sender
+            self._asked_by.setdefault(name, set()).add(sender)
         while len(self._asked_by) > ORDERS_REMEMBERED:
             del self._asked_by[next(iter(self._asked_by))]
 
@@ -207,12 +208,12 @@ class OrderDesk:
         self._guard.reported(report, step)
         if order is not None:
             self._feed.reported(order)
-        node = self._asked_by.get(report.client_order_id)
-        if node is None:
+        nodes = self._asked_by.get(report.client_order_id)
+        if nodes is None:
             return
         if not self._outcomes:
             asyncio.get_running_loop().call_soon(self._tell_outcomes)
-        self._outcomes.append((node, report.client_order_id, report.state))
+        self._outcomes += [(node, report.client_order_id, report.state) for node in nodes]
 
     def _tell_outcomes(self) -> None:
         """One message a node for everything that one read from the venue brought."""

@@ -23,7 +23,7 @@ from core.gateway.connector import (
     VenueUpdate,
     fail,
 )
-from core.gateway.doubts import DoubtWatch
+from core.gateway.doubts import FIRST_PAUSE_S, DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import NEVER_REACHED, Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
@@ -36,6 +36,8 @@ IN_DOUBT: Final = BEING_ANSWERED | {OrderState.PENDING_CANCEL}
 """The venue's last word on these is still to come."""
 
 _CANCELLABLE: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED})
+CANCEL_PAUSE_S_MAX: Final = 4.0
+"""While a venue refuses to cancel an order that its lookups show as open, the pause between tries doubles to this."""
 
 
 class Placement:
@@ -84,6 +86,8 @@ class Placement:
         """While not empty, whatever the venue comes to hold is cancelled, for this reason."""
         self._outbox = Outbox(self._send, queued_max)
         self._cancelling: set[str] = set()
+        self._cancel_pauses_s: dict[str, float] = {}
+        """For each open order with a failed cancel, the pause after the next failure."""
         self._waiters: dict[str, asyncio.Future[Outcome]] = {}
         self._settled: list[str] = []
         self._committed = asyncio.Event()
@@ -155,7 +159,9 @@ class Placement:
 
     def cancel_open(self, reason: str) -> None:
         """Ask the venue to cancel whatever it is known to hold."""
-        orders = [order for order in self._ledger.unfinished() if order.state in _CANCELLABLE]
+        unfinished = {order.request.client_order_id: order for order in self._ledger.unfinished()}
+        self._cancel_pauses_s = {name: each for name, each in self._cancel_pauses_s.items() if name in unfinished}
+        orders = [order for order in unfinished.values() if order.state in _CANCELLABLE]
         for order in orders:
             self._ledger.stage(move(order, OrderState.PENDING_CANCEL, reason))
         try:
@@ -270,15 +276,24 @@ class Placement:
         if isinstance(answer, VenueUpdate):
             self.updated(answer)
         elif isinstance(answer, Refusal) or not answer.link_lost:
-            # Refused: it was done before the cancel came. The venue's word on the order says how.
-            self._ask_after(self.known(request.client_order_id))
+            # Usually the order ended before the cancel came. A lookup that lags shows it as open, and during a halt
+            # that causes another cancel: without a pause, the two would use up the venue's rate limit.
+            name = request.client_order_id
+            pause_s = self._cancel_pauses_s.get(name, 0.0)
+            if self.cancels_all_for:
+                self._cancel_pauses_s[name] = min(2 * pause_s or FIRST_PAUSE_S, CANCEL_PAUSE_S_MAX)
+            self._ask_after(self.known(name), pause_s)
 
-    def _ask_after(self, order: Order) -> None:
-        task = asyncio.create_task(self._resolve(order))
+    def _ask_after(self, order: Order, pause_s: float = 0.0) -> None:
+        task = asyncio.create_task(self._resolve(order, pause_s))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _resolve(self, order: Order) -> None:
+    async def _resolve(self, order: Order, pause_s: float) -> None:
+        if pause_s:
+            await asyncio.sleep(pause_s)
+            if not self._is_connected():
+                return  # the next connection looks up every open order
         try:
             await self._reconciler.resolve(order, time.time_ns() // 1_000_000)
             self._settle(order.request.client_order_id)

@@ -15,18 +15,20 @@ Each difference is shown and resolved by one of these rules:
   baseline, and reported to the swarm. Positions are the balances of the instruments.
 
 While orders are in flight, an order that waits for its answer is left alone. A balance is taken from the venue only
-after two comparisons in a row, with nothing in flight, found the same difference; at once only from our own venue and
-over a new link, where nothing lags behind.
+after two comparisons in a row, with nothing in flight, found the same difference. At an exchange they must be further
+apart than its balances may lag. It is taken at once only from our own venue over a new link, where nothing lags.
 """
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from core.gateway.connector import (
+    HISTORY_LAG_MS_MAX,
     AccountHistory,
     AccountTrade,
     Answer,
@@ -103,6 +105,7 @@ class Reconciler:
         """It is an exchange: it may tell late what the account holds, and the account may have traded before us."""
         self._suspected: Balances | None = None
         """What balances differed by when last compared beside trading, with nothing under way."""
+        self._suspected_since_s = 0.0
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
         """All of it. Raises ConnectorError where the link fails meanwhile; nothing is then half done.
@@ -131,7 +134,9 @@ class Reconciler:
             return  # a fill that lookups do not show yet would be taken for a transfer, and then counted twice
         if not self._has_baseline():
             await self._take_baseline(known, under_way)
-        elif not await self._is_balanced():
+        elif await self._is_balanced():
+            self._suspected = None
+        else:
             await self._missed_trades(known, under_way)
             self._commit()
             await self._balances(under_way)
@@ -327,6 +332,7 @@ class Reconciler:
             await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
+            asked_s = time.monotonic()
             venue = await self._connector.balances()
             self._commit()
             if venue is None:
@@ -335,8 +341,8 @@ class Reconciler:
             if was_busy or (under_way and under_way()) or self._watched() or self._journal.last_sequence() != before:
                 continue
             start = _minus(venue, self._journal.traded(count))
-            if under_way is not None and self._lags and start != self._suspected:
-                self._suspected = start  # an exchange's balances may lag behind the last fill
+            # An exchange's balances may lag behind the last fill, also one that an earlier gateway reported.
+            if self._lags and (before or under_way is not None) and not self._is_confirmed(start, asked_s):
                 return
             self._suspected = None
             self._ledger.adopt(venue)
@@ -345,7 +351,7 @@ class Reconciler:
     async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
-            before = self._journal.last_sequence()
+            before, asked_s = self._journal.last_sequence(), time.monotonic()
             told = await self._connector.balances()
             self._commit()  # a fill may have come meanwhile; it is counted by now
             if told is None:
@@ -360,11 +366,18 @@ class Reconciler:
             await asyncio.sleep(0)
         if self._watched():
             self._suspected = None
-        elif (under_way is None and not self._lags) or (quiet and gap == self._suspected):
+        elif (under_way is None and not self._lags) or (quiet and self._is_confirmed(gap, asked_s)):
             self._suspected = None
             self._adopt(venue)
-        else:
-            self._suspected = gap if quiet else None
+        elif not quiet:
+            self._suspected = None
+
+    def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
+        """Record what a comparison found. Return whether an earlier one found the same, too long ago for a lag."""
+        if found != self._suspected:
+            self._suspected, self._suspected_since_s = found, time.monotonic()
+            return False
+        return not self._lags or asked_s - self._suspected_since_s >= HISTORY_LAG_MS_MAX / 1e3
 
     def _expected(self) -> Balances:
         return self._ledger.expected(len(self._instruments))

@@ -63,6 +63,7 @@ class Exchange:
         """When everything that was accepted has been processed and is visible to lookups."""
         self.on_request: Callable[[str, int], None] = lambda client_id, valid_until_ms: None
         """Called for each request to place an order, even a refused one."""
+        self.on_cancel: Callable[[str], None] = lambda client_id: None
         self.on_trade: Callable[[Trade], None] = lambda trade: None
         self._scheduler, self._chance, self._counts = scheduler, chance, counts
 
@@ -77,9 +78,10 @@ class Exchange:
             respond(_error(400, -1021, "Timestamp for this request is outside of the recvWindow."))
         elif method == "order.place":
             self._place(params, respond)
-        elif method == "order.cancel":  # it waits for the matching engine, which has ended the order by then
-            delay_s = max(0.0, self.busy_until_s - self._scheduler.now_s)
-            self._scheduler.world.after(min(delay_s, 4.0), respond, _error(400, -2011, "Unknown order sent."))
+        elif method == "order.cancel":  # an immediate-or-cancel order never rests in the book
+            self._counts["refused cancels"] += 1
+            self.on_cancel(params["origClientOrderId"])
+            respond(_error(400, -2011, "Unknown order sent."))
         else:
             respond(self._answer(method, params))
 

@@ -18,7 +18,7 @@ from core.simulation.network import DEAD_AFTER_S, Port
 from core.simulation.node import SimulatedNode
 from core.simulation.scheduler import Process
 from core.simulation.world import LIMIT_LOTS, NODES, Key, World
-from core.state.entries import encode_limits_change, encode_trading_change
+from core.state.entries import encode_appointment, encode_limits_change, encode_trading_change
 from core.state.signed_changes import TradingState, encode_trading, sign_limits, sign_trading
 from net.messages import Application, Channel
 
@@ -56,6 +56,13 @@ class Faults:
         """Set the leader's clock an hour ahead for a while, so that its deadlines would block instruments for long."""
         self._set_clock(self._nodes[self._log.leader].process, CLOCK_ERRORS_S[-1])
 
+    def repeat_appointment(self) -> None:
+        """Have the leader propose a gateway's used offer again, as a faulty one could."""
+        if self._log.appointments:
+            candidacy = self._chance.choice(self._log.appointments)
+            self._world.fault("repeated appointments", f"of gateway {candidacy.gateway}")
+            self._submit(encode_appointment(candidacy))
+
     def back_up(self) -> None:
         """Copy the active gateway's folder, for a later restore."""
         gateway = self._hosts[self._log.state.generations.current.gateway]
@@ -65,6 +72,10 @@ class Faults:
         """End every fault now."""
         while self._repairs:
             self._repairs.pop(0)()
+
+    def is_halt_on_disk(self) -> bool:
+        """Return whether a gateway has confirmed a halt and has kept its disk since."""
+        return any(gateway.has_confirmed_halt for gateway in self._hosts.values())
 
     def resume(self) -> None:
         """End a halt, as `tradetui resume` does."""

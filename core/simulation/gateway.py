@@ -135,7 +135,7 @@ def sandbox(world: World) -> Iterator[None]:
         (time, "monotonic", scheduler.monotonic),
         (time, "time_ns", scheduler.time_ns),
         (gateway, "OrderLedger", partial(OrderLedger, clock_ns=scheduler.time_ns)),
-        (os, "urandom", world.chance.randbytes),
+        (os, "urandom", world.noise.randbytes),
         (identity, "is_surely_signed", is_signed),
         (process, "Identity", SimpleNamespace(load_or_create=lambda file, gateway_id: Key(gateway_id))),
         (process, "Endpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),

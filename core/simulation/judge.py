@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from typing import Final
 
 from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
+
+CANCELS_MAX: Final = 30
+"""Per order. An order looks open for at most 15 s, so more than this means that the gateway does not pause."""
 
 
 class BrokenPromiseError(Exception):
@@ -25,6 +29,7 @@ class Judge:
         self._overdue: list[str] = []
         """Orders whose request was valid beyond their deadline. Reported last, because real harm says more."""
         self._requested: set[str] = set()
+        self._cancels: Counter[str] = Counter()
         self._trades: dict[int, Trade] = {}
         self._booked: set[int] = set()
         self._positions: Counter[str] = Counter()
@@ -51,6 +56,12 @@ class Judge:
         if 0 < self._deadlines_ms.get(client_id, 0) < valid_until_ms:
             self._overdue.append(client_id)
         self._requested.add(client_id)
+
+    def cancelled(self, client_id: str) -> None:
+        """Check a request to cancel an order as it arrives at the exchange."""
+        self._cancels[client_id] += 1
+        if self._cancels[client_id] > CANCELS_MAX:
+            self.fail(f"exchange flooded: more than {CANCELS_MAX} requests to cancel {client_id}")
 
     def traded(self, trade: Trade) -> None:
         """Check a trade against its decision, and against the widest limit in force since that decision."""

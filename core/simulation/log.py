@@ -39,6 +39,8 @@ class OrderedLog:
         """Added to the time that an entry takes to commit."""
         self.followers: list[tuple[Process, Callable[[Committed], None], Callable[[int, int], None]]] = []
         """Each node's process, and its callbacks for an entry and for a new leader with its term."""
+        self.appointments: list[Candidacy] = []
+        """The offers that took effect, oldest first."""
         self._held: list[list[bytes]] | None = None
         self._digest = GENESIS_DIGEST
         self._commit_s = 0.0
@@ -51,7 +53,7 @@ class OrderedLog:
             self._held.append(payloads)
             return
         now_s = world.scheduler.now_s
-        self._commit_s = max(self._commit_s + 1e-6, now_s + 0.002 + 0.01 * world.chance.random() + self.delay_s)
+        self._commit_s = max(self._commit_s + 1e-6, now_s + 0.002 + 0.01 * world.noise.random() + self.delay_s)
         if term == self.term:
             world.scheduler.world.after(self._commit_s - now_s, self._commit, term, payloads)
 
@@ -111,6 +113,10 @@ class OrderedLog:
         world = self._world
         if applied.problem and not isinstance(applied.payload, Candidacy):
             world.note(f"entry {index} changes nothing: {applied.problem}")
+        elif isinstance(applied.payload, Candidacy) and not applied.problem:
+            if applied.payload in self.appointments:
+                world.judge.fail(f"takeover forced: entry {index} appoints a gateway by an offer that was used before")
+            self.appointments.append(applied.payload)
         elif isinstance(applied.payload, LimitsChange):
             world.judge.limit_changed(applied.payload.limits.position_notional_max // PRICE)
         for order in applied.accepted:
@@ -126,6 +132,6 @@ class OrderedLog:
 
     def _tell(self, process: Process, callback: Callable[..., None], *arguments: object) -> None:
         now_s = self._world.scheduler.now_s
-        arrival_s = max(self._arrival_s.get(process, 0.0) + 1e-6, now_s + 0.005 * self._world.chance.random())
+        arrival_s = max(self._arrival_s.get(process, 0.0) + 1e-6, now_s + 0.005 * self._world.noise.random())
         self._arrival_s[process] = arrival_s
         process.after(arrival_s - now_s, callback, *arguments)

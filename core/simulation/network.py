@@ -52,6 +52,11 @@ class Port:
     def connected(self, peer_id: int) -> bool:
         return peer_id in self.links
 
+    def _ignore(self, setting: object) -> None:
+        """Ignore a toggle of the transport, because messages are passed as objects here."""
+
+    set_codec = set_multiplexing = set_zero_rtt = _ignore
+
     def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool:
         link = self.links.get(peer_id)
         if link is None:

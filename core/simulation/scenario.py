@@ -50,6 +50,7 @@ class Scenario:
         self._awaited: tuple[str, asyncio.Future[None]] | None = None
         world.on_moment = self._on_moment
         world.exchange.on_request = world.judge.requested
+        world.exchange.on_cancel = world.judge.cancelled
         world.exchange.on_trade = self._on_trade
         world.note(f"toggles {toggles}, rules {rules}, order_lifetime_s {world.settings.order_lifetime_s:g}")
 
@@ -116,6 +117,8 @@ class Scenario:
                 self.log.upgrade()
             faults.inject(keeps_journals=not state.generations.current.number)
             await asyncio.sleep(chance.choice((0.0, 1.0, 3.0, 8.0, 30.0)))
+            if chance.random() < 0.05:
+                faults.repeat_appointment()
         world.note("all faults end")
         world.exchange.trouble, world.exchange.is_liquid, self._appetite.steps = 0.0, True, 0
         faults.heal()
@@ -135,6 +138,12 @@ class Scenario:
             resume_if_halted()
             self._appetite.steps = int(not state.open_decisions)
 
+        await asyncio.sleep(0.01)  # the gateways may not have answered a kill switch yet
+        await self._until(
+            lambda: state.trading is TradingState.HALTED or not faults.is_halt_on_disk(),
+            lambda: None,
+            "a halt that a gateway confirmed is not in the log",
+        )
         await self._until(is_settled, resume_if_halted, "orders are still open or in doubt")
         before, self._appetite.is_greedy = len(trades), False
         await self._until(

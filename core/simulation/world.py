@@ -86,7 +86,9 @@ class World:
         self.trace: list[str] = []
         self.root = ""
         """The temporary folder of this run, which is left out of the trace so that a seed repeats exactly."""
-        self.network = Network(self.scheduler, chance)
+        self.noise = random.Random(chance.random())
+        """For latencies and nonces, so that a seed keeps its faults when the product sends one more message."""
+        self.network = Network(self.scheduler, self.noise)
         self.judge = Judge(LIMIT_LOTS)
         self.exchange = Exchange(self.scheduler, chance, self.counts)
         self.on_moment: Callable[[str], None] = lambda moment: None

@@ -193,9 +193,7 @@ class Office:
             if self.term is not None and alone >= ALONE_CHECKS:
                 self._parts.feed.event(Severity.WARNING, "no node is reachable; this gateway is now a standby")
                 self._end(DRAIN_S)
-            if not self._is_waiting():
-                continue
-            if self._candidate.is_overdue(self._members.membership, time.monotonic()):
+            if self._is_waiting() and self._candidate.is_overdue(self._members.membership, time.monotonic()):
                 self._resign()
-            # The active gateway may have missed an operator's halt that no quorum could commit at the time.
+            # A halt that no quorum could commit at the time binds other gateways only once it is in the log.
             self._switch.remind(*self._members.membership.nodes)

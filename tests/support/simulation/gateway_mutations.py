@@ -14,6 +14,7 @@ from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.doubts import DoubtWatch
 from core.gateway.generations import journals
 from core.gateway.generations.candidate import Candidate
+from core.gateway.generations.office import Office
 from core.gateway.generations.term import Term
 from core.gateway.in_force import TradingGate
 from core.gateway.kill_switch import KillSwitch
@@ -24,6 +25,7 @@ from core.gateway.storage import rows
 from core.node.execution import OrderFlow
 from core.node.leader import Leader
 from core.state.deadlines import Deadlines
+from core.state.generations import Generations
 from core.state.handover import Handover
 from core.state.machine import SwarmState
 from core.state.portfolio import Portfolio
@@ -52,6 +54,7 @@ class Mutation:
 
 TWICE, UNCOUNTED, MISCOUNTED = ("order sent twice",), ("fill uncounted",), ("fill miscounted", "books differ")
 STUCK, HALT_IGNORED = ("no recovery",), ("kill switch ignored",)
+HALT_NOT_IN_LOG = ("no recovery: a halt",)
 
 ANY_GENERATION: Edit = (OrderDesk._release, "refuse_other_generation(", "(")
 FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
@@ -144,6 +147,28 @@ MUTATIONS = {
     ),
     "a gateway accepts another generation's decisions": Mutation((ANY_GENERATION,), TWICE, 1),
     "a receive window reaches beyond the deadline": Mutation((FULL_WINDOW,), ("deadline ignored",), 34),
+    "a doubt ends by the gateway's clock instead of the venue's": Mutation(
+        ((DoubtWatch._check, "await self._clock.venue_time_ms()", "__import__('time').time_ns() // 1_000_000"),),
+        UNCOUNTED,
+    ),
+    "an appointment need not name the generation that it replaces": Mutation(
+        ((Generations.appoint, "if candidacy.succeeds != self.current.number", "if False"),), ("takeover forced",)
+    ),
+    "a halt is not offered to the log after a restart": Mutation(
+        ((TradingGate._read, "self.uncommitted = change", "pass"),), HALT_NOT_IN_LOG
+    ),
+    "only a standby offers a halt to the log by itself": Mutation(
+        ((Office._check_forever, "self._switch.remind(", "self.term or self._switch.remind("),), HALT_NOT_IN_LOG
+    ),
+    "a refused cancel is repeated without a pause": Mutation(
+        ((Placement._resolve, "if pause_s:", "if False:"),), ("exchange flooded",)
+    ),
+    "only the last node that asked for an order gets its outcome": Mutation(
+        ((OrderDesk._remember, ".setdefault(name, set()).add(sender)", "[name] = {sender}"),), STUCK
+    ),
+    "a successor takes its baseline from balances that may lag": Mutation(
+        ((Reconciler._take_baseline, "(before or under_way", "(under_way"),), MISCOUNTED
+    ),
     "a successor reports booked fills again": Mutation(
         ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 15
     ),

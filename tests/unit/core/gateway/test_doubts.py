@@ -135,7 +135,11 @@ def test_only_the_venue_s_clock_and_a_successful_lookup_end_a_doubt(tmp_path: Pa
     trade(tmp_path, work)
 
 
-def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(tmp_path: Path) -> None:
+def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("core.gateway.reconcile.HISTORY_LAG_MS_MAX", 0)
+
     async def work(exchange: ScriptedExchange, trader: FakeTrader) -> None:
         exchange.balances |= {"S0": "10", "USD": "999990"}
         trader.gateway.inherit([initialise(due_in(HOUR_MS))])
@@ -145,6 +149,33 @@ def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(tmp_pat
         for _ in range(5):
             await trader.gateway.reconciler.run(frozenset)
         assert [report.last_quantity for report in trader.reports if report.trade_id] == [5, 5]
+        assert TRANSFER not in [report.client_order_id for report in trader.reports]
+        assert trader.gateway.ledger.expected(5).base_lots[0] == 10
+
+    trade(tmp_path, work)
+
+
+@pytest.mark.parametrize("is_inherited", [True, False])
+def test_a_fill_that_shows_in_the_balances_late_counts_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_inherited: bool
+) -> None:
+    async def compare(trader: FakeTrader, lag_ms: int) -> None:
+        monkeypatch.setattr("core.gateway.reconcile.HISTORY_LAG_MS_MAX", lag_ms)
+        for _ in range(3):
+            await trader.gateway.reconciler.run(frozenset)
+
+    async def work(exchange: ScriptedExchange, trader: FakeTrader) -> None:
+        stale = exchange.account({})
+        exchange.methods["account.status"] = lambda params: stale
+        if is_inherited:
+            exchange.fill(LATE_ORDER, "0", "USD")
+            trader.gateway.inherit([initialise(due_in(HOUR_MS))])
+        await trader.gateway.start()
+        await trader.gateway.execute([due_in(HOUR_MS)], authority())
+        await compare(trader, HOUR_MS)
+        exchange.methods["account.status"] = exchange.account
+        exchange.balances |= {"S0": "10", "USD": "999990"}
+        await compare(trader, 0)
         assert TRANSFER not in [report.client_order_id for report in trader.reports]
         assert trader.gateway.ledger.expected(5).base_lots[0] == 10
 

@@ -171,3 +171,21 @@ def test_a_swarm_that_missed_a_halt_is_reminded_until_it_has_committed_it_or_a_l
     assert reminded(104)
     bench.committed(encode_trading_change(committed))
     assert not reminded(200)
+
+
+def test_a_halt_that_the_swarm_missed_is_offered_again_after_a_restart(tmp_path: Path) -> None:
+    halt = press(HALTED, 5)
+    Bench(tmp_path).press(halt)
+    restarted = Bench(tmp_path)
+    restarted.switch.remind(2)
+    assert [unpack(message.body)["change"] for _, message in restarted.wire.sent] == [encode_trading(halt)]
+
+
+def test_a_second_halt_outlasts_an_earlier_resume_that_arrives_late(tmp_path: Path) -> None:
+    bench = Bench(tmp_path)
+    bench.committed(encode_trading_change(press(HALTED, 5)))
+    assert bench.press(press(HALTED, 7)) == "the gateway is halted"
+    bench.committed(encode_trading_change(press(ACTIVE, 6)))
+    assert bench.is_halted()
+    bench.committed(encode_trading_change(press(ACTIVE, 8)))
+    assert not bench.is_halted()

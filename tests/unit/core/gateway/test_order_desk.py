@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from core.gateway.connector import ConnectorError
+from core.gateway.connector import ConnectorError, VenueUpdate
 from core.gateway.journal import OrderJournal
 from core.model.messages import OrderKind
 from core.model.proposals import Side
@@ -37,6 +37,20 @@ def test_a_decided_order_is_journalled_and_sent_once(tmp_path: Path) -> None:
             desk.desk.execute(LEADER, values, STEP)
             assert desk.answer() == (OrderKind.JOURNALED, {"ids": values["ids"]})
         assert [each.client_order_id for each in desk.connector.placed] == values["ids"]
+
+    run(tmp_path, work)
+
+
+def test_the_leader_gets_the_outcome_of_an_order_that_another_node_asked_for_too(tmp_path: Path) -> None:
+    async def work(desk: Desk) -> None:
+        values = desk.message(PAYLOAD)
+        for node in (LEADER, OTHER):
+            desk.desk.execute(node, values, STEP)
+        (name,) = values["ids"]
+        desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
+        desk.gateway.deny([], "")  # commits what was staged
+        await asyncio.sleep(0)
+        assert {node for node, message in desk.wire.sent if message.kind == OrderKind.CLOSED} == {LEADER, OTHER}
 
     run(tmp_path, work)
 

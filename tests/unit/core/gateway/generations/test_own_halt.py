@@ -24,4 +24,7 @@ def test_the_operators_state_remains(tmp_path: Path, pressed: TradingState, is_o
     gate.withdraw_own_halt()
     assert gate.state is pressed
     assert gate.uncommitted == (None if pressed is ACTIVE else changes[0])
-    assert TradingGate(TRADING_KEYS, GATEWAY_ID, tmp_path / "trading").state is pressed
+    restarted = TradingGate(TRADING_KEYS, GATEWAY_ID, tmp_path / "trading")
+    assert restarted.state is pressed
+    if is_operator_first:  # otherwise it may be stored with the later date of the gateway's halt
+        assert restarted.uncommitted == gate.uncommitted
