@@ -124,6 +124,9 @@ class GatewayProcess:
         venue = VenueTimes(session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file))
         self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
         self._journal_check = JournalCheck()
+        self._upgraded: set[int] = set()
+        """Nodes that reported rules with generations. With a lost or restored folder, the gateway starts under the
+        session's earlier rules, and would send old decisions again until f + 1 voters have reported the upgrade."""
         self._drain_s = settings.gateway_drain_s
         self._following: asyncio.Task[None] | None = None
 
@@ -248,9 +251,13 @@ class GatewayProcess:
             self._on_members(sender, int(values["epoch"]), Mode(values["mode"]), bytes(values["membership"]), rules)
             if rules < RULES_OF_GENERATIONS:
                 self._check_journal(sender, int(values.get("last_report", 0)))
+            else:
+                self._upgraded.add(sender)
 
     def _execute(self, sender: int, values: dict[str, Any], step: int) -> None:
         term = self._office.term
+        if term is not None and not term.generation and sender in self._upgraded:
+            term = None
         if term is None or (not term.generation and self._journal_check.refuses(sender)):
             body = {"ids": values["ids"], "reason": _NOT_ACTIVE if term is None else JOURNAL_LOST, "trouble": True}
             self._endpoint.send(sender, application(Channel.ORDER, OrderKind.REFUSED, body))

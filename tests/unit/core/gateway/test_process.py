@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from core.gateway.process import GatewayProcess
 from core.model.messages import Control, OrderKind, application
 from core.runtime.session import OPERATOR_ID, create_session
 from core.runtime.settings import load_settings
-from net.messages import Application, Channel
+from net.consensus.membership import encode_membership
+from net.messages import Application, Channel, Mode
 
 NODE = 0
 
@@ -32,6 +35,25 @@ def test_malformed_messages_are_shown_and_raise_nothing(tmp_path: Path) -> None:
             body._on_message(sender, message)
             assert len(body._feed._events) == number, message
         body._on_message(OPERATOR_ID, application(Channel.CONTROL, Control.TRADING, {"change": 5}))
+        await body._office.close(0.0)
+
+    asyncio.run(work())
+
+
+def test_a_gateway_that_forgot_the_upgrade_takes_no_orders_from_a_node_that_reports_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work() -> None:
+        body = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session"))
+        assert body._office.term is not None
+        served: list[int] = []
+        monkeypatch.setattr(body._office.term.desk, "execute", lambda sender, values, step: served.append(sender))
+        membership = encode_membership(body._members.membership)
+        for node, epoch, rules in ((NODE, 2, 3), (NODE + 1, 1, 2)):
+            members = {"epoch": epoch, "mode": int(Mode.BFT), "membership": membership, "rules": rules}
+            body._on_message(node, application(Channel.ORDER, OrderKind.MEMBERS, members))
+            body._on_message(node, application(Channel.ORDER, OrderKind.EXECUTE, {"ids": ["tt-a"]}))
+        assert served == [NODE + 1]
         await body._office.close(0.0)
 
     asyncio.run(work())
