@@ -295,7 +295,8 @@ class GatewayProcess:
         if term is None:  # the link of a term that is ending
             return
         severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
-        self._feed.event(severity, f"venue is {state.value}{': ' if reason else ''}{reason}")
+        if state is not VenueState.UNKNOWN:
+            self._feed.event(severity, f"venue is {state.value}{': ' if reason else ''}{reason}")
         self._feed.venue = state
         self._switch.watch_link(state)
         if state is not VenueState.CONNECTED:

@@ -130,6 +130,8 @@ class Office:
 
     async def _connect(self, term: Term) -> None:
         if self.term is term:
+            # The nodes must hear that this generation has started, or they replace it while it connects.
+            self._parts.on_venue_state(term.gateway.state, "")
             await term.gateway.start(wait=False)
 
     def _begin(self, journal: OrderJournal, handover: Handover | None) -> Term:

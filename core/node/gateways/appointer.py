@@ -44,7 +44,7 @@ class Appointer:
         self._serving.pop(candidacy.gateway, None)
 
     def serves(self, gateway: int, generation: int, venue: VenueState) -> None:
-        """Record that a gateway acts as `generation`, with this link to the venue."""
+        """Record that a gateway acts as `generation`. `venue` is UNKNOWN during its first attempt to connect."""
         self._serving[gateway] = generation, venue
         self._offers.pop(gateway, None)
 
@@ -70,9 +70,11 @@ class Appointer:
         waited_s = now_s - self._trouble[1]
         if current.gateway not in self._connected:
             return waited_s >= ABSENT_S
-        if waited_s < CUT_OFF_S or venue is VenueState.RECONCILING:
+        if waited_s < CUT_OFF_S:
             return False
-        if current.gateway in self._serving:
+        if self._serving.get(current.gateway, (-1,))[0] == current.number:
+            if venue is not VenueState.DOWN:  # still connecting or reconciling, which would take a standby as long
+                return False
             if self._cut_off not in (None, current.number):
                 return False
             self._cut_off = current.number

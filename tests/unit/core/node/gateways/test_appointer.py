@@ -48,6 +48,13 @@ def test_a_gateway_that_waits_for_its_appointment_counts_as_reached() -> None:
     assert (leader.reaches_gateway(FIRST, 0), follower.reaches_gateway(FIRST, 0)) == (False, True)
 
 
+def test_a_gateway_that_is_slow_to_connect_is_replaced_only_if_the_attempt_fails(appointer: Appointer) -> None:
+    appointer.serves(GATEWAY_ID, 1, VenueState.UNKNOWN)
+    assert [appointer.wants_standby(FIRST, now_s) for now_s in (0, 10 * CUT_OFF_S)] == [False, False]
+    appointer.serves(GATEWAY_ID, 1, VenueState.DOWN)
+    assert appointer.wants_standby(FIRST, 10 * CUT_OFF_S)
+
+
 def test_only_one_standby_tries_a_venue_that_is_down(appointer: Appointer) -> None:
     appointer.serves(GATEWAY_ID, 1, VenueState.DOWN)
     assert [appointer.wants_standby(FIRST, now_s) for now_s in (0, ABSENT_S, CUT_OFF_S)] == [False, False, True]
