@@ -243,6 +243,14 @@ class VenueClock(Protocol):
 
 
 @runtime_checkable
+class NumbersMessages(Protocol):
+    """A connector that stores sequence numbers for its session with the venue."""
+
+    def distrust_numbers(self) -> None:
+        """Note that the numbers may be outdated: another gateway was active, or a backup was restored."""
+
+
+@runtime_checkable
 class RenamesOrders(Protocol):
     """A connector whose venue cannot call our orders as we do."""
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 
-from core.gateway.connector import Connector
+from core.gateway.connector import Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
 from core.gateway.guard import OrderGuard
@@ -76,6 +76,8 @@ class Term:
             on_answer=parts.trace.answered,
             journal=journal,
         )
+        if handover is not None and journal.baseline() is None and isinstance(connector, NumbersMessages):
+            connector.distrust_numbers()  # a journal without a baseline is new
         replays = connector.replays and parts.quotes is None
         self.desk: OrderDesk = OrderDesk(self.gateway, guard, feed, parts.wire, replays, parts.trace, parts.quotes)
         self.ladders = Ladders(parts.wire, connector, scale, self.gateway.open_orders)

@@ -65,7 +65,7 @@ _UNKNOWN_ORDER: Final = "5"
 
 
 class FixConnector:
-    """Implements `core.gateway.connector.Connector` and `VenueClock`."""
+    """Implements `core.gateway.connector.Connector`, `VenueClock` and `NumbersMessages`."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class FixConnector:
         self._settings = settings
         self._messages = FixMessages(scale, TRADES in counterparty.questions)
         self._store = MessageStore(settings.directory / "fix.sqlite")
-        self._is_new_store = self._store.next_out == 1
+        self._distrusts_numbers = self._store.next_in == 1
         self._must_reset = False
         """The stored sequence numbers were lost or are outdated, so the next Logon resets them."""
         self._session = self._new_session()
@@ -125,6 +125,10 @@ class FixConnector:
         if self._credentials is None or self._party.logon == "none":
             return []
         return self._party.logon_fields(self._credentials(), sequence, sent)
+
+    def distrust_numbers(self) -> None:
+        """See `NumbersMessages.distrust_numbers`. They are reset only after a Logon with them has failed."""
+        self._distrusts_numbers = True
 
     # Connecting
 
@@ -386,7 +390,7 @@ class FixConnector:
 
     def logged_on(self, connection: FixConnection) -> None:
         """The venue has answered our Logon."""
-        self._is_new_store = self._must_reset = False
+        self._distrusts_numbers = self._must_reset = False
         if self._opened is not None and not self._opened.done():
             self._opened.set_result(None)
 
@@ -493,10 +497,11 @@ class FixConnector:
         A reset drops the reports that the venue kept for us. Nothing is lost, as every open order is looked up.
         """
         is_too_low = "too low" in reason.lower()
+        is_refused = is_too_low and "logged out" in reason
         if self._party.resets:
             return ""
-        # Many counterparties hang up without a reason, so with a new store every second attempt resets.
-        self._must_reset = not self._must_reset and (self._is_new_store or (is_too_low and "logged out" in reason))
+        # Many counterparties hang up without a reason, so every second attempt resets doubtful numbers.
+        self._must_reset = not self._must_reset and (self._distrusts_numbers or is_refused)
         if self._must_reset:
             return "; this gateway's sequence numbers may be lost or outdated, so the next Logon resets them"
         return "; set fix_reset = true to restart sequence numbers at each Logon" if is_too_low else ""

@@ -40,11 +40,18 @@ class NoBalances(FakeConnector):
         return None
 
 
+class Numbered(NoBalances):
+    is_distrusted = False
+
+    def distrust_numbers(self) -> None:
+        self.is_distrusted = True
+
+
 class Appointed:
     """A newly appointed generation in `folder`."""
 
     def __init__(self, log: Log, folder: Path) -> None:
-        self.log, self.connector, self.wire = log, NoBalances(), FakeWire()
+        self.log, self.connector, self.wire = log, Numbered(), FakeWire()
         self.events: list[str] = []
         handover, settings = log.appoint(), GatewaySettings(folder, synchronous="NORMAL")
         feed = MonitorFeed(self.wire, SPEC)
@@ -109,6 +116,7 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
 
         assert (refusal.kind, second.connector.placed) == (OrderKind.REFUSED, [])
         assert "only gateway generation 1 may send" in unpack(refusal.body)["reason"]
+        assert second.connector.is_distrusted == (journal != "kept")
         state = log.state
         assert (state.portfolio.positions.tolist(), state.results.turnover) == ([10, 0], 10 * PRICE_TICKS)
         assert (dict(state.open_decisions), state.generations.in_doubt, state.generations.counted) == ({}, {}, {})
