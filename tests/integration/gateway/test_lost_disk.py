@@ -64,6 +64,7 @@ def test_a_fix_gateway_logs_on_again_after_another_one_has_used_the_session(tmp_
             first.states.clear()
             await first.gateway.start(wait=False)
             await until(lambda: VenueState.CONNECTED in first.states)
+            assert first.states.count(VenueState.DOWN) == 1, "the second Logon resets the numbers"
 
     run(work())
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from core.gateway.process import GatewayProcess
-from core.model.messages import Control, OrderKind, application
+from core.model.messages import Control, OrderKind, application, unpack
 from core.runtime.session import OPERATOR_ID, create_session
 from core.runtime.settings import load_settings
 from net.consensus.membership import encode_membership
@@ -54,6 +55,22 @@ def test_a_gateway_that_forgot_the_upgrade_takes_no_orders_from_a_node_that_repo
             body._on_message(node, application(Channel.ORDER, OrderKind.MEMBERS, members))
             body._on_message(node, application(Channel.ORDER, OrderKind.EXECUTE, {"ids": ["tt-a"]}))
         assert served == [NODE + 1]
+        await body._office.close(0.0)
+
+    asyncio.run(work())
+
+
+def test_the_nodes_hear_of_a_term_before_its_venue_is_connected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work() -> None:
+        body = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session"))
+        term, sent = body._office.term, dict[int, Application]()
+        assert term is not None
+        monkeypatch.setattr(term.gateway, "start", AsyncMock())
+        monkeypatch.setattr(body._endpoint, "send", sent.__setitem__)
+        await body._office._connect(term)
+        assert {node: unpack(each.body)["state"] for node, each in sent.items()} == dict.fromkeys(range(4), "unknown")
         await body._office.close(0.0)
 
     asyncio.run(work())
