@@ -7,7 +7,6 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -22,7 +21,6 @@ from core.backtest.period import BARS_MIN, Period, choose_period, time_text
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
-from core.model.cuts import TradeCut
 from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES
@@ -172,10 +170,10 @@ class _Run:
         last_row = period.stop - 1
         extras: dict[str, Any] = {}
         books: Books | None = None
+        cuts: dict[int, int] = {}
         for first, stop, windows in self._blocks():
             times = data.ts_ns[first:stop].tolist()
             block = zip(data.events.closes(first, stop).tolist(), times, windows.closes, strict=True)
-            cuts: list[TradeCut] = []
             for row, (closes, time_ns, recent) in enumerate(block, first):
                 step, past = row - period.first, self._bars.at(row)
                 planner.use_window(recent, windows, row - first)
@@ -203,15 +201,17 @@ class _Run:
                     raise self._failure(f"at {time_text(data, row)}")
                 plan = planner.plan(books, said, limits, recent, last_of_lap=row == last_row)
                 planner.open_step(books, recent, time_ns)
-                tracks.decided(plan.rows, closes, books.held_lots)
-                cuts += plan.cuts
-                if plan.has_orders:
-                    vetoes = planner.vetoes(plan, books, limits, recent, time_ns, int(data.ts_ns[row - 1]))
-                    self._execute(plan, vetoes.tolist(), said, step, closes)
+                tracks.step_decided(step, closes, plan.targets, plan.sides, plan.reasons, books.held_lots)
+                for cut, instruments in plan.cut_instruments.items():
+                    cuts[cut] = cuts.get(cut, 0) + len(instruments)
+                if plan.orders:
+                    vetoes = planner.vetoes(plan.orders, books, limits, recent, time_ns, data.ts_ns.item(row - 1))
+                    self._execute(plan, vetoes, said, step, closes)
                     books = None
-            self._changes.add_cuts(map(itemgetter(1), cuts))
             if progress is not None:
                 progress(stop - period.first, len(period))
+        for code, count in cuts.items():
+            self._changes.add_cuts((code,), count)
         return self._outcome()
 
     def _blocks(self) -> Iterator[tuple[int, int, Windows]]:
@@ -239,9 +239,7 @@ class _Run:
         if self._books is not None:
             self._books.advance_to(step)
         recorded_book = None if self._books is None else self._books.recorded_book
-        for (_, lots, limit, _, _, at, side, reason), veto in zip(plan.rows, vetoes, strict=True):
-            if not side:
-                continue
+        for (_, lots, limit, _, _, at, side, reason), veto in zip(plan.orders, vetoes, strict=True):
             if veto and not is_final:
                 self._changes.add_vetoes((veto,))
                 continue

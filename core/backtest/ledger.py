@@ -18,6 +18,8 @@ from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
 """Bounds the temporary memory for valuing a long stretch without fills."""
+_STRETCHES_AT_ONCE: Final = 64
+"""Stretches between fills are valued together, which spreads the fixed cost of each numpy call."""
 
 
 class Ledger:
@@ -36,21 +38,32 @@ class Ledger:
         self._money = np.empty((4, data.layout.steps_per_lap + 1))
         """Equity, exposure, fees and turnover by step, in quanta."""
         self._valued = 0
+        self._holdings: list[tuple[int, ...]] = []
+        """For each stretch that is not valued yet: its end, cash, fees, turnover and the lots of each instrument."""
 
     def value_until(self, step: int) -> None:
         """Value the current holdings at the closes up to and including `step`. Call it before booking its fills."""
-        first_row = self._data.layout.first_trading_row
-        while (first := self._valued) <= step:
-            self._valued = min(step + 1, first + max(1, _CLOSES_AT_ONCE // self.portfolio.instruments))
-            self._value(first, self._data.events.closes(first_row + first, first_row + self._valued))
+        portfolio = self.portfolio
+        money = portfolio.cash, portfolio.fees_paid, self._turnover
+        self._holdings.append((step + 1, *money, *portfolio.positions.tolist()))
+        if len(self._holdings) >= _STRETCHES_AT_ONCE:
+            self._value()
 
-    def _value(self, step: int, closes: NDArray[np.int64]) -> None:
-        portfolio, money = self.portfolio, self._money[:, step : step + len(closes)]
-        lots = portfolio.positions.astype(np.float64)
-        money[0] = closes @ lots + portfolio.cash
-        money[1] = closes @ np.abs(lots)
-        money[2] = portfolio.fees_paid
-        money[3] = self._turnover
+    def _value(self) -> None:
+        layout, holdings = self._data.layout, np.array(self._holdings, np.float64)
+        end = self._holdings[-1][0]
+        self._holdings.clear()
+        while (first := self._valued) < end:
+            self._valued = min(end, first + max(1, _CLOSES_AT_ONCE // self.portfolio.instruments))
+            steps = np.arange(first, self._valued)
+            held = holdings[np.searchsorted(holdings[:, 0], steps, "right")]
+            # The step after the last is valued at the last close.
+            rows = np.minimum(layout.first_trading_row + steps, layout.steps_total - 1)
+            closes = self._data.events.closes(int(rows[0]), int(rows[-1]) + 1)[rows - rows[0]]
+            money, lots = self._money[:, first : self._valued], held[:, 4:]
+            money[0] = np.vecdot(closes, lots) + held[:, 1]
+            money[1] = np.vecdot(closes, np.abs(lots))
+            money[2:] = held[:, 2:4].T
 
     def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
         """Record an order that has ended, and apply its fills."""
@@ -59,8 +72,9 @@ class Ledger:
             lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
         self._turnover += value
         at = order.instrument
-        held = int(self.portfolio.positions[at])
-        self._profits[at] += sum(trade.profit for trade in self.portfolio.apply(fills))
+        held = self.portfolio.positions.item(at)
+        for trade in self.portfolio.apply(fills):
+            self._profits[at] += trade.profit
         if 0 < -order.side * held <= lots:
             self.round_trips += 1
             self.winning_round_trips += self._profits[at] > 0
@@ -70,8 +84,9 @@ class Ledger:
     def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:
         """Return the equity curve and the orders, ORDER_DTYPE[k]. Call it once, after the last order."""
         layout, spec = self._data.layout, self._data.spec
-        self.value_until(layout.steps_per_lap - 1)
-        self._value(layout.steps_per_lap, self._data.events.closes(layout.steps_total - 1, layout.steps_total))
+        self.value_until(layout.steps_per_lap)
+        if self._holdings:
+            self._value()
         for series in self._money:
             series[:] = in_units(series, spec.quantum)
         equity, exposure, fees, turnover = self._money

@@ -122,10 +122,10 @@ class TradeChanges:
     def add(self, kind: str, reason: str, count: int = 1) -> None:
         self._counts[kind, reason] += count
 
-    def add_cuts(self, codes: Iterable[int]) -> None:
-        """Count `Cut` codes."""
+    def add_cuts(self, codes: Iterable[int], times: int = 1) -> None:
+        """Count each of the `Cut` codes so many times."""
         for code in codes:
-            self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += 1
+            self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += times
 
     def add_vetoes(self, codes: Iterable[int]) -> None:
         """Count the `Veto` codes of proposed orders. A duplicate changes no trade: its step was decided before."""

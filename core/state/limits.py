@@ -7,13 +7,14 @@ given marks only. A proposal comes from a leader that may lie, so every field is
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import astuple, dataclass, fields
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import PROPOSAL_DTYPE, Veto
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Veto
 
 _VALUE_MAX: Final = 1 << 52
 """Notional beyond this is refused, so that sums of it stay within int64."""
@@ -39,6 +40,36 @@ class Holdings(Protocol):
 
     @property
     def reserved_sell(self) -> NDArray[np.int64]: ...
+
+
+class MarkedHoldings(Protocol):
+    """Holdings and their marks in Python's integers, which never overflow and cost less than calls of numpy."""
+
+    @property
+    def instruments(self) -> int: ...
+
+    def holding(self, instrument: int) -> tuple[int, int, int, int]:
+        """Return the mark in ticks, and the lots that are held, being bought and being sold."""
+
+    def gross_exposure(self) -> int:
+        """Return the sum of `worst_exposure`."""
+
+
+class _MarkedArrays(NamedTuple):
+    portfolio: Holdings
+    marks: NDArray[np.int64]
+
+    @property
+    def instruments(self) -> int:
+        return self.portfolio.instruments
+
+    def holding(self, instrument: int) -> tuple[int, int, int, int]:
+        portfolio = self.portfolio
+        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
+        return self.marks.item(instrument), portfolio.positions.item(instrument), buying, selling
+
+    def gross_exposure(self) -> int:
+        return total(worst_exposure(self.portfolio, self.marks))
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,9 +153,8 @@ def limits_for_equity(
 
 def worst_exposure(portfolio: Holdings, marks: NDArray[np.int64]) -> NDArray[np.int64]:
     """int64[n] quanta: each instrument's absolute position at `marks`, if orders in flight filled at their worst."""
-    longest = portfolio.positions + portfolio.reserved_buy
-    shortest = portfolio.positions - portfolio.reserved_sell
-    lots: NDArray[np.int64] = np.maximum(np.abs(longest), np.abs(shortest))
+    held = portfolio.positions
+    lots: NDArray[np.int64] = np.maximum(held + portfolio.reserved_buy, portfolio.reserved_sell - held)
     return _value(lots, marks)
 
 
@@ -174,14 +204,19 @@ def assess(
     """`check` and `is_critical` in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
-    # Row by row in Python's integers, which never overflow and cost less than as many calls of numpy.
+    vetoes, critical = assess_rows(proposals.tolist(), _MarkedArrays(portfolio, marks), limits)
+    return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
+
+
+def assess_rows(rows: Iterable[ProposalRow], holdings: MarkedHoldings, limits: Limits) -> tuple[list[int], list[bool]]:
+    """Return the `Veto` code of each row, and whether it is critical."""
     vetoes: list[int] = []
     critical: list[bool] = []
-    instruments, bps = portfolio.instruments, limits.price_band_bps
+    instruments, bps = holdings.instruments, limits.price_band_bps
     short_max = limits.position_notional_max * limits.short_max_bps // 10_000
     gross = asked = 0
     named: set[int] = set()
-    for _, quantity, price, _, confidence, instrument, side, _ in proposals.tolist():
+    for _, quantity, price, _, confidence, instrument, side, _ in rows:
         is_readable = instrument < instruments and 0 <= confidence <= 1  # False for NaN
         if not side:
             is_hold = is_readable and not quantity
@@ -189,11 +224,10 @@ def assess(
             critical.append(not is_hold)
             continue
         if not named:
-            gross = asked = total(worst_exposure(portfolio, marks))
+            gross = asked = holdings.gross_exposure()
         if instrument >= instruments:
             instrument = 0  # as stored logs were judged: a later order of instrument 0 is a duplicate
-        mark, held = marks.item(instrument), portfolio.positions.item(instrument)
-        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
+        mark, held, buying, selling = holdings.holding(instrument)
         is_repeated = instrument in named
         named.add(instrument)
         if (
@@ -210,12 +244,7 @@ def assess(
         # What only closes frees exposure once filled; until then it is counted at its worst, which is unfilled.
         longest, shortest = held + buying, held - selling
         before = max(longest, -shortest)
-        if side > 0:
-            after = max(longest + quantity, -shortest)
-            reduces = quantity + buying <= -held
-        else:
-            after = max(longest, quantity - shortest)
-            reduces = quantity + selling <= held
+        after = max(longest + quantity, -shortest) if side > 0 else max(longest, quantity - shortest)
         notional, added = quantity * price, (after - before) * mark
         asked += added
         critical.append(notional > limits.critical_notional or (added > 0 and asked > limits.gross_exposure_soft))
@@ -225,7 +254,7 @@ def assess(
             vetoes.append(_PRICE_BAND)
         elif side < 0 and limits.short_max_bps < 10_000 and (quantity - shortest) * mark > short_max:
             vetoes.append(_SHORT_SALE)
-        elif notional > limits.order_notional_max and not reduces:
+        elif notional > limits.order_notional_max and not is_reduction(side, quantity, held, buying, selling):
             vetoes.append(_NOTIONAL_LIMIT)
         elif added > 0 and after * mark > limits.position_notional_max:
             vetoes.append(_POSITION_LIMIT)
@@ -234,7 +263,12 @@ def assess(
         else:
             vetoes.append(_NONE)
             gross += added
-    return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
+    return vetoes, critical
+
+
+def is_reduction(side: int, quantity: int, held: int, buying: int, selling: int) -> bool:
+    """Return whether an order can only bring a position closer to zero, with the lots in flight counted."""
+    return held * side < 0 and quantity + (buying if side > 0 else selling) <= abs(held)
 
 
 def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.bool_]:
@@ -244,7 +278,6 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
     """
     reduces = []
     for _, quantity, _, _, _, instrument, side, _ in proposals.tolist():
-        held = portfolio.positions.item(instrument)
-        in_flight = (portfolio.reserved_buy if side > 0 else portfolio.reserved_sell).item(instrument)
-        reduces.append(held * side < 0 and quantity + in_flight <= abs(held))
+        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
+        reduces.append(is_reduction(side, quantity, portfolio.positions.item(instrument), buying, selling))
     return np.array(reduces, np.bool_)

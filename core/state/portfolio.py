@@ -208,7 +208,7 @@ class Portfolio:
         self.cash -= side * quantity * price + fee
         self.fees_paid += fee
         self.fills_applied += 1
-        held = int(self.positions[i])
+        held: int = self.positions.item(i)
         self.positions[i] = held + side * quantity
         closing = min(quantity, abs(held)) if held * side < 0 else 0
         closing_fee = fee * closing // quantity
@@ -303,6 +303,11 @@ class Portfolio:
         """Average entry price in ticks of what is open, fees apart; 0.0 when flat."""
         held: int = self.positions.item(instrument)
         return self._open_value[instrument] / abs(held) if held else 0.0
+
+    def average_prices(self) -> list[float]:
+        """Return the `average_price` of every instrument."""
+        each = zip(self._open_value, self.positions.tolist(), strict=True)
+        return [value / abs(held) if held else 0.0 for value, held in each]
 
     def unrealised(self, instrument: int, mark: int) -> int:
         """Quanta that closing at `mark` ticks would realise, entry fees included, exit fees not."""

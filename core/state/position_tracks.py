@@ -12,42 +12,95 @@ from typing import Any, NamedTuple
 from core.model.proposals import STOP_REASONS, ProposalRow
 
 
-class Track(NamedTuple):
-    """One instrument after its last decision. Prices are in ticks and quantities in lots."""
+class Tracks(NamedTuple):
+    """The instruments after their last decisions, in ticks and lots. The lists are shared: never write to one."""
 
-    step: int = -1
+    steps: list[int]
     """Step of the last decision; -1 before the first."""
-    close: int = 0
+    closes: list[int]
     """Closing price at that step."""
-    signal: int = 0
+    signals: list[int]
     """Sign of the last target; after a stop, the side of the position that was stopped."""
-    target: int = 0
-    stop: int = 0
+    targets: list[int]
+    stops: list[int]
     """The `Reason` of the stop that keeps the instrument flat, or 0."""
-    side: int = 0
+    sides: list[int]
     """Sign of the position that was held when the decision was made."""
-    entry_step: int = 0
+    entry_steps: list[int]
     """Step whose order opened that position."""
-    high: int = 0
+    highs: list[int]
     """Highest close since that step; 0 without a position."""
-    low: int = 0
+    lows: list[int]
 
-    def at_close(self, step: int, close: int, held: int) -> tuple[int, int, int, int]:
-        """Return side, entry step, high and low at a later step, at which `held` lots are held."""
-        if not held:
-            return 0, 0, 0, 0
-        side, high, low = self.side, self.high, self.low
-        if side * held <= 0:
-            return 1 if held > 0 else -1, self.step if self.step >= 0 else step, close, close
-        return side, self.entry_step, close if close > high else high, close if close < low else low
+    @classmethod
+    def undecided(cls, instruments: int) -> Tracks:
+        """Return the tracks before the first decision."""
+        return cls([-1] * instruments, *[[0] * instruments] * (len(cls._fields) - 1))
+
+    def at_close(
+        self, steps: list[int], closes: list[int], held: Sequence[int]
+    ) -> tuple[list[int], list[int], list[int], list[int]]:
+        """Return sides, entry steps, highs and lows at later steps, at which `held` lots are held."""
+        sides, entry_steps = self.sides, self.entry_steps
+        highs, lows = self.highs.copy(), self.lows.copy()
+        for at, close in enumerate(closes):
+            if sides[at] * held[at] > 0:
+                if close > highs[at]:
+                    highs[at] = close
+                elif close < lows[at]:
+                    lows[at] = close
+            elif held[at] or sides[at]:
+                if sides is self.sides:
+                    sides, entry_steps = sides.copy(), entry_steps.copy()
+                if held[at]:
+                    sides[at], highs[at], lows[at] = 1 if held[at] > 0 else -1, close, close
+                    entry_steps[at] = self.steps[at] if self.steps[at] >= 0 else steps[at]
+                else:
+                    sides[at] = entry_steps[at] = highs[at] = lows[at] = 0
+        return sides, entry_steps, highs, lows
+
+    def after(
+        self,
+        steps: list[int],
+        closes: list[int],
+        targets: list[int],
+        order_sides: list[int],
+        reasons: Sequence[int],
+        held: Sequence[int],
+    ) -> Tracks:
+        """Return the tracks after one more decision for each instrument."""
+        course = self.at_close(steps, closes, held)
+        signals, stops = self.signals, [0] * len(targets)
+        if targets is not self.targets or any(self.stops):
+            signals = [1 if target > 0 else -1 if target else 0 for target in targets]
+        if not STOP_REASONS.isdisjoint(reasons):
+            signals = signals.copy()
+            for at, reason in enumerate(reasons):
+                if reason in STOP_REASONS:
+                    signals[at] = self.signals[at] if self.stops[at] else -order_sides[at] or course[0][at]
+                    stops[at] = reason
+        # In half the time of `Tracks(...)`.
+        return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
+
+    def of(self, instruments: Sequence[int]) -> Tracks:
+        """Return the tracks of some instruments."""
+        return Tracks._make([values[at] for at in instruments] for values in self)
+
+    def replaced(self, instruments: Sequence[int], part: Tracks) -> Tracks:
+        """Return a copy in which `instruments` have the tracks of `part`."""
+        copy = Tracks._make(map(list, self))
+        for values, news in zip(copy, part, strict=True):
+            for at, new in zip(instruments, news, strict=True):
+                values[at] = new
+        return copy
 
 
 class PositionTracks:
     """The track of every instrument."""
 
     def __init__(self, instruments: int) -> None:
-        self._latest = [Track()] * instruments
-        self._previous = [Track()] * instruments
+        self._latest = Tracks.undecided(instruments)
+        self._previous = self._latest
         """The tracks one decision earlier: a leader that takes over a half-decided step must see how it began."""
         self._is_used = False
         self._newest_step = -1
@@ -57,40 +110,58 @@ class PositionTracks:
 
     __hash__ = None  # type: ignore[assignment]
 
-    def before(self, step: int) -> list[Track]:
+    def before(self, step: int) -> Tracks:
         """Return the tracks without the decisions of `step`."""
         if step > self._newest_step:
-            return self._latest.copy()
-        return [now if now.step < step else then for now, then in zip(self._latest, self._previous, strict=True)]
+            return self._latest
+        decided = [at for at, last in enumerate(self._latest.steps) if last >= step]
+        return self._latest.replaced(decided, self._previous.of(decided))
 
     def decided(self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int]) -> None:
         """Record decisions, also denied ones. `closes` has one price per row, `positions` one per instrument."""
         self._is_used = True
-        latest, previous = self._latest, self._previous
-        for (step, _, _, target, _, instrument, side, reason), close in zip(rows, closes, strict=True):
-            if step > self._newest_step:
-                self._newest_step = step
-            track = previous[instrument] = latest[instrument]
-            held_side, entry_step, high, low = track.at_close(step, close, positions[instrument])
-            if reason not in STOP_REASONS:
-                signal, reason_of_stop = 1 if target > 0 else -1 if target else 0, 0
-            else:
-                signal, reason_of_stop = track.signal if track.stop else -side or held_side, reason
-            values = (step, close, signal, target, reason_of_stop, held_side, entry_step, high, low)
-            latest[instrument] = tuple.__new__(Track, values)  # half the time of `Track(...)`
+        rows = list(rows)
+        if not rows:
+            return
+        columns: Iterable[list[Any]] = map(list, zip(*rows, strict=True))
+        steps, _, _, targets, _, instruments, sides, reasons = columns
+        if len(set(instruments)) < len(rows):  # only from a faulty leader; each row builds on those before it
+            for row, close in zip(rows, closes, strict=True):
+                self.decided([row], [close], positions)
+            return
+        then = self._latest.of(instruments)
+        now = then.after(steps, list(closes), targets, sides, reasons, [positions[at] for at in instruments])
+        self._previous = self._previous.replaced(instruments, then)
+        self._latest = self._latest.replaced(instruments, now)
+        self._newest_step = max(self._newest_step, *steps)
+
+    def step_decided(
+        self,
+        step: int,
+        closes: list[int],
+        targets: list[int],
+        order_sides: list[int],
+        reasons: Sequence[int],
+        positions: Sequence[int],
+    ) -> None:
+        """Do what `decided` does for a new step with one row per instrument, given as columns."""
+        self._is_used, self._newest_step, self._previous = True, step, self._latest
+        self._latest = self._latest.after([step] * len(closes), closes, targets, order_sides, reasons, positions)
 
     def to_row(self) -> tuple[tuple[int, ...], ...]:
         """Return plain values for the state hash and for snapshots; nothing before the first decision."""
-        return tuple(map(tuple, self._latest + self._previous)) if self._is_used else ()
+        return (*zip(*self._latest, strict=True), *zip(*self._previous, strict=True)) if self._is_used else ()
 
     @classmethod
     def from_row(cls, row: Any, instruments: int) -> PositionTracks:
         """Undo `to_row`. Raises ValueError or TypeError for other values."""
         made = cls(instruments)
         if row:
-            tracks = [Track._make(map(int, values)) for values in row]
-            if len(tracks) != 2 * instruments:
-                raise ValueError(f"the snapshot has {len(tracks)} position tracks; expected {2 * instruments}")
-            made._latest, made._previous, made._is_used = tracks[:instruments], tracks[instruments:], True
-            made._newest_step = max(track.step for track in tracks)
+            if len(row) != 2 * instruments:
+                raise ValueError(f"the snapshot has {len(row)} position tracks; expected {2 * instruments}")
+            made._latest, made._previous = (
+                Tracks._make(list(map(int, values)) for values in zip(*half, strict=True))
+                for half in (row[:instruments], row[instruments:])
+            )
+            made._is_used, made._newest_step = True, max(made._latest.steps + made._previous.steps)
         return made

@@ -163,12 +163,14 @@ def plan_of_agents(
     # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.
     gross = min(chosen.gross_max, max(float(np.abs(weights).sum()), _USUAL_GROSS))
     orders.set_scale(sizing.scale, gross_scale, HEADROOM * limits.gross_exposure_max / gross)
-    each = zip(combined.signal.tolist(), weights.tolist(), sizing.weight.tolist(), strict=True)
-    for at, (signal, weight, size) in enumerate(each):
-        if last_of_lap:
-            orders.reach(0)
-        else:
-            orders.rebalance(orders.lots_of(at, weight), 0.0 if chosen.zero_is_flat and not signal else size, signal)
+    instruments, signals = range(len(marks)), combined.signal.tolist()
+    if last_of_lap:
+        for at in instruments:
+            orders.reach(at, 0)
+    else:
+        sizes = np.where(combined.signal != 0.0, sizing.weight, 0.0) if chosen.zero_is_flat else sizing.weight
+        orders.aim(instruments, weights.tolist())
+        orders.rebalance(instruments, sizes.tolist(), signals)
     orders.fit_cash()
     confidences = np.minimum(np.abs(combined.signal) / chosen.full_signal, 1.0).tolist()
     prices = None if limit_prices is None else limit_prices.tolist()

@@ -195,19 +195,16 @@ class Ensemble:
 
     def _alone(self, answer: Answer) -> Said:
         """Return what `_together` would for a single strategy that answered, at a fraction of the cost."""
-        votes = answer.signals[:, None] if answer.signals.ndim == 1 else answer.signals
-        columns = votes.shape[1]
-        sizes = answer.sizes[:, None] if columns == 1 else answer.sizes[:, None].repeat(columns, axis=1)
-        self._last[0], self._options = (votes, sizes), answer.options
-        none = unset(len(votes))
-        return Said(
-            votes=votes,
-            weights=constant(columns, 1.0),
-            sizes=None if answer.sizes is none else _unless_all_nan(sizes),
-            limit_prices=None if answer.limit_prices is none else _unless_all_nan(answer.limit_prices),
-            is_silent=False,
-            options=answer.options,
-        )
+        votes, size, prices, options = answer
+        if votes.ndim == 1:
+            votes = votes[:, None]
+        n, columns = votes.shape
+        sizes = size[:, None] if columns == 1 else size[:, None].repeat(columns, axis=1)
+        self._last[0], self._options = (votes, sizes), options
+        none = unset(n)
+        own_sizes = None if size is none else _unless_all_nan(sizes)
+        own_prices = None if prices is none else _unless_all_nan(prices)
+        return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options)
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:
         """These, of all members, are what each gave last."""

@@ -8,22 +8,25 @@ always passes the checks, except for the order rate and the clock.
 
 from __future__ import annotations
 
+import math
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass
+from operator import mul
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Side, Veto
-from core.state.limits import Limits, check, reduces_only
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Side, Veto
+from core.state.limits import Limits, check, is_reduction
 from core.state.portfolio import Portfolio
 from core.strategy.agents import price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import AgentInputs
 from core.strategy.memory import ReasoningBank, VerdictConfig, record_of_side, verdict
-from core.strategy.sizing import value_at_risk_or_floor
-from core.strategy.step.books import Account
+from core.strategy.sizing import is_far_below, value_at_risk_or_floor
+from core.strategy.step.books import Account, Books, books_at
 
 VAR_LEVEL: Final = 0.975
 _DAY_NS: Final = 86_400_000_000_000
@@ -175,41 +178,49 @@ class PreTradeRisk:
         if self._market_day is None and now_ns // _DAY_NS != self._day:
             self._day, self._day_equity = now_ns // _DAY_NS, portfolio.equity(marks)
         room = self._room(now_ns if market_ns is None else market_ns)
-        return self._check_orders(proposals, portfolio, marks, returns, room)
+        books = books_at(0, marks.tolist(), portfolio)
+        veto[orders] = self._check_orders(proposals[orders].tolist(), books, returns, math.inf, room)
+        return veto
 
     def check_step(
         self,
-        proposals: NDArray[Any],
-        account: Account,
-        marks: NDArray[np.int64],
+        orders: Sequence[ProposalRow],
+        books: Books,
         returns: NDArray[np.float64],
+        volatility_max: float,
         step_s: float,
-    ) -> NDArray[np.uint8]:
-        """Check all proposals of a recorded step of `step_s` seconds like `check`, but without any clock."""
+    ) -> list[int]:
+        """Check all orders of a recorded step of `step_s` seconds like `check`, but without any clock.
+
+        `volatility_max` is at least the root mean square of each column of `returns`.
+        """
         room = max(1, int(self.limits.orders_per_s_max * min(step_s, 1.0)))
-        return self._check_orders(proposals, account, marks, returns, room)
+        return self._check_orders(orders, books, returns, volatility_max, room)
 
     def _check_orders(
         self,
-        proposals: NDArray[Any],
-        portfolio: Portfolio | Account,
-        marks: NDArray[np.int64],
+        orders: Sequence[ProposalRow],
+        books: Books,
         returns: NDArray[np.float64],
+        volatility_max: float,
         room: int,
-    ) -> NDArray[np.uint8]:
-        orders = [row for row, side in enumerate(proposals["side"].tolist()) if side]
-        veto = np.zeros(len(proposals), np.uint8)
-        for row in orders[max(room, 0) :]:
-            veto[row] = Veto.ORDER_RATE
-        reduces = reduces_only(proposals, portfolio).tolist()
-        if adds := [row for row in orders[: max(room, 0)] if not reduces[row]]:
-            equity = portfolio.equity(marks)
-            loss = 1.0 - equity / self._day_equity if self._day_equity > 0 else 1.0
+    ) -> list[int]:
+        vetoes, adds = [0] * len(orders), {}
+        for row, (_, quantity, _, _, _, instrument, side, _) in enumerate(orders):
+            _, held, buying, selling = books.holding(instrument)
+            if row >= room:
+                vetoes[row] = Veto.ORDER_RATE.value
+            elif not is_reduction(side, quantity, held, buying, selling):
+                adds[row] = instrument, side * quantity
+        if adds:
+            loss = 1.0 - books.equity / self._day_equity if self._day_equity > 0 else 1.0
             if loss > self.limits.daily_loss_fraction_max:
-                veto[adds] = Veto.DAILY_LOSS
+                for row in adds:
+                    vetoes[row] = Veto.DAILY_LOSS.value
             else:
-                self._check_var(proposals, adds, veto, portfolio, marks, returns, equity)
-        return veto
+                for row in self._beyond_budget(adds, books, returns, volatility_max):
+                    vetoes[row] = Veto.VAR_BUDGET.value
+        return vetoes
 
     def _room(self, now_ns: int) -> int:
         # What is dated ahead was accepted before the clock was set back: it must not count for hours.
@@ -217,37 +228,35 @@ class PreTradeRisk:
             self._accepted_ns.popleft()
         return self.limits.orders_per_s_max - len(self._accepted_ns)
 
-    def _check_var(
-        self,
-        proposals: NDArray[Any],
-        rows: list[int],
-        veto: NDArray[np.uint8],
-        portfolio: Portfolio | Account,
-        marks: NDArray[np.int64],
-        returns: NDArray[np.float64],
-        equity: int,
-    ) -> None:
-        """Each row on top of those before it that passed."""
-        if equity <= 0:
-            veto[rows] = Veto.VAR_BUDGET
-            return
-        terms = map(proposals.item, rows)
-        changes = [(instrument, side * quantity) for _, quantity, _, _, _, instrument, side, _ in terms]
-        lots = portfolio.positions.copy()
-        for instrument, quantity in changes:
+    def _beyond_budget(
+        self, adds: dict[int, tuple[int, int]], books: Books, returns: NDArray[np.float64], volatility_max: float
+    ) -> list[int]:
+        """Return the rows that the VaR budget refuses. `adds` has the instrument and the signed lots of each row.
+
+        Unless all fit together, each is counted on top of those before it that passed.
+        """
+        if books.equity <= 0:
+            return list(adds)
+        lots = books.held_lots.copy()
+        for instrument, quantity in adds.values():
             lots[instrument] += quantity
-        if not self._exceeds_budget(lots, marks, returns, equity):
-            return
-        lots = portfolio.positions.copy()
-        for row, (instrument, quantity) in zip(rows, changes, strict=True):
+        if not self._exceeds_budget(lots, books, returns, volatility_max):
+            return []
+        lots, refused = books.held_lots.copy(), []
+        for row, (instrument, quantity) in adds.items():
             lots[instrument] += quantity
-            if self._exceeds_budget(lots, marks, returns, equity):
+            if self._exceeds_budget(lots, books, returns, volatility_max):
                 lots[instrument] -= quantity
-                veto[row] = Veto.VAR_BUDGET
+                refused.append(row)
+        return refused
 
     def _exceeds_budget(
-        self, lots: NDArray[np.int64], marks: NDArray[np.int64], returns: NDArray[np.float64], equity: int
+        self, lots: list[int], books: Books, returns: NDArray[np.float64], volatility_max: float
     ) -> bool:
         """Return whether the historical or the normal value at risk of `lots` is above its budget."""
         budget = self.limits.var_budget_fraction
-        return value_at_risk_or_floor(returns, lots.astype(np.float64) * marks / equity, budget, VAR_LEVEL) > budget
+        gross = sum(map(mul, map(abs, lots), books.closes)) / books.equity
+        if is_far_below(budget, gross * volatility_max, VAR_LEVEL):
+            return False
+        weights = np.array(lots, np.float64) * np.array(books.closes, np.int64) / books.equity
+        return value_at_risk_or_floor(returns, weights, budget, VAR_LEVEL) > budget

@@ -13,7 +13,7 @@ from core.state.limits import Limits, total, worst_exposure
 from core.state.portfolio import Portfolio
 from core.strategy.inputs import LEAST, AgentInputs
 from kernels.indicator_table import BAND_PERIOD
-from kernels.risk import portfolio_var_es
+from kernels.risk import portfolio_var_es, volatility_target_weights
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +88,21 @@ def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Si
     return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS), 1.0)
 
 
-def default_sizes(returns: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the weights of `position_sizing`, float64[..., n], from simple returns float64[..., n, t]."""
-    steps = returns.shape[-1]
-    volatility = long_volatility = np.sqrt(np.vecdot(returns, returns) / steps)
-    if steps >= BAND_PERIOD:
-        recent = np.log1p(returns[..., -BAND_PERIOD:])
-        volatility = np.sqrt(np.vecdot(recent, recent) / BAND_PERIOD)
+def volatilities(returns: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the root mean square, float64[..., n], of returns float64[..., n, t]."""
+    found: NDArray[np.float64] = np.sqrt(np.vecdot(returns, returns) / returns.shape[-1])
+    return found
+
+
+def default_sizes(
+    returns: NDArray[np.float64], long_volatility: NDArray[np.float64] | None = None
+) -> NDArray[np.float64]:
+    """Return the weights of `position_sizing`, float64[..., n], from simple returns and their `volatilities`."""
+    if long_volatility is None:
+        long_volatility = volatilities(returns)
+    volatility = long_volatility
+    if returns.shape[-1] >= BAND_PERIOD:
+        volatility = volatilities(np.log1p(returns[..., -BAND_PERIOD:]))
     return _full_weights(volatility, long_volatility, _DEFAULTS)
 
 
@@ -105,9 +113,19 @@ def _full_weights(
     target = config.volatility_target_step / math.sqrt(volatility.shape[-1])
     risk = min(target, config.kelly_multiplier * config.sharpe_step)
     # The slower or the faster estimate, whichever is more cautious.
-    weights = np.minimum(risk / np.maximum(np.maximum(volatility, long_volatility), LEAST), min(config.weight_max, 1.0))
+    cautious = np.maximum(np.maximum(volatility, long_volatility), LEAST)
+    weights = volatility_target_weights(cautious.ravel(), risk, min(config.weight_max, 1.0)).reshape(cautious.shape)
     weights[long_volatility <= LEAST] = 0.0
     return weights
+
+
+def is_far_below(floor: float, volatility_max: float, level: float = _DEFAULTS.level) -> bool:
+    """Return whether the value at risk is below `floor` if the root mean square return is at most `volatility_max`.
+
+    Neither the historical nor the normal one exceeds the root mean square over sqrt(1 - level) (Chebyshev). This bound
+    settles most intraday steps.
+    """
+    return volatility_max * volatility_max < floor * floor * (1.0 - level)
 
 
 def value_at_risk_or_floor(
@@ -115,8 +133,7 @@ def value_at_risk_or_floor(
 ) -> float:
     """Return the largest of `floor` and the historical and normal value at risk; `returns` is float64[t, n], t >= 2."""
     portfolio = returns @ weights
-    # Neither exceeds the root mean square over sqrt(1 - level) (Chebyshev). This bound settles most intraday steps.
-    if float(portfolio @ portfolio) < floor * floor * (1.0 - level) * len(portfolio):
+    if is_far_below(floor, math.sqrt(portfolio.dot(portfolio) / len(portfolio)), level):
         return floor
     historical, _, normal, _ = portfolio_var_es(portfolio[:, None], _ONE, level).tolist()
     return max(float(historical), float(normal), floor)

@@ -615,12 +615,13 @@ class Trader:
         data = self._feed.data
         times = self._step.ts_ns, data.time_ns(data.layout.row_of(self.step) - 1)
         if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
-            own = planner.plan(books, said, limits, closes, last_of_lap=self._step.last_of_lap)
-            self._checked = books, limits, own.proposals, planner.vetoes(own, books, limits, closes, *times)
+            own = planner.plan(books, said, limits, closes, last_of_lap=self._step.last_of_lap).proposals
+            codes = planner.vetoes(own.tolist(), books, limits, closes, *times)
+            self._checked = books, limits, own, np.array(codes, np.uint8)
         _, _, proposals, vetoes = self._checked
         if (proposals[orders["instrument"]] == orders).all():
             return vetoes.take(orders["instrument"])
-        return planner.vetoes(Plan(orders.tolist(), (), has_orders=True), books, limits, closes, *times)
+        return np.array(planner.vetoes(orders.tolist(), books, limits, closes, *times), np.uint8)
 
     def _time_ns(self, step: int) -> int:
         data = self._feed.data

@@ -46,6 +46,7 @@ Number = TypeVar("Number", bound=float)
 _INDICATOR_BARS = 1_000
 """Older bars change no indicator by as much as a rounding error."""
 _ATR_BARS = 14
+_FLOAT64 = np.dtype(np.float64)
 
 
 class Bars(NamedTuple):
@@ -210,7 +211,7 @@ class Market:
         if history > (closes.shape[1] if past is None else past.available):
             return None
         market = object.__new__(Market)
-        market.__dict__.update(self.__dict__)
+        market.__dict__ = self.__dict__.copy()
         if history > closes.shape[1] and past is not None:
             closes = past.closes(history)
             market._bars = market._times = market._indicators = None
@@ -365,7 +366,7 @@ def _no_forecast(n: int) -> Forecast:
 
 def _locked(values: ArrayLike) -> NDArray[np.float64]:
     """Return a read-only float64 copy of `values`, or `values` itself if it already is such an array."""
-    if isinstance(values, np.ndarray) and values.dtype == np.float64 and not values.flags.writeable:
+    if isinstance(values, np.ndarray) and values.dtype == _FLOAT64 and not values.flags.writeable:
         return values
     copy = np.array(values, np.float64)
     copy.flags.writeable = False

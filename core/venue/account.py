@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from operator import mul
 
 from core.venue.events import OrderStatus
 from core.venue.order_book import BUY, SELL
@@ -77,8 +78,8 @@ class Account:
         self._open_lots = {BUY: [0] * instruments, SELL: [0] * instruments}
         self._marks: Sequence[int] = ()
         """The mark prices at which `_worth` and `_gross` were computed."""
-        self._summed: dict[int, tuple[int, int]] = {}
-        """What each instrument has in these two sums."""
+        self._summed: tuple[list[int], list[int]] = [], []
+        """The lots that each instrument has in these two sums."""
         self._changed: set[int] = set()
         """Instruments that were traded or ordered since."""
         self._worth = self._gross = 0
@@ -145,19 +146,18 @@ class Account:
         """Quanta: what is held is worth, and gross exposure at worst. Each order asks, so only what has changed since
         the last one is looked at, while the marks are the same.
         """
-        if marks is not self._marks:
-            self._marks, self._worth, self._gross = marks, 0, 0
-            self._summed.clear()
-            self._changed.update(range(len(marks)))
         buys, sells = self._open_lots[BUY], self._open_lots[SELL]
+        if marks is not self._marks:
+            self._marks, self._summed = marks, (self.base.copy(), list(map(abs, self.base)))
+            self._worth, self._gross = (sum(map(mul, lots, marks)) for lots in self._summed)
+            self._changed = {order.instrument for order in self.open_orders.values()}
+        held, worst = self._summed
         for instrument in self._changed:
             base, mark = self.base[instrument], marks[instrument]
-            worth = base * mark
-            gross = max(abs(base + buys[instrument]), abs(base - sells[instrument])) * mark
-            worth_before, gross_before = self._summed.get(instrument, (0, 0))
-            self._summed[instrument] = worth, gross
-            self._worth += worth - worth_before
-            self._gross += gross - gross_before
+            lots = max(abs(base + buys[instrument]), abs(base - sells[instrument]))
+            self._worth += (base - held[instrument]) * mark
+            self._gross += (lots - worst[instrument]) * mark
+            held[instrument], worst[instrument] = base, lots
         self._changed.clear()
         return self._worth, self._gross
 

@@ -7,23 +7,24 @@ The one exception is the equity at which the market's day opened, which `Planner
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import replace
 from operator import mul
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
-from core.model.proposals import PROPOSAL_DTYPE, Reason
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.runtime.settings import Settings
-from core.state.limits import Limits, check
+from core.state.limits import Limits, assess_rows
 from core.strategy.decide import OWN_DECISION, combine
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from core.strategy.planning.windows import Windows
-from core.strategy.sizing import value_at_risk_or_floor
-from core.strategy.step.books import Books
+from core.strategy.sizing import is_far_below, value_at_risk_or_floor
+from core.strategy.step.books import Books, Course
 from core.strategy.step.orders import HEADROOM, Orders, Plan
 from core.strategy.user.answers import unset
 from net.frozen import dataclass
@@ -34,7 +35,8 @@ if TYPE_CHECKING:
 _TOLERANCE: Final = 1e-12
 """A close exactly at a stop's level triggers it, however the division rounds."""
 _SIDE: Final = list(PROPOSAL_DTYPE.fields or ()).index("side")
-_NONE, _OWN = Reason.NONE.value, Reason.OWN.value
+_OWN: Final = Reason.OWN.value
+_Number = TypeVar("_Number", int, float)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,10 @@ class Wishes:
     """From -1 to +1; 0 where a stop keeps the instrument flat."""
     sizes: list[float] | None
     """Fraction of equity of a full position; None if no target has to be computed at this step."""
+    weights: list[float]
+    """Signal times size; empty without `sizes`."""
+    gross: float
+    """Sum of the absolute weights."""
     stops: list[int]
     """The `Reason` of the stop that applies, or 0."""
     rebalances: list[bool]
@@ -89,31 +95,35 @@ class Planner:
         n = len(books.closes)
         sizes = None
         if len(said.weights) == 1:
-            signals = said.votes[:, 0].tolist()
+            signals = said.votes.ravel().tolist()
         else:
             signals, sizes = _combined(said, self._sizes(said, history), memory)
         stops, rebalances, needs_sizes = [0] * n, [True] * n, not said.is_silent
         if said.options is not None or said.is_silent:
             if said.is_silent:
-                signals = [float(track.signal) for track in books.tracks]
+                signals = list(map(float, books.tracks.signals))
             stops = _stops(books, said, signals)
             if any(stops):
                 signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
         if said.options is not None and needs_sizes:
             rebalances = said.options.rebalance.tolist()
-            each = zip(signals, rebalances, books.tracks, strict=True)
-            needs_sizes = False
-            for signal, always, track in each:
-                if signal and (always or signal * track.signal <= 0):
+            needs_sizes, last = False, books.tracks.signals
+            for at, signal in enumerate(signals):
+                if signal and (rebalances[at] or signal * last[at] <= 0):
                     needs_sizes = True
                     break
-        if needs_sizes and sizes is None:
-            sizes = self._sizes(said, history)[:, 0].tolist()
+        weights, gross = [], 0.0
+        if needs_sizes:
+            sizes = sizes or self._sizes(said, history).ravel().tolist()
+            weights = list(map(mul, signals, sizes))
+            gross = math.fsum(map(abs, weights))
         prices = None
         if said.limit_prices is not None:
             named = zip(said.limit_prices.tolist(), self._tick_sizes, stops, strict=True)
             prices = [math.nan if stop else price / tick for price, tick, stop in named]
-        return Wishes(signals, sizes if needs_sizes else None, stops, rebalances, prices, said.is_silent)
+        return Wishes(
+            signals, sizes if needs_sizes else None, weights, gross, stops, rebalances, prices, said.is_silent
+        )
 
     def use_window(self, history: NDArray[np.float64], windows: Windows, index: int) -> None:
         """Take the returns and default sizes of the read-only `history` from `windows`, in which it has `index`."""
@@ -125,12 +135,6 @@ class Planner:
             self._window = history, Windows(history, history.shape[1]), 0
         return self._window[1:]
 
-    def _returns(self, history: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return the simple returns, float64[t - 1, n]."""
-        windows, index = self._window_of(history)
-        returns: NDArray[np.float64] = windows.returns[index].T
-        return returns
-
     def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return the size of each agent's full position, float64[n, k] or [n, 1]: its own, else the default."""
         if said.sizes is not None and not math.isnan(said.sizes.sum()):
@@ -141,54 +145,52 @@ class Planner:
 
     def var_scale(self, wishes: Wishes, history: NDArray[np.float64]) -> float:
         """Return the factor, at most 1, that brings the targets' value at risk within its limit."""
-        gross = _gross(wishes)
+        gross = wishes.gross
         if not gross:
             return 1.0
-        weights = np.array(list(map(mul, wishes.signals, wishes.sizes or ())))
+        windows, index = self._window_of(history)
+        # No portfolio is more volatile than one that has all its weight in the most volatile instrument.
+        if is_far_below(self._var_max, gross * windows.volatility_max[index]):
+            return 1.0
+        weights = np.array(wishes.weights)
         if gross > self._config.gross_max:
             weights *= self._config.gross_max / gross
-        return self._var_max / value_at_risk_or_floor(self._returns(history), weights, self._var_max)
+        return self._var_max / value_at_risk_or_floor(windows.returns[index].T, weights, self._var_max)
 
     def orders(
         self, books: Books, wishes: Wishes, var_scale: float, limits: Limits, *, last_of_lap: bool = False
     ) -> Plan:
         """Return the orders that move the positions to their targets. The last step of a lap closes everything."""
-        if wishes.sizes is None and not (wishes.is_silent or last_of_lap) and (plan := _unchanged(books, wishes)):
-            return plan
+        signals, stops, tracks = wishes.signals, wishes.stops, books.tracks
+        has_zeros = not all(signals)
+        if wishes.is_silent:
+            reasons = stops
+        elif has_zeros:
+            reasons = [_OWN if signal else stop for signal, stop in zip(signals, stops, strict=True)]
+        else:
+            reasons = [_OWN] * len(signals)
+        if wishes.sizes is None and not (wishes.is_silent or last_of_lap):
+            # At most steps without a new target, every position is at its target already.
+            targets = _zero_without_signal(tracks.targets, signals) if has_zeros else tracks.targets
+            if targets == books.expected_lots:
+                return Plan(books.step, books.closes, targets, signals, reasons, [0] * len(signals), [], {})
         orders = Orders(books, limits, self._config, self._order_lots)
-        if gross := _gross(wishes):
-            gross_scale = min(1.0, self._config.gross_max / gross)
+        if gross := wishes.gross:
+            gross_scale = self._config.gross_max / gross if gross > self._config.gross_max else 1.0
             equity_max = HEADROOM * limits.gross_exposure_max / max(gross * gross_scale * var_scale, LEAST)
             orders.set_scale(var_scale, gross_scale, equity_max)
-        reasons = []
-        sizes = wishes.sizes or [0.0] * len(wishes.signals)
-        each = zip(wishes.signals, sizes, wishes.stops, books.tracks, books.expected_lots, strict=True)
-        for at, (signal, size, stop, track, expected) in enumerate(each):
-            reason = _OWN if signal else _NONE
-            if last_of_lap or stop:
-                orders.reach(0)
-                reason = stop
-            elif wishes.is_silent:
-                orders.hold(track.target if track.step >= 0 else expected)
-                reason = _NONE
-            elif wishes.rebalances[at]:
-                # A signal of 0 closes the position entirely, so it has no band.
-                orders.rebalance(orders.lots_of(at, signal * size), size if signal else 0.0, signal)
-            elif signal * track.signal <= 0:
-                orders.reach(orders.whole_lots(at, orders.lots_of(at, signal * size)))
-            elif track.target == expected:
-                orders.hold(expected)
-            else:
-                orders.reach(orders.still_allowed(at, track.target))
-            reasons.append(reason)
+        weights, sizes = wishes.weights or [0.0] * len(signals), wishes.sizes or [0.0] * len(signals)
+        banded: Sequence[int] = range(len(signals))
+        if last_of_lap or wishes.is_silent or any(stops) or not all(wishes.rebalances):
+            banded = _order_without_band(orders, books, wishes, weights, last_of_lap=last_of_lap)
+        if banded:
+            orders.aim(banded, weights)
+            # A signal of 0 closes the position entirely, so it has no band.
+            orders.rebalance(banded, _zero_without_signal(sizes, signals) if has_zeros else sizes, signals)
         orders.fit_cash()
         orders.fit_exposure()
-        confidences = (
-            [0.0] * len(reasons)
-            if wishes.is_silent
-            else [abs(signal) if -1.0 < signal < 1.0 else 1.0 for signal in wishes.signals]
-        )
-        return orders.plan(confidences, reasons, wishes.limit_prices, last_of_lap=last_of_lap)
+        sure = [0.0] * len(signals) if wishes.is_silent else signals
+        return orders.plan(sure, reasons, wishes.limit_prices, last_of_lap=last_of_lap)
 
     def open_step(self, books: Books, history: NDArray[np.float64], time_ns: int, lap: int = 0) -> None:
         """Call at every step: the first of a market day records the equity at the previous closes."""
@@ -199,42 +201,49 @@ class Planner:
 
     def vetoes(
         self,
-        plan: Plan,
+        proposals: Sequence[ProposalRow],
         books: Books,
         limits: Limits,
         history: NDArray[np.float64],
         time_ns: int,
         previous_time_ns: int,
-    ) -> NDArray[np.uint8]:
+    ) -> list[int]:
         """Return the `Veto` code of each row of a step of a recording: the limits, then the risk checks."""
-        orders = [at for at, row in enumerate(plan.rows) if row[_SIDE]]
-        rows = np.array([plan.rows[at] for at in orders], PROPOSAL_DTYPE)
-        account, marks = books.account, np.array(books.closes, np.int64)
-        codes = check(rows, account, marks, limits)
-        passed = codes == 0 if any(codes.tolist()) else slice(None)
+        vetoes, _ = assess_rows(proposals, books, limits)
+        passed = [at for at, row in enumerate(proposals) if row[_SIDE] and not vetoes[at]]
+        windows, index = self._window_of(history)
+        returns, volatility_max = windows.returns[index].T, windows.volatility_max[index]
         step_s = (time_ns - previous_time_ns) / 1e9
-        codes[passed] = self.risk.check_step(rows[passed], account, marks, self._returns(history), step_s)
-        vetoes = np.zeros(len(plan.rows), np.uint8)
-        vetoes.put(orders, codes)
+        codes = self.risk.check_step([proposals[at] for at in passed], books, returns, volatility_max, step_s)
+        for at, code in zip(passed, codes, strict=True):
+            vetoes[at] = code
         return vetoes
 
 
-def _unchanged(books: Books, wishes: Wishes) -> Plan | None:
-    """Return the plan of a step without a new target if every position is at its target, as at most steps."""
-    step, rows = books.step, []
-    each = zip(wishes.signals, wishes.stops, books.tracks, books.expected_lots, books.closes, strict=False)
-    for at, (signal, stop, track, expected, close) in enumerate(each):
-        if expected != (track.target if signal else 0):
-            return None
-        confidence = abs(signal) if -1.0 < signal < 1.0 else 1.0
-        rows.append((step, 0, close, expected, confidence, at, 0, _OWN if signal else stop))
-    return Plan(rows, (), False)
+def _zero_without_signal(values: list[_Number], signals: list[float]) -> list[_Number]:
+    return [value if signal else 0 for value, signal in zip(values, signals, strict=True)]
 
 
-def _gross(wishes: Wishes) -> float:
-    if wishes.sizes is None:
-        return 0.0
-    return math.fsum(map(mul, map(abs, wishes.signals), wishes.sizes))
+def _order_without_band(
+    orders: Orders, books: Books, wishes: Wishes, weights: list[float], *, last_of_lap: bool
+) -> list[int]:
+    """Close, hold or trade in full the instruments that are not rebalanced at this step, and return the others."""
+    tracks, banded = books.tracks, []
+    for at, signal in enumerate(wishes.signals):
+        if last_of_lap or wishes.stops[at]:
+            orders.reach(at, 0)
+        elif wishes.is_silent:
+            orders.targets[at] = tracks.targets[at] if tracks.steps[at] >= 0 else books.expected_lots[at]
+        elif wishes.rebalances[at]:
+            banded.append(at)
+        elif signal * tracks.signals[at] <= 0:
+            orders.aim((at,), weights)
+            orders.reach(at, orders.whole_lots(at, orders.targets[at]))
+        elif tracks.targets[at] == books.expected_lots[at]:
+            orders.targets[at] = tracks.targets[at]
+        else:
+            orders.reach(at, orders.still_allowed(at, tracks.targets[at]))
+    return banded
 
 
 def _combined(
@@ -249,14 +258,15 @@ def _combined(
 
 def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
     """Return the `Reason` of each instrument's stop: one that triggers now, or an earlier one whose signal persists."""
-    stops = [
-        track.stop if track.stop and signal * track.signal > 0 else 0
-        for signal, track in zip(signals, books.tracks, strict=True)
-    ]
+    stops, tracks = [0] * len(signals), books.tracks
+    if any(tracks.stops):
+        each = zip(signals, tracks.signals, tracks.stops, strict=True)
+        stops = [stop if signal * last > 0 else 0 for signal, last, stop in each]
     options = said.options
     if options is None or options.stop_loss is options.take_profit is options.trailing_stop is unset(len(stops)):
         return stops
     levels = zip(options.stop_loss.tolist(), options.take_profit.tolist(), options.trailing_stop.tolist(), strict=True)
+    courses: list[Course] = []
     for at, (loss, profit, trail) in enumerate(levels):
         # A position against the signal is being closed anyway.
         if stops[at] or signals[at] * books.expected_lots[at] <= 0:
@@ -264,7 +274,8 @@ def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
         if math.isnan(loss) and math.isnan(profit) and math.isnan(trail):
             continue
         side, close = 1 if signals[at] > 0 else -1, books.closes[at]
-        entry, _, best, _ = books.course(at)
+        courses = courses or books.courses()
+        entry, _, best, _ = courses[at]
         gain = side * (close / entry - 1.0)
         if -gain + _TOLERANCE >= loss:
             stops[at] = Reason.STOP_LOSS.value

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
-from core.strategy.sizing import default_sizes
+from core.strategy.sizing import default_sizes, volatilities
 
 
 class Windows:
@@ -33,9 +33,19 @@ class Windows:
         return _slid(np.divide(self._closes[:, 1:], self._closes[:, :-1], order="C") - 1.0, self._length - 1)
 
     @cached_property
+    def _volatilities(self) -> NDArray[np.float64]:
+        return volatilities(self.returns)
+
+    @cached_property
+    def volatility_max(self) -> list[float]:
+        """The root mean square return of the most volatile instrument in each window."""
+        found: list[float] = self._volatilities.max(axis=1).tolist()
+        return found
+
+    @cached_property
     def sizes(self) -> NDArray[np.float64]:
         """Fraction of equity of a full position if the strategy names none, float64[k, n]."""
-        return default_sizes(self.returns)
+        return default_sizes(self.returns, self._volatilities)
 
 
 def _slid(values: NDArray[np.float64], length: int) -> NDArray[np.float64]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from operator import mul
+from operator import add, mul, sub
 from typing import TypeAlias
 
 import numpy as np
@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from core.market.spec import MarketSpec
 from core.state.entries import OpenDecision
 from core.state.portfolio import Portfolio
-from core.state.position_tracks import PositionTracks, Track
+from core.state.position_tracks import PositionTracks, Tracks
 from net.frozen import dataclass
 
 Course: TypeAlias = tuple[float, int, float, float]
@@ -35,10 +35,6 @@ class Account:
     def instruments(self) -> int:
         return len(self.positions)
 
-    def equity(self, marks: NDArray[np.int64]) -> int:
-        """Return cash plus the positions at `marks`, in quanta."""
-        return self.cash + _value(self.positions.tolist(), marks.tolist())
-
 
 @dataclass(frozen=True, slots=True)
 class Books:
@@ -57,7 +53,7 @@ class Books:
     """Quanta."""
     entry_prices: list[float]
     """Average price of the held lots; 0 where none are held."""
-    tracks: list[Track]
+    tracks: Tracks
 
     @property
     def cash(self) -> int:
@@ -65,6 +61,26 @@ class Books:
         if self.expected_lots is self.held_lots:
             return self.booked_cash
         return self.equity - _value(self.expected_lots, self.closes)
+
+    @property
+    def instruments(self) -> int:
+        return len(self.closes)
+
+    def holding(self, instrument: int) -> tuple[int, int, int, int]:
+        """Return the close, and the lots that are held, being bought and being sold."""
+        at = instrument
+        return self.closes[at], self.held_lots[at], self.buying_lots[at], self.selling_lots[at]
+
+    def worst_lots(self) -> Iterable[int]:
+        """Return the absolute positions if the orders in flight are filled at their worst."""
+        held = self.held_lots
+        if self.expected_lots is held:
+            return map(abs, held)
+        return map(max, map(add, held, self.buying_lots), map(sub, self.selling_lots, held))
+
+    def gross_exposure(self) -> int:
+        """Return the value of `worst_lots` at the closes, in quanta."""
+        return _value(self.worst_lots(), self.closes)
 
     def later(self, step: int, closes: list[int], tracks: PositionTracks) -> Books:
         """Return what `books_at` would at a later step, if the portfolio has not changed since."""
@@ -91,22 +107,25 @@ class Books:
         """Return the expected positions in units of each instrument."""
         return spec.quantity(np.array(self.expected_lots, np.int64))
 
-    def course(self, instrument: int) -> Course:
-        """Return the course of the expected position. One that is only ordered so far counts as opened at the close."""
-        held, expected, close = self.held_lots[instrument], self.expected_lots[instrument], self.closes[instrument]
-        if not expected:
-            return _FLAT
-        if held * expected <= 0:
-            return close, 0, close, close
-        side, entry_step, high, low = self.tracks[instrument].at_close(self.step, close, held)
-        entry = self.entry_prices[instrument]
-        highest, lowest = max(high, entry), min(low, entry)
-        best, worst = (highest, lowest) if side > 0 else (lowest, highest)
-        return entry, self.step - entry_step, best, worst
+    def courses(self) -> list[Course]:
+        """Return the course of each expected position. One that is only ordered counts as opened at the close."""
+        step, courses = self.step, []
+        tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
+        each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)
+        for held, expected, close, entry, side, entry_step, high, low in each:
+            if not expected:
+                courses.append(_FLAT)
+            elif held * expected <= 0:
+                courses.append((close, 0, close, close))
+            else:
+                highest, lowest = entry if entry > high else high, entry if entry < low else low
+                best, worst = (highest, lowest) if side > 0 else (lowest, highest)
+                courses.append((entry, step - entry_step, best, worst))
+        return courses
 
     def held(self, spec: MarketSpec) -> tuple[NDArray[np.float64], ...]:
         """Return entry prices, bars held, best prices and worst prices, each float64[n], in the quote currency."""
-        entry, bars, best, worst = np.array([self.course(at) for at in range(len(self.closes))], np.float64).T
+        entry, bars, best, worst = np.array(self.courses(), np.float64).T
         # Converted like the closes, so that a best price equals the close that set it.
         return spec.price(entry), bars, spec.price(best), spec.price(worst)
 
@@ -135,11 +154,11 @@ def books_at(
         expected,
         portfolio.cash,
         portfolio.cash + _value(held, closes),
-        [portfolio.average_price(at) if lots else 0.0 for at, lots in enumerate(held)],
-        [Track()] * len(held) if tracks is None else tracks.before(step),
+        portfolio.average_prices(),
+        Tracks.undecided(len(held)) if tracks is None else tracks.before(step),
     )
 
 
-def _value(lots: list[int], prices: list[int]) -> int:
+def _value(lots: Iterable[int], prices: list[int]) -> int:
     value: int = sum(map(mul, lots, prices))
     return value

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import compress
-from operator import add, mul, sub
+from math import trunc
 from typing import Final, Protocol
 
 import numpy as np
@@ -24,27 +24,47 @@ ROUNDING_REPORTED_FRACTION: Final = 0.01
 """Nearly every quantity is rounded; a loss of less than this is not reported."""
 _LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
 """From this quantity on, losing part of a lot is never reported."""
+_SHORT_UNREPORTED: Final = -_LOTS_UNREPORTED
 _SCALE_CUTS: Final = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
 _BAND: Final = Cut.BAND
-_TRADE_CUT: Final = partial(tuple.__new__, TradeCut)
-"""`TradeCut._make` without its Python frame: the band cuts nearly every instrument at every step."""
 
 
 @dataclass(slots=True)
 class Plan:
-    """The proposals of one step, one row per instrument, and the rules that reduced them."""
+    """The decisions of one step, and the rules that reduced them. Lists are by instrument, except for `orders`."""
 
-    rows: list[ProposalRow]
-    cuts: tuple[TradeCut, ...]
-    has_orders: bool
-    _proposals: NDArray[np.void] | None = None
+    step: int
+    closes: list[int]
+    targets: list[int]
+    signals: Sequence[float]
+    """The absolute value of each, up to 1, is the proposal's confidence."""
+    reasons: Sequence[int]
+    sides: list[int]
+    """Side of the order; 0 without one."""
+    orders: list[ProposalRow]
+    """The rows that are not a HOLD, in the order of the instruments."""
+    cut_instruments: Mapping[Cut, set[int]]
+
+    @property
+    def cuts(self) -> tuple[TradeCut, ...]:
+        return tuple(TradeCut(at, cut) for cut, instruments in self.cut_instruments.items() for at in instruments)
 
     @property
     def proposals(self) -> NDArray[np.void]:
-        """The rows as PROPOSAL_DTYPE[n]."""
-        if self._proposals is None:
-            self._proposals = np.array(self.rows, PROPOSAL_DTYPE)
-        return self._proposals
+        """PROPOSAL_DTYPE[n], one row per instrument. A HOLD's limit price is the close."""
+        each = enumerate(zip(self.closes, self.targets, self.signals, self.reasons, strict=True))
+        rows = [
+            (self.step, 0, close if close > 0 else 1, target, _confidence(signal), at, 0, reason)
+            for at, (close, target, signal, reason) in each
+        ]
+        for row in self.orders:
+            _, _, _, _, _, at, _, _ = row
+            rows[at] = row
+        return np.array(rows, PROPOSAL_DTYPE)
+
+
+def _confidence(signal: float) -> float:
+    return 1.0 if abs(signal) > 1.0 else abs(signal)
 
 
 class OrderRules(Protocol):
@@ -67,7 +87,10 @@ class OrderRules(Protocol):
 
 
 class Orders:
-    """Builds the plan of one step. Call `rebalance`, `reach` or `hold` for each instrument in order, then `plan`."""
+    """Builds the plan of one step: set `targets`, call `rebalance` or `reach` for what may be traded, then `plan`.
+
+    `aim` and `rebalance` take many instruments, because a call for each would cost more than its arithmetic.
+    """
 
     def __init__(self, books: Books, limits: Limits, config: OrderRules, order_lots: Sequence[int]) -> None:
         """Quantities are multiples of `order_lots`: one number per instrument."""
@@ -78,13 +101,14 @@ class Orders:
         self._position_max = HEADROOM * limits.position_notional_max
         self._short_max = limits.short_max_bps / 10_000 * limits.position_notional_max * HEADROOM
         self._price_factor = 1.0 + config.limit_offset_bps * 1e-4
-        self._targets: list[int] = []
+        self.targets = [0] * len(books.closes)
+        """Signed lots to hold, by instrument."""
         self._changes: dict[int, int] = {}
         """Signed lots to order, by instrument."""
-        self._cuts: dict[tuple[int, Cut], None] = {}
+        self._cuts: defaultdict[Cut, set[int]] = defaultdict(set)
         self._scale = 1.0
         self._equity = 0.0
-        self._shared_cuts: list[Cut] = []
+        self._shared_cuts: Sequence[Cut] = ()
         self._is_risk_scaled = False
         self._shrunk_by_risk: set[int] = set()
         """Instruments whose position shrinks although the signal still points its way."""
@@ -95,27 +119,31 @@ class Orders:
         self._scale, self._equity = var_scale * gross_scale, min(max(equity, 0), equity_max)
         self._is_risk_scaled = var_scale < 1.0
         applies = (self._is_risk_scaled, gross_scale < 1.0, equity > equity_max, equity <= 0)
-        self._shared_cuts = list(compress(_SCALE_CUTS, applies))
+        self._shared_cuts = list(compress(_SCALE_CUTS, applies)) if True in applies else ()
 
-    def lots_of(self, at: int, weight: float) -> int:
-        """Return the target of instrument `at` for a signed fraction of equity, within the position limits."""
-        if not weight:
-            return 0
-        for cut in self._shared_cuts:
-            self._cuts[at, cut] = None
-        close, value = self._books.closes[at], weight * self._scale * self._equity
-        if abs(value) > self._position_max:
-            value = math.copysign(self._position_max, value)
-            if value > 0 or self._short_max >= self._position_max:
-                self._cuts[at, Cut.POSITION_LIMIT] = None
-        # A position that may not be held is no target; otherwise each step would propose a sale that is denied.
-        if -value > self._short_max:
-            value = -self._short_max
-            self._cuts[at, Cut.SHORT_LIMIT] = None
-        wanted = value / close
-        if -_LOTS_UNREPORTED < wanted < _LOTS_UNREPORTED:
-            self._note_rounding(at, wanted, int(wanted))
-        return int(wanted)
+    def aim(self, instruments: Iterable[int], weights: Sequence[float]) -> None:
+        """Set the targets of `instruments` from signed fractions of equity, within the position limits."""
+        closes, targets, scale, equity = self._books.closes, self.targets, self._scale, self._equity
+        longest, shortest, shared_cuts = self._position_max, -self._short_max, self._shared_cuts
+        for at in instruments:
+            if not (weight := weights[at]):
+                continue
+            if shared_cuts:
+                for cut in shared_cuts:
+                    self._cuts[cut].add(at)
+            value = weight * scale * equity
+            if value > longest or value < -longest:
+                value = math.copysign(longest, value)
+                if value > 0 or self._short_max >= longest:
+                    self._cuts[Cut.POSITION_LIMIT].add(at)
+            # A position that may not be held is no target; otherwise each step would propose a sale that is denied.
+            if value < shortest:
+                value = shortest
+                self._cuts[Cut.SHORT_LIMIT].add(at)
+            wanted = value / closes[at]
+            targets[at] = lots = trunc(wanted)
+            if _SHORT_UNREPORTED < wanted < _LOTS_UNREPORTED:
+                self._note_rounding(at, wanted, lots)
 
     def whole_lots(self, at: int, lots: int) -> int:
         """Round signed lots towards zero, to a quantity that can be ordered."""
@@ -134,41 +162,39 @@ class Orders:
         allowed = max(allowed - allowed % self._order_lots[at], side * self._books.expected_lots[at])
         if abs(target) <= allowed:
             return target
-        self._cuts[at, Cut.POSITION_LIMIT if value_max >= self._position_max else Cut.SHORT_LIMIT] = None
+        self._cuts[Cut.POSITION_LIMIT if value_max >= self._position_max else Cut.SHORT_LIMIT].add(at)
         return side * allowed
 
     def _note_rounding(self, at: int, wanted: float, rounded: int) -> None:
         if abs(wanted - rounded) > ROUNDING_REPORTED_FRACTION * abs(wanted):
-            self._cuts[at, Cut.LOT_SIZE] = None
+            self._cuts[Cut.LOT_SIZE].add(at)
 
-    def hold(self, target: int) -> None:
-        """Order nothing of the next instrument."""
-        self._targets.append(target)
+    def rebalance(self, instruments: Iterable[int], sizes: Sequence[float], signals: Sequence[float]) -> None:
+        """Trade `instruments` to the edge of the band around their targets; `sizes` are the weights of full ones."""
+        closes, positions, targets = self._books.closes, self._books.expected_lots, self.targets
+        scale, equity, longest, is_risk_scaled = self._scale, self._equity, self._position_max, self._is_risk_scaled
+        band, order_lots, cuts = self._config.rebalance_fraction, self._order_lots, self._cuts
+        for at in instruments:
+            target, expected = targets[at], positions[at]
+            if target == expected:
+                continue
+            gap = target - expected if target > expected else expected - target
+            if is_risk_scaled and signals[at] * expected > 0 and abs(target) < abs(expected):
+                self._shrunk_by_risk.add(at)
+            full_value = sizes[at] * scale * equity
+            full_lots = (full_value if full_value < longest else longest) / closes[at]
+            width = band * full_lots
+            lots = 0 if gap <= width else gap - round(width)
+            if lots and lots < round(self._config.order_fraction_min * full_lots):
+                lots = 0
+            if lots < gap and gap >= order_lots[at]:
+                cuts[_BAND].add(at)
+            if lots:
+                self._order(at, lots if target > expected else -lots, 0)
 
-    def rebalance(self, target: int, size: float, signal: float) -> None:
-        """Trade the next instrument to the edge of the band around `target`; `size` is the weight of a full one."""
-        at = len(self._targets)
-        self._targets.append(target)
-        expected = self._books.expected_lots[at]
-        gap = abs(target - expected)
-        if not gap:
-            return
-        if self._is_risk_scaled and signal * expected > 0 and abs(target) < abs(expected):
-            self._shrunk_by_risk.add(at)
-        full_value = size * self._scale * self._equity
-        full_lots = (full_value if full_value < self._position_max else self._position_max) / self._books.closes[at]
-        lots = gap - round(self._config.rebalance_fraction * full_lots)
-        if lots > 0 and lots < round(self._config.order_fraction_min * full_lots):
-            lots = 0
-        if lots < gap and gap >= self._order_lots[at]:
-            self._cuts[at, _BAND] = None
-        if lots > 0:
-            self._order(at, lots if target > expected else -lots, 0)
-
-    def reach(self, target: int) -> None:
-        """Trade the next instrument all the way to `target`. The order limit exempts closing, so that is not split."""
-        at = len(self._targets)
-        self._targets.append(target)
+    def reach(self, at: int, target: int) -> None:
+        """Trade an instrument all the way to `target`. The order limit exempts closing, so that is not split."""
+        self.targets[at] = target
         expected = self._books.expected_lots[at]
         if gap := target - expected:
             self._order(at, gap, abs(expected) if gap * expected < 0 else 0)
@@ -178,7 +204,7 @@ class Orders:
         largest = max(int(HEADROOM * limits.order_notional_max / (books.closes[at] * self._price_factor)), exempt_lots)
         if abs(change) > largest:
             change = largest if change > 0 else -largest
-            self._cuts[at, Cut.ORDER_LIMIT] = None
+            self._cuts[Cut.ORDER_LIMIT].add(at)
         if limits.short_max_bps == 0:
             change = max(change, min(books.selling_lots[at] - books.held_lots[at], 0))
         self._changes[at] = change
@@ -188,13 +214,13 @@ class Orders:
         if self._limits.short_max_bps or not self._changes:
             return
         books, factor = self._books, self._price_factor
-        buys = {at: lots for at, lots in self._changes.items() if lots > 0}
+        buys = {at: lots for at, lots in sorted(self._changes.items()) if lots > 0}
         reserved = sum(lots * (close * factor) for lots, close in zip(books.buying_lots, books.closes, strict=True))
         cost = sum(lots * (books.closes[at] * factor) for at, lots in buys.items())
         share = max(HEADROOM * float(books.booked_cash) - reserved, 0.0) / max(cost, 1.0)
         for at, lots in buys.items() if share < 1.0 else ():
             self._changes[at] = int(lots * share)
-            self._cuts[at, Cut.CASH] = None
+            self._cuts[Cut.CASH].add(at)
 
     def fit_exposure(self) -> None:
         """Cut orders, in the order of the instruments, until they pass the gross exposure limit in any grouping.
@@ -205,36 +231,39 @@ class Orders:
         """
         if not self._changes:
             return
-        books = self._books
-        each = zip(books.closes, books.tracks, strict=True)
-        prices = [close if close > track.close else track.close for close, track in each]
-        longest = list(map(add, books.held_lots, books.buying_lots))
-        shortest = list(map(sub, books.selling_lots, books.held_lots))
-        worst = [long if long > short else short for long, short in zip(longest, shortest, strict=True)]
-        highest = [
-            max(price, int(entry), track.high) if track.side * held > 0 else price
-            for price, entry, track, held in zip(prices, books.entry_prices, books.tracks, books.held_lots, strict=True)
-        ]
-        used = sum(map(mul, worst, highest))
+        books, tracks = self._books, self._books.tracks
+        used = 0
+        prices = books.closes, tracks.closes, books.entry_prices, tracks.highs
+        each = zip(*prices, tracks.sides, books.held_lots, books.worst_lots(), strict=True)
+        for close, previous, entry, high, side, held, worst in each:
+            price = close if close > previous else previous
+            if side * held > 0:
+                if high > price:
+                    price = high
+                if entry > price:
+                    price = trunc(entry)
+            used += worst * price
         room = max(int(HEADROOM * self._limits.gross_exposure_max) - used, 0)
-        for at, change in self._changes.items():
+        for at, change in sorted(self._changes.items()):
+            price, held = max(books.closes[at], tracks.closes[at]), books.held_lots[at]
+            longest, shortest = held + books.buying_lots[at], books.selling_lots[at] - held
             # Up to this quantity the order does not raise the instrument's worst case.
-            free_lots = worst[at] - (shortest if change < 0 else longest)[at]
-            lots = min(abs(change), free_lots + room // prices[at])
+            free_lots = max(longest, shortest) - (shortest if change < 0 else longest)
+            lots = min(abs(change), free_lots + room // price)
             if lots < abs(change):
                 self._changes[at] = lots if change > 0 else -lots
-                self._cuts[at, Cut.EXPOSURE_LIMIT] = None
-            room -= max(lots - free_lots, 0) * prices[at]
+                self._cuts[Cut.EXPOSURE_LIMIT].add(at)
+            room -= max(lots - free_lots, 0) * price
 
     def plan(
         self,
-        confidences: Sequence[float],
+        signals: Sequence[float],
         reasons: Sequence[int],
         limit_prices: Sequence[float] | None = None,
         *,
         last_of_lap: bool = False,
     ) -> Plan:
-        """Price the orders. A HOLD's limit price is the close.
+        """Price the orders.
 
         `limit_prices` are the strategy's own in ticks, NaN where it has none. They are kept within the price band;
         where one is so strict that nothing within the band satisfies it, the row is a HOLD.
@@ -243,14 +272,11 @@ class Orders:
         step = books.step
         if last_of_lap:
             reasons = [Reason.END_OF_LAP.value] * len(reasons)
-        each = enumerate(zip(books.closes, self._targets, confidences, reasons, strict=True))
-        rows = [
-            (step, 0, close if close > 0 else 1, target, sure, at, 0, reason)
-            for at, (close, target, sure, reason) in each
-        ]
+        plan = Plan(step, books.closes, self.targets, signals, reasons, [0] * len(reasons), [], self._cuts)
+        if not self._changes:
+            return plan
         offset_bps = config.closing_offset_bps if last_of_lap else config.limit_offset_bps
-        has_orders = False
-        for at, wanted in self._changes.items():
+        for at, wanted in sorted(self._changes.items()):
             change, close = self.whole_lots(at, wanted), books.closes[at]
             if not change:
                 continue
@@ -261,13 +287,12 @@ class Orders:
                 # Rounded to the better side: a tick's float may lie a hair off it.
                 own = math.floor(max(-furthest - 1, min(side * (limit_prices[at] - close) + 1e-6, furthest + 1)))
                 if abs(own) > furthest:
-                    self._cuts[at, Cut.LIMIT_PRICE] = None
+                    self._cuts[Cut.LIMIT_PRICE].add(at)
                 if own < -furthest:
                     continue
                 offset = min(own, furthest)
-            _, _, _, target, sure, _, _, reason = rows[at]
-            if at in self._shrunk_by_risk:
-                reason = Reason.REDUCE_RISK.value
-            rows[at] = (step, abs(change), max(close + side * offset, 1), target, sure, at, side, reason)
-            has_orders = True
-        return Plan(rows, tuple(map(_TRADE_CUT, self._cuts)), has_orders)
+            reason = Reason.REDUCE_RISK.value if at in self._shrunk_by_risk else reasons[at]
+            price, confidence = max(close + side * offset, 1), _confidence(signals[at])
+            plan.orders.append((step, abs(change), price, self.targets[at], confidence, at, side, reason))
+            plan.sides[at] = side
+        return plan

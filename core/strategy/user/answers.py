@@ -102,10 +102,11 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
         raise AnswerError(
             f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
         )
-    if np.count_nonzero(np.abs(signals) <= 1.0) < signals.size:  # NaN fails too
-        at = tuple(np.argwhere(~(np.abs(signals) <= 1.0))[0])
-        hint = _NAN_HINT if math.isnan(signals[at]) else ""
-        raise AnswerError(f"signals returned {signals[at]:g} for {symbols[at[0]]}, must be -1 to +1{hint}")
+    for signal in (signals.ravel() if agents else signals).tolist():
+        if not -1.0 <= signal <= 1.0:  # NaN fails too
+            symbol = symbols[np.argwhere(~(np.abs(signals) <= 1.0))[0, 0]]
+            hint = _NAN_HINT if math.isnan(signal) else ""
+            raise AnswerError(f"signals returned {signal:g} for {symbol}, must be -1 to +1{hint}")
     return signals
 
 

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData, PanelEvents
 from core.strategy.tradetui import Bars
+from net.frozen import dataclass
 
 _ROWS_AHEAD: Final = 256
 """Rows of a recording that are converted in advance, so that most steps only take a view."""
+_INTEGERS: Final = (int, np.integer)
 
 
 class HistoryError(Exception):
@@ -86,7 +88,8 @@ class BarHistory:
         return np.stack([*map(spec.price, table[:4]), spec.quantity(table[4])]).swapaxes(1, 2)
 
 
-class PastBars(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class PastBars:
     """The history at one step; implements `core.strategy.tradetui.Past`."""
 
     close_block: _Block
@@ -114,24 +117,22 @@ class _Window(np.ndarray[Any, Any]):
     """Of the last axis. It stays 0 in derived views such as the transpose, whose last axis need not be the time."""
 
     def __getitem__(self, key: Any) -> Any:
-        plain = self.view(np.ndarray)
-        if self.length:
-            if isinstance(key, tuple):
-                if key and (len(key) == plain.ndim or key[0] is Ellipsis):
-                    self._check(key[-1])
-            elif plain.ndim == 1:
-                self._check(key)
-            elif isinstance(key, (int, np.integer)):
-                return strict_window(plain[key])
-        return plain[key]
-
-    def _check(self, key: Any) -> None:
-        start = key.start if isinstance(key, slice) else key
-        if isinstance(start, (int, np.integer)) and start < -self.length:
+        plain, length = self.view(np.ndarray), self.length
+        if not length:
+            return plain[key]
+        if isinstance(key, tuple):
+            last = key[-1] if key and (len(key) == plain.ndim or key[0] is Ellipsis) else None
+        elif plain.ndim == 1:
+            last = key
+        else:
+            return strict_window(plain[key]) if isinstance(key, _INTEGERS) else plain[key]
+        start = last.start if type(last) is slice else last
+        if isinstance(start, _INTEGERS) and start < -length:
             raise HistoryError(
-                f"reads {-start:,} bars back, but the strategy is given only {self.length:,};"
+                f"reads {-start:,} bars back, but the strategy is given only {length:,};"
                 f" set `history = {-start}` or more in its class"
             )
+        return plain[key]
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         plain = array.view(np.ndarray)

@@ -1,0 +1,38 @@
+"""A backtest records whole steps and the log records batches of rows: both must give the same tracks."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from core.model.proposals import Reason
+from core.state.position_tracks import PositionTracks
+
+INSTRUMENTS = 4
+REASONS = [0, Reason.OWN.value, Reason.OWN.value, Reason.STOP_LOSS.value]
+
+
+@pytest.mark.parametrize("batch", [1, 3, INSTRUMENTS])
+def test_whole_steps_and_batches_give_the_same_tracks(batch: int) -> None:
+    random = Random(1)
+    whole, batched = PositionTracks(INSTRUMENTS), PositionTracks(INSTRUMENTS)
+    for step in range(60):
+        closes, targets, sides, reasons, held = (
+            random.choices(values, k=INSTRUMENTS)
+            for values in (range(90, 110), (-5, 0, 5), (-1, 0, 1), REASONS, (-5, 0, 5, 5, 5))
+        )
+        rows = [(step, 0, closes[at], targets[at], 1.0, at, sides[at], reasons[at]) for at in range(INSTRUMENTS)]
+        opening = whole.before(step)
+        whole.step_decided(step, closes, targets, sides, reasons, held)
+        for first in range(0, INSTRUMENTS, batch):
+            batched.decided(rows[first : first + batch], closes[first : first + batch], held)
+            assert batched.before(step) == opening
+        assert batched == whole == PositionTracks.from_row(whole.to_row(), INSTRUMENTS)
+
+
+def test_a_repeated_instrument_builds_on_its_earlier_row() -> None:
+    tracks = PositionTracks(1)
+    tracks.decided([(0, 0, close, 5, 1.0, 0, 0, Reason.OWN.value) for close in (110, 100)], [110, 100], [5])
+    latest = tracks.before(1)
+    assert (latest.closes, latest.highs, latest.lows) == ([100], [110], [100])
