@@ -12,7 +12,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -36,15 +35,13 @@ from core.strategy.guarded import Question
 from core.strategy.inputs import AgentInputs, agent_inputs
 from core.strategy.judgement import judge
 from core.strategy.market_view import BarHistory, Levels, market_at, market_before
+from core.strategy.matching import matcher
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
 from core.strategy.news import HeadlineFeed, RssHeadlines, SampleHeadlines, SentimentAggregator
 from core.strategy.news_tone import score
 from core.strategy.patterns import (
-    PRUNED_FROM,
-    PatternConfig,
     PatternForecast,
-    forecast_from_neighbours,
     hindsight,
     library_of,
 )
@@ -60,25 +57,15 @@ from core.strategy.sizing import (
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.tracing.tracer import CycleTracer
-from kernels.dtw import library_distances_python_range, library_distances_scalar
-from kernels.dtw_batch import library_distances_batch
-from kernels.dtw_sliding import SlidingWindows, slide, start_sliding
-from kernels.dtw_topk import library_topk, pack_library
 from kernels.indicator_table import IndicatorStream, start_indicators, step_indicators
-from kernels.nearest import nearest
-from kernels.readiness import is_compiled, postponed
+from kernels.readiness import is_compiled
 
-PYTHON_CHUNK = 50
-"""Patterns between two looks at the event loop: plain Python DTW must not starve the heartbeats."""
-CELLS_AT_ONCE = 40_000_000
-"""Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
-DISTANCES_AT_ONCE = 8_000_000
-"""12 bytes each while the nearest are chosen: 500 instruments and a million patterns would take 6 GB at once."""
+PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
+"""Earlier releases defined these here."""
 NEIGHBOURS_REMEMBERED = 8
 TRADES_WAITING_MAX = 10_000
 MEMORY_RETRY_S = 5.0
 MODELLED_LIQUIDITY = "modelled liquidity"
-Answer = TypeVar("Answer")
 GPU_CAPTION = "batch DTW on a CUDA device"
 OLD_RULES = (
     f"they need version {RULES_OF_STRATEGY_STATE} of the log's rules, but this session uses an older one; start a new"
@@ -113,9 +100,6 @@ class Trader:
         self._feed = Feed(data)
         library = library_of(settings, data)
         caption = hindsight(library, data) if settings.patterns else ""
-        self._patterns = library.patterns
-        self._forward_return = library.forward_return
-        self._packed = pack_library(library.patterns, settings.band_steps)
         symbols = data.spec.symbols
         self._headlines = headline_feed(settings, symbols)
         self._sentiment = SentimentAggregator(symbols)
@@ -137,9 +121,12 @@ class Trader:
         self._captions: tuple[str, ...] = () if data.spec.has_depth or data.spec.is_live else (MODELLED_LIQUIDITY,)
         self._captions += (caption,) if caption else ()
         self._step: Step | None = None
-        self._live: SlidingWindows | None = None
         self._indicators: IndicatorStream | None = None
-        self._on_gpu = settings.gpu and self._try_gpu()
+        self._matcher = matcher.PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
+        if self._matcher.on_gpu:
+            self._captions += (GPU_CAPTION,)
+        elif settings.gpu:
+            event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
         self._history: NDArray[np.float64] | None = None
         """Closes up to and with the present step, which `_inputs` are of."""
         self._inputs: AgentInputs | None = None
@@ -156,17 +143,6 @@ class Trader:
         self._asking = asyncio.Lock()
         self.live_books: Callable[[int], Levels] | None = None
         """Order books of a live market, where `needs_books`."""
-
-    def _try_gpu(self) -> bool:
-        """Whether the batch kernel can run on a CUDA device; compiles it for that, before anything waits."""
-        from kernels.gpu import available, library_distances_gpu
-
-        if not available():
-            self._event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
-            return False
-        library_distances_gpu(self._patterns[:1], self._patterns[:1], self._settings.band_steps)
-        self._captions += (GPU_CAPTION,)
-        return True
 
     async def start(self) -> None:
         """Load the user's own strategies, where there are some, and give them the history."""
@@ -343,78 +319,8 @@ class Trader:
         if not self._ensemble.needs("patterns"):
             return
         with tracer.span("pattern_matching_dtw"):
-            live = self._live_windows()
-            neighbours = min(PatternConfig().neighbours, len(self._patterns))
-            if kernel is DtwKernel.AUTO:
-                few = len(self._patterns) < PRUNED_FROM * neighbours
-                kernel = DtwKernel.BATCH if self._on_gpu or few else DtwKernel.TOPK
-            with tracer.span("pattern_matching_dtw_single") as span:
-                span.count = len(live.windows) * len(self._patterns)
-                indices, distances = await self._nearest(live, neighbours, kernel)
-            self._forecast = forecast_from_neighbours(indices, distances, self._forward_return)
-
-    def _live_windows(self) -> SlidingWindows:
-        """The windows that end at the present step; slid on where the feed went one step further, else begun anew."""
-        closes = self._feed.windows(self._settings.window_steps)
-        live = self._live
-        if live is not None and np.array_equal(live.values[:, 1:], closes[:, :-1]):
-            slide(live, closes[:, -1])
-        else:
-            live = self._live = start_sliding(closes, self._settings.band_steps)
-        return live
-
-    async def _nearest(
-        self, live: SlidingWindows, k: int, kernel: DtwKernel
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-        """The k patterns nearest to each window, in any order, and their distances."""
-        windows, band, patterns = live.windows, live.band, self._patterns
-        if kernel is DtwKernel.PYTHON:
-            return nearest(await self._distances_python(windows), k)
-        if kernel is DtwKernel.BATCH and self._on_gpu:
-            from kernels.gpu import library_distances_gpu
-
-            return nearest(library_distances_gpu(windows, patterns, band), k)
-
-        def match(at: slice) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-            if kernel is DtwKernel.TOPK:
-                return library_topk(windows[at], self._packed, k, band, live.hulls[at])
-            if kernel is DtwKernel.BATCH:
-                return nearest(library_distances_batch(windows[at], self._packed.blocks, len(patterns), band), k)
-            return nearest(_scalar_distances(windows[at], patterns, band), k)
-
-        indices, distances = zip(*await self._in_parts(match, len(windows)), strict=True)
-        return np.concatenate(indices), np.concatenate(distances)
-
-    async def _in_parts(self, match: Callable[[slice], Answer], windows: int) -> list[Answer]:
-        """`match` of all windows, in parts: heartbeats must go on meanwhile. In a thread where even one of them takes
-        long: with so many patterns, or kernels that are not compiled. There parts only save memory.
-        """
-        length, band, patterns = self._settings.window_steps, self._settings.band_steps, len(self._patterns)
-        cells = patterns * length * min(length, 2 * band + 1)
-        if cells > CELLS_AT_ONCE or postponed():
-            at_once = max(1, DISTANCES_AT_ONCE // patterns)
-            every = [slice(first, first + at_once) for first in range(0, windows, at_once)]
-            return await asyncio.to_thread(lambda: [match(part) for part in every])
-        at_once = CELLS_AT_ONCE // cells
-        parts = [match(slice(at_once))]
-        for first in range(at_once, windows, at_once):
-            for _ in range(2):  # what the first turn of the loop reads, the second one handles
-                await asyncio.sleep(0)
-            parts.append(match(slice(first, first + at_once)))
-        return parts
-
-    async def _distances_python(self, windows: NDArray[np.float32]) -> NDArray[np.float32]:
-        rows = []
-        for window in windows:
-            parts = []
-            for start in range(0, len(self._patterns), PYTHON_CHUNK):
-                stop = min(start + PYTHON_CHUNK, len(self._patterns))
-                parts.append(
-                    library_distances_python_range(window, self._patterns, self._settings.band_steps, start, stop)
-                )
-                await asyncio.sleep(0)
-            rows.append(np.concatenate(parts))
-        return np.stack(rows)
+            closes = self._feed.windows(self._settings.window_steps)
+            self._forecast = await self._matcher.forecast(closes, kernel, tracer)
 
     def read_news(self, tracer: CycleTracer) -> None:
         """Span `news_sentiment_analysis`, where a strategy needs that."""
@@ -656,7 +562,3 @@ class Trader:
             self._memory_problem = problem
             if problem:
                 self._event(Severity.WARNING, problem)
-
-
-def _scalar_distances(windows: NDArray[np.float32], patterns: NDArray[np.float32], band: int) -> NDArray[np.float32]:
-    return np.stack([library_distances_scalar(window, patterns, band) for window in windows])

@@ -52,7 +52,7 @@ for gpu in (False, True):
     folder.mkdir()
     said = []
     trader = Trader(settings, data, None, folder, lambda severity, text: said.append(text))
-    assert (GPU_CAPTION in trader.captions) is (trader._on_gpu) is gpu
+    assert (GPU_CAPTION in trader.captions) is (trader._matcher.on_gpu) is gpu
     tracer = CycleTracer()
     tracer.begin()
     trader.ingest(0, tracer)

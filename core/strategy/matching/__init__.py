@@ -1,0 +1,1 @@
+"""Pattern matching in a node, which must stay responsive meanwhile."""

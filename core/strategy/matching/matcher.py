@@ -1,0 +1,128 @@
+"""Matches the latest prices against the pattern library with the chosen DTW kernel, without blocking heartbeats."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.toggles import DtwKernel
+from core.strategy.patterns import PRUNED_FROM, PatternConfig, PatternForecast, PatternLibrary, forecast_from_neighbours
+from core.tracing.tracer import CycleTracer
+from kernels.dtw import library_distances_python_range, library_distances_scalar
+from kernels.dtw_batch import library_distances_batch
+from kernels.dtw_sliding import SlidingWindows, slide, start_sliding
+from kernels.dtw_topk import library_topk, pack_library
+from kernels.nearest import nearest
+from kernels.readiness import postponed
+
+PYTHON_CHUNK = 50
+"""Patterns matched between two turns of the event loop: plain Python DTW must not starve the heartbeats."""
+CELLS_AT_ONCE = 40_000_000
+"""Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
+DISTANCES_AT_ONCE = 8_000_000
+"""12 bytes each while the nearest are chosen: 500 instruments and a million patterns would take 6 GB at once."""
+Answer = TypeVar("Answer")
+
+
+class PatternMatcher:
+    """One node's pattern library, and the windows of the last step."""
+
+    def __init__(self, library: PatternLibrary, band_steps: int, *, gpu: bool) -> None:
+        self._patterns = library.patterns
+        self._forward_return = library.forward_return
+        self._band_steps = band_steps
+        self._packed = pack_library(library.patterns, band_steps)
+        self._live: SlidingWindows | None = None
+        self.on_gpu = gpu and self._try_gpu()
+        """Whether the batch kernel runs on a CUDA device."""
+
+    def _try_gpu(self) -> bool:
+        """Return whether there is a CUDA device. Compile the kernel for it now, so that no cycle waits for that."""
+        from kernels.gpu import available, library_distances_gpu
+
+        if not available():
+            return False
+        library_distances_gpu(self._patterns[:1], self._patterns[:1], self._band_steps)
+        return True
+
+    async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
+        """Return what followed the patterns nearest to `closes`, float64[n, window]."""
+        live = self._live_windows(closes)
+        neighbours = min(PatternConfig().neighbours, len(self._patterns))
+        if kernel is DtwKernel.AUTO:
+            few = len(self._patterns) < PRUNED_FROM * neighbours
+            kernel = DtwKernel.BATCH if self.on_gpu or few else DtwKernel.TOPK
+        with tracer.span("pattern_matching_dtw_single") as span:
+            span.count = len(live.windows) * len(self._patterns)
+            indices, distances = await self._nearest(live, neighbours, kernel)
+        return forecast_from_neighbours(indices, distances, self._forward_return)
+
+    def _live_windows(self, closes: NDArray[np.float64]) -> SlidingWindows:
+        """Slide the previous windows if `closes` are one step later; otherwise build new ones."""
+        live = self._live
+        if live is not None and np.array_equal(live.values[:, 1:], closes[:, :-1]):
+            slide(live, closes[:, -1])
+        else:
+            live = self._live = start_sliding(closes, self._band_steps)
+        return live
+
+    async def _nearest(
+        self, live: SlidingWindows, k: int, kernel: DtwKernel
+    ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
+        """Return the k patterns nearest to each window, in any order, and their distances."""
+        windows, band, patterns = live.windows, live.band, self._patterns
+        if kernel is DtwKernel.PYTHON:
+            return nearest(await self._distances_python(windows), k)
+        if kernel is DtwKernel.BATCH and self.on_gpu:
+            from kernels.gpu import library_distances_gpu
+
+            return nearest(library_distances_gpu(windows, patterns, band), k)
+
+        def match(at: slice) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
+            if kernel is DtwKernel.TOPK:
+                return library_topk(windows[at], self._packed, k, band, live.hulls[at])
+            if kernel is DtwKernel.BATCH:
+                return nearest(library_distances_batch(windows[at], self._packed.blocks, len(patterns), band), k)
+            return nearest(_scalar_distances(windows[at], patterns, band), k)
+
+        indices, distances = zip(*await self._in_parts(match, len(windows)), strict=True)
+        return np.concatenate(indices), np.concatenate(distances)
+
+    async def _in_parts(self, match: Callable[[slice], Answer], windows: int) -> list[Answer]:
+        """Call `match` on parts of the windows, so that heartbeats continue in between.
+
+        If a single window takes long (many patterns, or kernels that are not compiled), all parts run in a thread, and
+        they only save memory.
+        """
+        length, band, patterns = self._patterns.shape[1], self._band_steps, len(self._patterns)
+        cells = patterns * length * min(length, 2 * band + 1)
+        if cells > CELLS_AT_ONCE or postponed():
+            at_once = max(1, DISTANCES_AT_ONCE // patterns)
+            every = [slice(first, first + at_once) for first in range(0, windows, at_once)]
+            return await asyncio.to_thread(lambda: [match(part) for part in every])
+        at_once = CELLS_AT_ONCE // cells
+        parts = [match(slice(at_once))]
+        for first in range(at_once, windows, at_once):
+            for _ in range(2):  # what the first turn of the loop reads, the second one handles
+                await asyncio.sleep(0)
+            parts.append(match(slice(first, first + at_once)))
+        return parts
+
+    async def _distances_python(self, windows: NDArray[np.float32]) -> NDArray[np.float32]:
+        rows = []
+        for window in windows:
+            parts = []
+            for start in range(0, len(self._patterns), PYTHON_CHUNK):
+                stop = min(start + PYTHON_CHUNK, len(self._patterns))
+                parts.append(library_distances_python_range(window, self._patterns, self._band_steps, start, stop))
+                await asyncio.sleep(0)
+            rows.append(np.concatenate(parts))
+        return np.stack(rows)
+
+
+def _scalar_distances(windows: NDArray[np.float32], patterns: NDArray[np.float32], band: int) -> NDArray[np.float32]:
+    return np.stack([library_distances_scalar(window, patterns, band) for window in windows])
