@@ -61,6 +61,7 @@ from kernels.indicator_table import IndicatorStream, start_indicators, step_indi
 from kernels.readiness import is_compiled
 
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
+Answer = matcher.Answer
 """Earlier releases defined these here."""
 NEIGHBOURS_REMEMBERED = 8
 TRADES_WAITING_MAX = 10_000
