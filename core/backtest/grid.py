@@ -45,7 +45,7 @@ class Search:
     dates: tuple[str, str]
     """The first and the last bar of the training period."""
     trials: tuple[Trial, ...]
-    """By falling Sharpe ratio, then those without orders, then the failed ones. The first was chosen."""
+    """Trials by descending Sharpe ratio, then those without orders, then the failed ones. The first was chosen."""
 
     @property
     def failed(self) -> tuple[Trial, ...]:
@@ -91,7 +91,7 @@ def _values(part: str, text: str) -> list[float]:
         raise ConfigError(f"--grid: {shorten(part)!r} has more than three numbers; {FORM}")
     first, last, step = (*numbers, Decimal(1))[:3]
     if step <= 0 or last < first:
-        raise ConfigError(f"--grid: the range {shorten(part)!r} is empty; go from low to high with a step above 0")
+        raise ConfigError(f"--grid: the range {shorten(part)!r} is empty; write LOW:HIGH:STEP with a step above 0")
     if (last - first) / step >= RUNS_MAX:
         raise _too_many(f"more than {RUNS_MAX:,}")
     return [float(first + at * step) for at in range(int((last - first) / step) + 1)]
@@ -115,8 +115,8 @@ def split(period: Period, train_fraction: float) -> tuple[Period, Period]:
     train, test = replace(period, stop=middle), replace(period, first=middle)
     if min(len(train), len(test)) < BARS_MIN:
         raise ConfigError(
-            f"--grid would choose on {len(train):,} bars and report on {len(test):,}, but each part needs at least"
-            f" {BARS_MIN}; trade a longer period, or change --train-fraction"
+            f"--grid would choose parameters on {len(train):,} bars and test them on {len(test):,},"
+            f" but each part needs at least {BARS_MIN}; trade a longer period, or change --train-fraction"
         )
     return train, test
 
@@ -149,7 +149,10 @@ def search(
     # Ties go to the earlier combination, so that the choice does not depend on which worker finished first.
     trials = sorted((finished[number] for number in range(len(every))), key=_rank)
     if trials[0].error:
-        raise StrategyError(f"every combination of --grid failed; with {in_words(every[0])}: {trials[0].error}")
+        raise StrategyError(
+            f"the backtest failed for every parameter combination of --grid; with {in_words(every[0])}: "
+            f"{trials[0].error}"
+        )
     outcome = backtester.run(test, trials[0].parameters, lambda done, _: progress(total - len(test) + done, total))
     data = backtester.data
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))

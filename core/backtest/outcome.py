@@ -25,7 +25,7 @@ from core.venue.settings import ExchangeSettings
 class FillRule(StrEnum):
     NEXT_OPEN = "next-open"
     CLOSE = "close"
-    """What the swarm does on recorded data."""
+    """Fill at the current bar's close, as the swarm does on recorded data."""
 
 
 ORDER_DTYPE: Final = np.dtype(

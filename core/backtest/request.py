@@ -52,7 +52,11 @@ def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | Non
         console.print(f"{data.spec.name}: {text}", style="dim", highlight=False, soft_wrap=True)
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
-        console.print(f"the data ends at {time_text(data, -1)}, before --until", style="yellow", highlight=False)
+        console.print(
+            f"the market data ends at {time_text(data, -1)}, before the date given with --until",
+            style="yellow",
+            highlight=False,
+        )
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
     can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
     with Progress(console=console, transient=True, disable=not can_draw) as bar:
@@ -84,7 +88,7 @@ def _check(request: Request) -> None:
         if text:
             parse_time(flag, text)
     if request.grid is None and (request.scheduler or (request.train_fraction, request.processes) != (None, None)):
-        raise ConfigError("--train-fraction, --processes and --scheduler apply only to a search; add --grid")
+        raise ConfigError("--train-fraction, --processes and --scheduler apply only to a parameter search; add --grid")
     if request.processes is not None and request.processes < 1:
         raise ConfigError(f"--processes {request.processes}: must be at least 1")
     settings = request.settings

@@ -6,7 +6,15 @@ from collections import Counter
 from dataclasses import dataclass
 
 from core.analysis.drift import Look
-from core.model.records import MarketStatus, Severity, SwarmSnapshot, VenueState, strategy_faults, strategy_warnings
+from core.model.records import (
+    NO_SIGNALS,
+    MarketStatus,
+    Severity,
+    SwarmSnapshot,
+    VenueState,
+    strategy_faults,
+    strategy_warnings,
+)
 from core.model.toggles import Consensus
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.plain_text import age, plain
@@ -87,7 +95,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += _disagreements(snapshot)
     found += _nodes(snapshot)
     found += _prices(snapshot)
-    faults = enumerate(each for each in strategy_faults(snapshot.nodes) if not (mended and each.startswith("silent")))
+    faults = enumerate(each for each in strategy_faults(snapshot.nodes) if not (mended and each.startswith(NO_SIGNALS)))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
     found += _accusations(snapshot)  # these stay, and must not hide what is wrong now
     if snapshot.venue is VenueState.RECONCILING:

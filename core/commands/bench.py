@@ -92,7 +92,8 @@ def add_consensus_benches(subjects: Any) -> None:
     add_json_flag(log)
     log.set_defaults(run=_log)
     history = subjects.add_parser(
-        "history", help="measure the gateway's start, `tradetui verify` and disk space after many past orders"
+        "history",
+        help="measure how a long order history affects the gateway's start-up time, `tradetui verify` and disk space",
     )
     history.add_argument(
         "--orders",
@@ -100,7 +101,7 @@ def add_consensus_benches(subjects: Any) -> None:
         type=int,
         default=[100_000, 1_000_000],
         metavar="N",
-        help="numbers of past orders to measure with; a million need about 1 GB of temporary disk space",
+        help="sizes of the order history to benchmark, in orders; a million need about 1 GB of temporary disk space",
     )
     add_json_flag(history)
     history.set_defaults(run=_history)
@@ -287,10 +288,12 @@ def add_bench_all(subjects: Any) -> None:
     )
     table.set_defaults(run=_table)
     toggles = subjects.add_parser(
-        "toggles", help="measure each toggle under the condition that it is made for, such as a slow link or venue"
+        "toggles", help="measure each toggle under the condition that it is designed for, such as a slow link or venue"
     )
     toggles.add_argument("keys", nargs="*", metavar="KEY", help="keys of the toggles to measure; all nine if omitted")
-    toggles.add_argument("--short", action="store_true", help="measure for less time, with wider confidence intervals")
+    toggles.add_argument(
+        "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
+    )
     add_json_flag(toggles)
     toggles.set_defaults(run=_toggles)
 

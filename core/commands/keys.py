@@ -46,8 +46,8 @@ def add_keys_command(commands: Any) -> None:
         metavar="NAME",
         help="add a member to the roster, with --id, --role and --public-key; replaces any member with the same id",
     )
-    roster.add_argument("--id", type=int, metavar="N", help="with --add: id number of the new member")
-    roster.add_argument("--role", choices=ROLES, default="node", help="with --add: role of the new member")
+    roster.add_argument("--id", type=int, metavar="N", help="with --add: id number of the roster's new member")
+    roster.add_argument("--role", choices=ROLES, default="node", help="with --add: role of the roster's new member")
     roster.add_argument(
         "--public-key",
         metavar="HEX",

@@ -18,7 +18,12 @@ def add_process_commands(commands: Any) -> None:
     _add_listen_flag(node)
     gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
     gateway.add_argument(
-        "--id", type=int, choices=(0, 1), default=0, metavar="N", help="1 runs the second gateway of --gateways 2"
+        "--id",
+        type=int,
+        choices=(0, 1),
+        default=0,
+        metavar="N",
+        help="which gateway to run: 0, or 1 for the second gateway of a session started with --gateways 2",
     )
     add_session_argument(gateway)
     add_live_flag(gateway)

@@ -77,7 +77,7 @@ def running_session(directory: Path | None) -> Session:
     session = find_session(None)
     if (count := len(running_sessions())) > 1:
         PlainConsole(stderr=True).print(
-            f"using session {session.directory.name}, the newest of {count} that are running", highlight=False
+            f"using session {session.directory.name}, the newest of {count} sessions that are running", highlight=False
         )
     return session
 

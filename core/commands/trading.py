@@ -37,9 +37,14 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     if answer.unconfirmed and state is not TradingState.ACTIVE:
         names = " and ".join(answer.unconfirmed)
         if is_obeyed(answer, state):
-            console.print(f"{names} did not confirm, but the swarm's decision binds every gateway", highlight=False)
+            console.print(
+                f"{names} did not confirm the command, but the swarm committed it, so it applies to every gateway",
+                highlight=False,
+            )
         else:
-            console.print(f"{names} did not confirm and may still send orders; repeat this command", highlight=False)
+            console.print(
+                f"{names} did not confirm the command and may still send orders; repeat this command", highlight=False
+            )
     return is_obeyed(answer, state)
 
 

@@ -159,7 +159,7 @@ class TradingGate:
         self.pressed_ns = max(change.pressed_ns, self.pressed_ns)
 
     def _keep(self, change: TradingChange) -> None:
-        """Store a change with the latest date that was obeyed. If that is not its own, its signature is void."""
+        """Store a change with the latest applied timestamp. If that differs from its own, its signature is invalid."""
         replace_file(self._file, encode_trading(replace(change, pressed_ns=self.pressed_ns)), durable=True)
 
     def _read(self) -> None:
@@ -197,7 +197,7 @@ class LimitsGate:
             self.limits, self._signed_ns = change.limits, change.signed_ns
 
     def confirmed(self, limits: Limits) -> None:
-        """Take the limits of a handover in place of this host's first limits, unless a change was obeyed."""
+        """Take the limits of a handover in place of this host's first limits, unless a change was applied."""
         if not self._signed_ns:
             self.limits = limits
 

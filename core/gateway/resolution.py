@@ -81,7 +81,10 @@ class Resolutions(MonitorAnswers):
         if order is None:
             raise ValueError(f"order {shorten(name)} is not in doubt; `tradetui resolve` lists those that are")
         if gateway.state is not VenueState.CONNECTED:
-            raise ValueError("the venue has to be asked first, and is not connected; try again when it is")
+            raise ValueError(
+                "cannot resolve the order: the gateway must look it up at the venue, but is not connected; try again "
+                "after it reconnects"
+            )
         # Read before the lookup, which proves nothing if the order could still be sent after it.
         early_s = (gateway.doubts.settles_at_ms(order.request) - time.time_ns() // 1_000_000) / 1e3
         is_known = False

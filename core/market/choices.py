@@ -110,7 +110,7 @@ STARTING_CASH: Final = 1_000_000.0
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What is decided about ticks, lots and length before the data is read."""
+    """Choices of ticks, lots and length that are made before the data is read."""
 
     cash: float = STARTING_CASH
     lots: Mapping[str, float] | None = None

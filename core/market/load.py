@@ -119,7 +119,7 @@ def _load_recognised(
     for file, prices in zip(files, read, strict=True):
         if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
-            raise MarketDataError(file, problem, "Give the path of a single file")
+            raise MarketDataError(file, problem, "Give the path of a single market data file")
     said: tuple[str, ...] = ()
     if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
@@ -209,7 +209,7 @@ def _only(path: Path, files: list[Path]) -> Path:
     if len(files) > 1:
         named = ", ".join(file.name for file in files[:5])
         problem = f"the directory has {len(files)} files and none is part of a capture: {named}"
-        raise MarketDataError(path, problem, "Give the path of a single file")
+        raise MarketDataError(path, problem, "Give the path of a single market data file")
     return files[0]
 
 

@@ -201,7 +201,7 @@ class GatewayReport:
     orders_in_doubt: int = 0
     """Orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
-    """Those of them that have no deadline at the venue, and so may need `tradetui resolve`."""
+    """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:
@@ -328,10 +328,13 @@ class Claim:
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> Claim:
-        """Raises ValueError, KeyError or TypeError for what is none."""
+        """Decode `values`. Raises ValueError, KeyError or TypeError if they are invalid."""
         claimed_ns, held, label = values["claimed_ns"], values["held"], values["label"]
         if not isinstance(claimed_ns, int) or not isinstance(held, bool) or not isinstance(label, str):
-            raise TypeError("invalid claim: expected a timestamp, a boolean and a label")
+            raise TypeError("invalid request for control of the swarm: expected a timestamp, a boolean and a name")
         if len(label) > LABEL_CHARACTERS_MAX or not label.isprintable():
-            raise ValueError(f"a label must be printable and at most {LABEL_CHARACTERS_MAX} characters long")
+            raise ValueError(
+                f"the operator's name in a request for control must be printable and at most {LABEL_CHARACTERS_MAX} "
+                "characters long"
+            )
         return cls(claimed_ns, held, label)

@@ -355,6 +355,10 @@ def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
     return [warning for status in fullest for warning in status.warnings]
 
 
+NO_SIGNALS: Final = "no signals"
+"""How `strategy_faults` begins the message about a strategy that failed at some steps."""
+
+
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
     """What is wrong with the user's own strategies, in sentences: where one says nothing, and who runs other code."""
     found = []
@@ -363,10 +367,10 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
     worst_of_each = [max(told, key=lambda each: each.silent) for told in by_strategy]
     for told, worst in zip(by_strategy, worst_of_each, strict=True):
         if worst.silent:
-            # what is cut off on a narrow screen is the end of the fault
+            # The fault comes last, so that a narrow screen cuts off only its end.
             others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
             traded = f"only {others} traded" if others else "nothing was traded"
-            found.append(f"silent at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
+            found.append(f"{NO_SIGNALS} at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
         common = Counter(each.digest for each in told).most_common(1)[0][0]
         for node, each in zip(trading, told, strict=True):
             if each.digest != common:
@@ -440,7 +444,7 @@ class SwarmSnapshot:
     orders_in_doubt: int = 0
     """Orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
-    """Those of them that have no deadline at the venue, and so may need `tradetui resolve`."""
+    """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:
@@ -496,7 +500,7 @@ CAPTIONS: Final[dict[Fault, str]] = {
     Fault.SLOW: f"sends {SLOW_MS:g} ms late",
     Fault.SILENT: "stays silent",
     Fault.EQUIVOCATING: "equivocates",
-    Fault.LYING: "lies about what it judges",
+    Fault.LYING: "gives false opinions on proposals",
     Fault.OVERLIMIT: "proposes beyond the limits",
     Fault.NO_PRICES: "gets no prices",
     Fault.LATE_PRICES: "gets its prices late",

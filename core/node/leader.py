@@ -343,7 +343,10 @@ class Leader:
         if orphans:
             epoch, term = self._agreement.place()
             if not self._trouble:
-                self._event(Severity.INFO, f"handing {len(orphans)} open decisions to the gateway for execution")
+                self._event(
+                    Severity.INFO,
+                    f"sending the gateway {len(orphans)} earlier decisions whose orders have no result yet",
+                )
             one_by_one = Toggles()
             try:
                 await self._orders.execute(orphans, one_by_one, 1, Fence(epoch, term))

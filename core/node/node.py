@@ -360,8 +360,7 @@ class Node(FormerNodeMethods):
         if self._lost_disk:
             self._event(
                 Severity.WARNING,
-                "this node's log is gone: this node votes again once the other nodes have admitted it with its new "
-                "disk",
+                "this node has lost its log; it votes again once the other nodes have admitted it with its new disk",
             )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)

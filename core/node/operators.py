@@ -82,7 +82,9 @@ class ControlClaims:
                 "clock; correct the clock of the monitor's machine"
             )
         if claim.claimed_ns < self.latest_ns:
-            raise ValueError(f"the request for control was superseded by a newer claim: {self._held_by()}")
+            raise ValueError(
+                f"cannot take control of the swarm, because a newer request for control exists: {self._held_by()}"
+            )
         self.latest_ns = claim.claimed_ns
         self.holder = InControl(sender, self._names[sender], claim.label, claim.claimed_ns)
         return self._held_by()

@@ -115,7 +115,7 @@ class _Commissions:
     def __init__(self) -> None:
         self._totals: dict[tuple[str, bool], Commission] = {}
         self._unknown_quanta = self._unknown_turnover = 0
-        """Of fills whose journal is lost: the nodes know a fee's value, but not its asset or the role."""
+        """Totals for fills whose journal is lost: the nodes know a fee's value, but not its asset or the role."""
 
     def add(self, report: Report) -> Report:
         """Count a report's commission, and return the report."""

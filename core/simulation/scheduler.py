@@ -74,7 +74,7 @@ class Scheduler:
                 self.now_s = max(self.now_s, when_s)
                 self.events += 1
                 if self.events > EVENTS_MAX:
-                    raise RuntimeError(f"{process.name} is in a busy loop at {self.now_s:.3f} s")
+                    raise RuntimeError(f"the simulated process {process.name} is in a busy loop at {self.now_s:.3f} s")
                 if process is not self.running:
                     self.running = process
                     asyncio._set_running_loop(process.loop)

@@ -276,13 +276,13 @@ def decode(payload: bytes) -> Payload:
         if kind is PayloadKind.GENERATION_DECISIONS:
             _, generation, deadline_ms = _FOR_GENERATION.unpack_from(payload)
             if generation < 1 or deadline_ms < 1:
-                raise PayloadError("the gateway generation and the deadline must be positive")
+                raise PayloadError("invalid log entry: the gateway generation and the order deadline must be positive")
             batch = _decode_with_bars(payload[_FOR_GENERATION.size :])
             return replace(batch, generation=generation, deadline_ms=deadline_ms)
         if kind is PayloadKind.GENERATION_REPORTS:
             _, generation, gateway = _OF_GENERATION.unpack_from(payload)
             if generation < 1:
-                raise PayloadError("the gateway generation must be positive")
+                raise PayloadError("invalid log entry: the gateway generation must be positive")
             return replace(_decode_reports(payload[_OF_GENERATION.size :]), generation=generation, gateway=gateway)
         if kind is PayloadKind.APPOINTMENT:
             return decode_candidacy(payload[1:])

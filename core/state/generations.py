@@ -65,7 +65,9 @@ def encode_candidacy(candidacy: Candidacy) -> bytes:
 def decode_candidacy(data: bytes) -> Candidacy:
     """Undo `encode_candidacy` without checking the signature. Raises ValueError for other bytes."""
     if len(data) != _CANDIDACY.size + SIGNATURE_BYTES:
-        raise ValueError(f"a gateway's candidacy has {_CANDIDACY.size + SIGNATURE_BYTES} bytes, not {len(data)}")
+        raise ValueError(
+            f"a gateway's request to become active must have {_CANDIDACY.size + SIGNATURE_BYTES} bytes, not {len(data)}"
+        )
     gateway, nonce, succeeds = _CANDIDACY.unpack_from(data)
     return Candidacy(gateway, nonce, succeeds, data[_CANDIDACY.size :])
 

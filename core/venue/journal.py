@@ -205,7 +205,7 @@ def _compress(path: Path) -> None:
                 write_compressed(file.with_suffix(SUFFIX), file.read_bytes())
                 file.unlink()
     except OSError as error:
-        print(f"the venue's archive stays uncompressed for now: {error}", file=sys.stderr)
+        print(f"the venue could not compress its archived journal, and keeps it uncompressed: {error}", file=sys.stderr)
 
 
 def _open_segment(file: Path) -> BinaryIO:

@@ -175,7 +175,7 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
         raise WireError(f"invalid message length: {len(data)} bytes are not a record array")
     magic, codec, written = _HEADER.unpack_from(data)
     if magic != _MAGIC or codec not in _CODECS:
-        raise WireError("the data is not a record array of a known version and codec")
+        raise WireError("the message is not a record array of a known version and codec")
     if written != layout:
         raise WireError(f"expected records of layout {layout} in the message, got layout {written}")
     dtype = layout_dtype(layout)

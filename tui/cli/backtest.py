@@ -23,40 +23,63 @@ SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lo
 
 def add_backtest_command(commands: Commands) -> None:
     """Add `tradetui backtest`."""
-    backtest = commands.add_parser("backtest", help="trade your strategy on recorded prices in one process, in seconds")
+    backtest = commands.add_parser(
+        "backtest", help="test your strategy on recorded prices in a single process, without starting a swarm"
+    )
     backtest.add_argument(
         "--from",
         dest="start",
         default="",
         metavar="DATE",
-        help="first bar to trade, such as 2020-01-31 or 2020-01-31T14:30 (UTC); earlier bars are history; default: as"
-        " soon as the history suffices",
+        help="first bar to trade, such as 2020-01-31 or 2020-01-31T14:30 (UTC); earlier bars serve as history; "
+        "default: as"
+        " soon as the strategy has enough history",
     )
     backtest.add_argument(
-        "--until", default="", metavar="DATE", help="last bar, which closes all positions; default: the end of the data"
+        "--until",
+        default="",
+        metavar="DATE",
+        help="last bar of the backtest, at which all positions are closed; default: the end of the data",
     )
     backtest.add_argument(
         "--fill",
         choices=("next-open", "close"),
         default="next-open",
-        help="fill orders at the next bar's open, or at the close as the swarm does",
+        help="when the backtest fills an order: at the next bar's open, or at the current bar's close as a swarm does",
     )
     add_json_flag(backtest)
-    backtest.add_argument("--orders", type=output_file, metavar="FILE", help="write every order to this file as CSV")
-    backtest.add_argument("--html", type=output_file, metavar="FILE", help="write a report to this file as HTML")
+    backtest.add_argument(
+        "--orders", type=output_file, metavar="FILE", help="write every order of the backtest to this file as CSV"
+    )
+    backtest.add_argument(
+        "--html", type=output_file, metavar="FILE", help="write a report of the backtest to this file as HTML"
+    )
     backtest.add_argument(
         "--grid",
         metavar="RANGES",
-        help="search parameters, such as fast=5:50:5,slow=100/200: choose the best Sharpe ratio on the first part of"
+        help="search these ranges of strategy parameters, such as fast=5:50:5,slow=100/200: choose the values with "
+        "the best Sharpe ratio on the first part of"
         " the period, and report the result on the rest",
     )
     backtest.add_argument(
-        "--train-fraction", type=float, metavar="F", help="share of the period on which --grid chooses; default: 0.7"
+        "--train-fraction",
+        type=float,
+        metavar="F",
+        help="share of the backtest period that --grid uses to choose parameter values; the rest tests them; "
+        "default: 0.7",
     )
     workers = backtest.add_mutually_exclusive_group()
-    workers.add_argument("--processes", type=int, metavar="N", help="processes for --grid; default: one per core")
     workers.add_argument(
-        "--scheduler", default="", metavar="tcp://HOST:PORT", help="run --grid on the workers of this Dask scheduler"
+        "--processes",
+        type=int,
+        metavar="N",
+        help="number of processes for the parameter search (--grid); default: one per core",
+    )
+    workers.add_argument(
+        "--scheduler",
+        default="",
+        metavar="tcp://HOST:PORT",
+        help="run the parameter search (--grid) on the workers of this Dask scheduler",
     )
     add_settings_flags(backtest, SETTINGS_FLAGS)
     backtest.set_defaults(run=_backtest)
@@ -113,12 +136,29 @@ def _table(columns: tuple[str, ...], rows: tuple[tuple[str, ...], ...]) -> Table
 def add_backtest_bench(subjects: Commands) -> None:
     """Add `tradetui bench backtest`."""
     bench = subjects.add_parser(
-        "backtest", help="speed of a backtest against backtesting.py; time and memory for years of minute bars"
+        "backtest",
+        help="compare backtest speed with backtesting.py, and measure time and memory on years of minute bars",
     )
-    bench.add_argument("--bars", type=int, default=20_000, metavar="N", help="bars per instrument in the comparison")
-    bench.add_argument("--rounds", type=int, default=6, help="interleaved rounds, at least 6; 0 skips the comparison")
     bench.add_argument(
-        "--years", nargs="*", type=float, default=[1.0], metavar="Y", help="lengths of the long runs, such as 1 10"
+        "--bars",
+        type=int,
+        default=20_000,
+        metavar="N",
+        help="number of bars per instrument in the speed comparison with backtesting.py",
+    )
+    bench.add_argument(
+        "--rounds",
+        type=int,
+        default=6,
+        help="number of rounds in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
+    )
+    bench.add_argument(
+        "--years",
+        nargs="*",
+        type=float,
+        default=[1.0],
+        metavar="Y",
+        help="years of minute bars in each long backtest whose time and memory are measured, such as 1 10",
     )
     add_json_flag(bench)
     bench.set_defaults(run=_bench)

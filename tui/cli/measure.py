@@ -159,7 +159,8 @@ def add_sim_command(commands: Commands) -> None:
         "--family",
         choices=families,
         default="all",
-        help="kinds of cluster to simulate, by consensus mode and type of fault; gateways: takeovers and lost journals",
+        help="kinds of cluster to simulate, by consensus mode and type of fault; `gateways` simulates gateway "
+        "takeovers and lost journals",
     )
     sim.add_argument(
         "--events",

@@ -30,7 +30,9 @@ HOW_TO_RESOLVE = (
 
 def add_resolve_command(commands: Commands) -> None:
     """Add `tradetui resolve`."""
-    resolve = commands.add_parser("resolve", help="list the orders in doubt; end those that the venue does not report")
+    resolve = commands.add_parser(
+        "resolve", help="list the orders in doubt (the venue may or may not have them), and settle them by hand"
+    )
     add_session_argument(resolve)
     which = resolve.add_mutually_exclusive_group()
     which.add_argument(
@@ -44,10 +46,13 @@ def add_resolve_command(commands: Commands) -> None:
         "--filled",
         default="",
         metavar="QUANTITY",
-        help="with --order: the quantity filled by the venue's statement, or 0; used only if the lookup finds nothing",
+        help="with --order: the filled quantity that your account statement shows, or 0; used only if the gateway "
+        "cannot find the order at the venue",
     )
-    resolve.add_argument("--price", default="", metavar="PRICE", help="average price of --filled")
-    resolve.add_argument("--fee", default="", metavar="AMOUNT", help="fee for --filled, in the quote currency")
+    resolve.add_argument("--price", default="", metavar="PRICE", help="average price of the fill given with --filled")
+    resolve.add_argument(
+        "--fee", default="", metavar="AMOUNT", help="fee paid for the fill given with --filled, in the quote currency"
+    )
     resolve.set_defaults(run=_resolve)
 
 
@@ -85,7 +90,9 @@ async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, con
         console.print("no order is in doubt")
     elif not arguments.all or not stuck:
         console.print(_table(orders))
-        remarks(console).print(HOW_TO_RESOLVE if stuck else "No action is needed: the gateway settles these itself.")
+        remarks(console).print(
+            HOW_TO_RESOLVE if stuck else "No action is needed: the gateway settles these orders itself."
+        )
     failed = 0
     for each in stuck if arguments.all else ():
         try:

@@ -51,7 +51,7 @@ def bench_backtest(bars: int, rounds: int, years: Sequence[float], json_file: Pa
             say(f"{length:g} × {MINUTES_PER_YEAR:,} minute bars")
             write_minute_bars(file, HISTORY + round(length * MINUTES_PER_YEAR))
             rows += _long_run(file, f"backtest.years.{length:g}")
-    console.print(table_of("moving-average cross on generated minute bars", rows))
+    console.print(table_of("backtest speed: a moving-average strategy on generated minute bars", rows))
     if json_file is not None:
         write_rows(json_file, {"bars": bars, "rounds": rounds, "years": list(years)}, rows)
 

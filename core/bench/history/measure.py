@@ -44,7 +44,9 @@ def bench_history(settings: Settings, sizes: Sequence[int], json_file: Path | No
     rows: list[Row] = []
     for orders in sizes:
         with tempfile.TemporaryDirectory(prefix="tradetui-history-") as folder:
-            remarks(console).print(f"writing and measuring {orders:,} past orders", highlight=False)
+            remarks(console).print(
+                f"creating a session with {orders:,} past orders, then measuring their cost", highlight=False
+            )
             session = create_session(settings, Path(folder) / "session")
             write_past(session, orders)
             found = [

@@ -40,10 +40,12 @@ async def bench_toggles(keys: Sequence[str], short: bool, json_file: Path | None
     rows: list[Row] = []
     try:
         for number, key in enumerate(keys, 1):
-            remarks(console).print(f"measuring {key} ({number} of {len(keys)})", style="dim")
+            remarks(console).print(f"measuring toggle {key} ({number} of {len(keys)})", style="dim")
             rows += await rows_of(key, short, remarks(console))
     finally:
         if rows:
-            console.print(table_of("Toggle on against off; delays and loss are injected; above 1 is faster", rows))
+            console.print(
+                table_of("Speed-up of each toggle (above 1: faster when on); delays and loss are injected", rows)
+            )
             if json_file is not None:
                 write_rows(json_file, {"form": "short" if short else "full", "keys": list(keys)}, rows)

@@ -48,13 +48,20 @@ def _usable(
     if not (settings.directory / JOURNAL_NAME).exists():
         if journal_parts(settings.directory):
             folder = set_aside(settings.directory)
-            event(Severity.WARNING, f"{JOURNAL_NAME} is missing. The journal's other files were moved to {folder}")
+            event(
+                Severity.WARNING,
+                f"the order journal {JOURNAL_NAME} is missing. Its remaining files were moved to {folder}",
+            )
         return None
     try:
         journal = OrderJournal(settings.directory, settings.synchronous)
     except JournalDamagedError as error:
         folder = set_aside(settings.directory)
-        event(Severity.ERROR, f"{error}. It was moved to {folder}; the gateway starts from the swarm's books")
+        event(
+            Severity.ERROR,
+            f"{error}. The order journal was moved to {folder}; the gateway continues from the swarm's positions and "
+            "open orders",
+        )
         return None
     writers = journal.read_value("generations", [])
     if continues_log(handover, bytes.fromhex(writers[-1][1]) if writers else b"", journal.last_sequence()):
@@ -64,6 +71,7 @@ def _usable(
     event(
         Severity.WARNING,
         "the order journal is older than the swarm's log, because another gateway was active or a backup was "
-        f"restored. It was moved to {folder}; the gateway starts from the swarm's books",
+        f"restored. The journal was moved to {folder}; the gateway continues from the swarm's positions and open "
+        "orders",
     )
     return None

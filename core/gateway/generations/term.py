@@ -129,7 +129,10 @@ class Term:
             if name not in inherited and (order := self.gateway.order(name)) is not None:
                 feed.restored(order)
         if handover.last_report and (not latest or latest[0].sequence > 1):
-            feed.event(Severity.INFO, "the counts of unfilled orders by reason leave out orders of earlier generations")
+            feed.event(
+                Severity.INFO,
+                "the counts of unfilled orders by reason may omit orders from before this gateway started",
+            )
         feed.set_totals(handover.orders_filled, handover.orders_unfilled)
         for each in handover.orders:
             order = self.gateway.order(each.request.client_order_id)
@@ -159,7 +162,7 @@ class Term:
         try:
             for order in await self.gateway.drain(drain_s):
                 text = f"order {order.request.client_order_id} is {order.state}: the venue did not answer in time"
-                print(f"{text}; it will be queried at the next start", file=sys.stderr)
+                print(f"{text}; the gateway will look the order up at the venue when it next starts", file=sys.stderr)
         finally:
             await self.ladders.close()
             await self.histories.close()

@@ -145,7 +145,9 @@ class JournalArchive:
             if self._last_indexed() < int(path.stem) <= sequence:
                 self._index(read_segment(path))
         if self._last_indexed() < sequence:
-            raise JournalDamagedError(f"{self._folder} lacks the reports from {self._last_indexed() + 1} to {sequence}")
+            raise JournalDamagedError(
+                f"the order archive {self._folder} lacks the reports from {self._last_indexed() + 1} to {sequence}"
+            )
 
     def _last_indexed(self) -> int:
         found = self._db.execute("SELECT last FROM segments ORDER BY first DESC LIMIT 1").fetchone()

@@ -114,7 +114,7 @@ def checked(stored: Iterable[Row]) -> list[Row]:
     rows = []
     for row in stored:
         if not is_intact(row):
-            raise JournalDamagedError(f"the row with key {row[0]!r} does not match its checksum")
+            raise JournalDamagedError(f"the order journal's row with key {row[0]!r} does not match its checksum")
         rows.append(row[:-1])
     return rows
 

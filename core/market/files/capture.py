@@ -128,7 +128,7 @@ def _read_parts(connection: duckdb.DuckDBPyConnection, files: list[Path], source
         symbol, part = named
         if part in found.setdefault(symbol, {}):
             problem = f"{symbol} has two {part} files, the other is {found[symbol][part].name}"
-            raise MarketDataError(path, problem, "Keep only one of the two files")
+            raise MarketDataError(path, problem, "Keep only one of the two duplicate files")
         found[symbol][part] = path
     for part in ("trades", "quotes", "depth"):
         without = [symbol for symbol, paths in found.items() if part not in paths]

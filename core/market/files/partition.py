@@ -88,7 +88,9 @@ class _Panel:
         for name in kinds:
             if name not in source.columns:
                 problem = f"the column is missing; the file has {', '.join(source.columns)}"
-                raise MarketDataError(self.path, problem, "Add or rename the column", column=name)
+                raise MarketDataError(
+                    self.path, problem, "Add the missing column to the file, or rename an existing one", column=name
+                )
         columns = [kind.value.format(source.columns[name]) for name, kind in kinds.items()]
         named = ", ".join(f"{sql} AS {name}" for sql, name in zip(columns, ("t", "instrument", "close"), strict=True))
         if source.beyond is not None:

@@ -157,7 +157,9 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
     for name in kinds:
         if name not in source.columns:
             problem = f"the column is missing; the file has {', '.join(source.columns)}"
-            raise MarketDataError(path, problem, "Add or rename the column", column=name)
+            raise MarketDataError(
+                path, problem, "Add the missing column to the file, or rename an existing one", column=name
+            )
     selected = ", ".join(
         f"{kind.value.format(source.columns[name])} AS {identifier(name)}" for name, kind in kinds.items()
     )

@@ -76,6 +76,6 @@ class Settlement:
         self._abandoned.update(names)
         self._event(
             Severity.WARNING,
-            f"step {step} is traded although {len(names)} earlier orders have had no result for {self._patience_s:g} s;"
-            " the strategy sees them as filled, so this run's trades may differ from a backtest's",
+            f"trading step {step} although {len(names)} earlier orders have had no result for {self._patience_s:g} s;"
+            " the strategy treats them as filled, so this run's trades may differ from a backtest's",
         )

@@ -43,7 +43,7 @@ Terms = tuple[int, int, int, int, int]
 
 
 class Report(NamedTuple):
-    """One report that counts. The first seven fields are those that both a journal and the log store."""
+    """One valid report. The first seven fields are those that both a journal and the log store."""
 
     sequence: int
     name: str
@@ -65,10 +65,10 @@ class Report(NamedTuple):
 
 @dataclass(slots=True)
 class Journal:
-    """One journal, and the part of it that counts."""
+    """One journal, and the part of it that the session's results use."""
 
     name: str
-    """Its path within the session."""
+    """The journal's path within the session."""
     reader: JournalReader
     first_generation: int
     generation: int
@@ -275,12 +275,16 @@ def complete_reports(sources: OrderSources) -> Iterator[Report]:
     last = 0
     for report in sources.reports():
         if report.sequence != last + 1:
-            raise ValueError(f"reports {last + 1} to {report.sequence - 1} are missing or damaged; {remedy}")
+            raise ValueError(
+                f"the gateway's order reports {last + 1} to {report.sequence - 1} are missing or damaged; {remedy}"
+            )
         if report.lots and report.terms is None:
-            raise ValueError(f"the order of report {report.sequence} is missing or damaged; {remedy}")
+            raise ValueError(
+                f"the order that the gateway's report {report.sequence} refers to is missing or damaged; {remedy}"
+            )
         last = report.sequence
         yield report
     counted = sources.longest.state.last_report if sources.longest is not None else 0
     expected = max(counted, sources.current.reader.last_sequence if sources.current is not None else 0)
     if last < expected and (last < counted or not sources.books):
-        raise ValueError(f"reports {last + 1} to {expected} are missing or damaged; {remedy}")
+        raise ValueError(f"the gateway's order reports {last + 1} to {expected} are missing or damaged; {remedy}")

@@ -21,7 +21,7 @@ from net.bounded import MIB, LimitError, read_bytes
 CODE_BYTES_MAX: Final = 4 * MIB
 FILES_MAX: Final = 2_000
 BYTES_MAX: Final = 256 * MIB
-"""Of all files that are copied with the strategies."""
+"""Limit on the total size of the files that are copied with the strategies."""
 
 _RESERVED: Final = frozenset((*sys.stdlib_module_names, *NAMES, "tradetui"))
 _RELATIVE_PATH: Final = re.compile(r"[^/\n\0]{1,200}(/[^/\n\0]{1,200}){0,10}")

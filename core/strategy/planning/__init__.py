@@ -1,1 +1,1 @@
-"""From the answer of a user's strategy to proposals, without I/O. The swarm and the backtest both run this code."""
+"""Turns the result of a user's strategy into proposals, without I/O. The swarm and the backtest both run this code."""

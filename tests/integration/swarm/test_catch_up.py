@@ -82,7 +82,7 @@ def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_
             before = swarm.last_cycle
             await away(swarm, 2, lose_disk=True)
             assert swarm.last_cycle > before, "trading went on"
-            await swarm.told("this node's log is gone")
+            await swarm.told("this node has lost its log")
             await until(lambda: votes(swarm, 2), 60, "node 2 votes again")
             assert not any("another state" in event for event in swarm.events())
 

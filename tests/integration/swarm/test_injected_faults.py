@@ -41,9 +41,9 @@ def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
             await until(lambda: lag(swarm, victim) < 10, 30, "it catches up")
             assert not any(caption.startswith("fault") for caption in swarm.snapshot().captions)
             memory, decided = dict(swarm.snapshot().denials).get("memory", 0), swarm.snapshot().decisions_total
-            assert await client.set_fault(victim, Fault.LYING) == f"node {victim} lies about what it judges"
+            assert await client.set_fault(victim, Fault.LYING) == f"node {victim} gives false opinions on proposals"
             await swarm.cycles(15)
-            assert f"fault: node {victim} lies about what it judges" in swarm.snapshot().captions
+            assert f"fault: node {victim} gives false opinions on proposals" in swarm.snapshot().captions
             # It vetoes nearly all; what is denied, an honest node whose memory is a moment older or newer vetoed, too.
             denied = dict(swarm.snapshot().denials).get("memory", 0) - memory
             decided = swarm.snapshot().decisions_total - decided

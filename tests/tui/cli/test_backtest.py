@@ -52,7 +52,7 @@ def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeyp
 
 def test_it_says_when_the_data_ends_early(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     code, _, error = said(capsys, monkeypatch, *COMMAND, "--until", "2031-01-01")
-    assert (code, f"the data ends at {day(199)}, before --until" in error) == (0, True)
+    assert (code, f"the market data ends at {day(199)}, before the date given with --until" in error) == (0, True)
 
 
 @pytest.mark.parametrize(

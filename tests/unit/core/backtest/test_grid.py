@@ -69,7 +69,10 @@ def test_the_best_of_the_first_part_is_reported_on_the_rest(cross: Backtester) -
 def test_failed_combinations_are_kept_apart(cross: Backtester) -> None:
     outcome, found = search(cross, cross.period(), {"slow": [500.0, 10.0]}, processes=1)
     assert (outcome.parameters["slow"], [each.parameters for each in found.failed]) == (10, [{"slow": 500}])
-    with pytest.raises(StrategyError, match=r"every combination of --grid failed; with slow=500: .*history = 500"):
+    with pytest.raises(
+        StrategyError,
+        match=r"the backtest failed for every parameter combination of --grid; with slow=500: .*history = 500",
+    ):
         search(cross, cross.period(), {"slow": [500.0]}, processes=1)
 
 

@@ -148,7 +148,7 @@ def test_captions_name_the_faults_that_nodes_tell_of_and_those_of_the_session(he
     news.hear(3, Telemetry.STATUS, report(3, fault=str(Fault.LYING)))
     news.faults = {1: Fault.PAUSED}
     faults = [caption for caption in news.snapshot().captions if caption.startswith("fault")]
-    assert faults == ["fault: node 1 is paused", "fault: node 3 lies about what it judges"]
+    assert faults == ["fault: node 1 is paused", "fault: node 3 gives false opinions on proposals"]
 
 
 def test_cycles_are_kept_once_and_the_oldest_go() -> None:

@@ -109,7 +109,9 @@ def test_damage_found_while_open_is_reported_and_the_journal_is_set_aside_whole(
         journal.write([ORDER], [REPORT])
         with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
             db.execute("UPDATE reports SET quantity = 5")
-        with pytest.raises(JournalDamagedError, match="is damaged: the row with key 1 does not match its checksum"):
+        with pytest.raises(
+            JournalDamagedError, match="is damaged: the order journal's row with key 1 does not match its checksum"
+        ):
             journal.reports_since(0, 10)
     assert len(found) == 1
     with pytest.raises(JournalDamagedError):

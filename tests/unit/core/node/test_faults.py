@@ -1,4 +1,4 @@
-"""A node that lies about what it judges: one in four decides nothing, two do."""
+"""Nodes that give false opinions: one in four cannot change a decision, but two can."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ def test_control_ends_with_the_link_and_comes_back_with_it_unless_another_came_l
     assert heard.holder is not None
     heard.gone(200)
     heard.claim(201, Claim(20, True, ""))
-    with pytest.raises(ValueError, match="newer claim"):
+    with pytest.raises(ValueError, match="newer request for control"):
         heard.claim(200, mine)
     assert heard.holder.operator == 201
 

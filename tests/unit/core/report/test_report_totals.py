@@ -78,7 +78,7 @@ def test_a_report_says_that_a_strategy_was_silent(tmp_path):
     evidence = read_evidence(recorded_session(tmp_path / "session"))
     told = (StrategyStatus("mine.py", "", 357, 62, "mine.py, line 7: ValueError", 0),)
     end = replace(evidence.end, nodes=tuple(replace(node, strategies=told) for node in evidence.end.nodes))
-    assert "silent at 62 of 357 steps" in to_markdown(document_of(make_report(replace(evidence, end=end), {})))
+    assert "no signals at 62 of 357 steps" in to_markdown(document_of(make_report(replace(evidence, end=end), {})))
 
 
 @pytest.mark.slow

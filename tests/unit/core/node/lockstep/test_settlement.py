@@ -62,4 +62,4 @@ def test_an_order_without_a_result_delays_one_step_only_and_is_reported() -> Non
         asyncio.run(gateway.settlement.settle(step))
     assert gateway.now_s == 11
     (warning,) = gateway.events
-    assert "step 5 is traded although 2 earlier orders have had no result for 10 s" in warning
+    assert "trading step 5 although 2 earlier orders have had no result for 10 s" in warning
