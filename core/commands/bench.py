@@ -87,7 +87,10 @@ def add_consensus_benches(subjects: Any) -> None:
         "four processes",
     )
     log.add_argument(
-        "--rounds", type=int, default=15, help="number of interleaved measurement rounds; their medians are shown"
+        "--rounds",
+        type=int,
+        default=15,
+        help="number of times to repeat the benchmark, alternating between its variants; medians are shown",
     )
     add_json_flag(log)
     log.set_defaults(run=_log)
@@ -232,7 +235,10 @@ def add_order_benchmark(subjects: Any) -> None:
         help="venue latencies to measure, in milliseconds",
     )
     orders.add_argument(
-        "--rounds", type=int, default=12, help="number of interleaved measurement rounds; their medians are shown"
+        "--rounds",
+        type=int,
+        default=12,
+        help="number of times to repeat the benchmark, alternating between its variants; medians are shown",
     )
     add_json_flag(orders)
     orders.set_defaults(run=_bench_orders)
@@ -353,7 +359,10 @@ def add_transport_benches(subjects: Any) -> None:
         "wire", help="measure encoding and decoding time by message kind and batch size, compared with MessagePack maps"
     )
     wire.add_argument(
-        "--rounds", type=int, default=15, help="number of interleaved measurement rounds; their medians are shown"
+        "--rounds",
+        type=int,
+        default=15,
+        help="number of times to repeat the benchmark, alternating between its variants; medians are shown",
     )
     add_json_flag(wire)
     wire.set_defaults(run=_wire)
@@ -373,7 +382,10 @@ def add_transport_benches(subjects: Any) -> None:
         help="after the selected benchmark cases, run a soak test at full message rate for this many seconds",
     )
     quic.add_argument(
-        "--rounds", type=int, default=11, help="number of interleaved measurement rounds; their medians are shown"
+        "--rounds",
+        type=int,
+        default=11,
+        help="number of times to repeat the benchmark, alternating between its variants; medians are shown",
     )
     add_json_flag(quic)
     quic.set_defaults(run=_quic)

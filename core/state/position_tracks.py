@@ -158,7 +158,7 @@ class PositionTracks:
         made = cls(instruments)
         if row:
             if len(row) != 2 * instruments:
-                raise ValueError(f"the snapshot has {len(row)} position tracks; expected {2 * instruments}")
+                raise ValueError(f"damaged snapshot: {len(row)} position records; expected {2 * instruments}")
             made._latest, made._previous = (
                 Tracks._make(list(map(int, values)) for values in zip(*half, strict=True))
                 for half in (row[:instruments], row[instruments:])

@@ -114,7 +114,7 @@ class _Window(np.ndarray[Any, Any]):
     """
 
     length = 0
-    """Of the last axis. It stays 0 in derived views such as the transpose, whose last axis need not be the time."""
+    """Length of the last axis. It stays 0 in derived views such as the transpose, whose last axis may not be time."""
 
     def __getitem__(self, key: Any) -> Any:
         plain, length = self.view(np.ndarray), self.length
@@ -129,7 +129,7 @@ class _Window(np.ndarray[Any, Any]):
         start = last.start if type(last) is slice else last
         if isinstance(start, _INTEGERS) and start < -length:
             raise HistoryError(
-                f"reads {-start:,} bars back, but the strategy is given only {length:,};"
+                f"the strategy reads {-start:,} bars back, but is given only {length:,};"
                 f" set `history = {-start}` or more in its class"
             )
         return plain[key]

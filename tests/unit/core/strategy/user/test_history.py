@@ -60,7 +60,7 @@ def test_reading_beyond_the_window_fails_with_the_remedy(tmp_path: Path, data: M
     strategy, signals = run_strategy(file, markets_at(data, [0]))
     assert signals == [None]
     assert strategy.status.fault == (
-        "mine.py, line 7: reads 300 bars back, but the strategy is given only 210;"
+        "mine.py, line 7: the strategy reads 300 bars back, but is given only 210;"
         " set `history = 300` or more in its class"
     )
 
