@@ -581,7 +581,9 @@ def backtest(
     given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
     search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
     with _borrowed_names():
-        # By name, because the backtest imports this module.
-        run = import_module("core.backtest.notebook").run_backtest
+        # Imported at the call, because the backtest imports this module.
+        from core.backtest.notebook import run_backtest
+
         files = {"json": json, "orders": orders, "html": html}
-        return BacktestResult(**run(strategy, data, given, files, start=start, until=until, fill=fill, **search))
+        fields = run_backtest(strategy, data, given, files, start=start, until=until, fill=fill, **search)
+        return BacktestResult(**fields)
