@@ -47,7 +47,7 @@ from kernels.indicator_table import BAND_PERIOD
 Progress: TypeAlias = Callable[[int, int], None]
 """Receives the number of bars done and the total."""
 
-BARS_PER_BLOCK: Final = 64
+BARS_PER_BLOCK: Final = 256
 """Prices and default sizes are computed, and progress is reported, once for this many bars."""
 CLOSES_PER_BLOCK: Final = 65_536
 """Makes the blocks of a large market shorter, to bound their memory."""

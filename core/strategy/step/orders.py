@@ -116,7 +116,8 @@ class Orders:
     def set_scale(self, var_scale: float, gross_scale: float, equity_max: float) -> None:
         """Scale all weights for value at risk and for leverage, and apply them to at most `equity_max` quanta."""
         equity = self._books.equity
-        self._scale, self._equity = var_scale * gross_scale, min(max(equity, 0), equity_max)
+        self._scale = var_scale * gross_scale
+        self._equity = equity_max if equity > equity_max else equity if equity > 0 else 0
         self._is_risk_scaled = var_scale < 1.0
         applies = (self._is_risk_scaled, gross_scale < 1.0, equity > equity_max, equity <= 0)
         self._shared_cuts = list(compress(_SCALE_CUTS, applies)) if True in applies else ()
