@@ -462,10 +462,10 @@ def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf
 
 
 class Targets(NamedTuple):
-    """Signals with sizes, limit prices and exits, which `Strategy.signals` may return instead of plain signals.
+    """`Targets` adds sizes, limit prices and exits to signals. `Strategy.signals` may return it instead of numbers.
 
-    Each field after `signals` is one value for all instruments, or one value per instrument. A dict or a pandas Series
-    is aligned by symbol; an instrument that it leaves out gets the signal 0, or the field's default.
+    Each field of `Targets` after `signals` is one value for all instruments, or one value per instrument. A dict or a
+    pandas Series is aligned by symbol; an omitted instrument gets the signal 0, or the field's default.
     """
 
     signals: Any
@@ -503,7 +503,8 @@ class Strategy:
     def signals(self, market: Market) -> Any:
         """Return the target position of each instrument: n numbers from -1 (short) to +1 (long), or `Targets`.
 
-        0 means no position. A dict or a pandas Series is aligned by symbol, and instruments that it leaves out get 0.
+        A signal of 0 means no position. If `signals` returns a dict or a pandas Series, its values are matched to the
+        instruments by symbol, and omitted instruments get 0.
         The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
         between calls: nodes can join late or skip steps, so their states would differ.
         """
@@ -523,7 +524,7 @@ class Strategy:
 
 @dataclass(frozen=True, eq=False, repr=False)
 class BacktestResult:
-    """What `backtest` returns. Printing it shows the summary, and `result["fees"]` reads a field of `summary`."""
+    """The result of `backtest`. Printing it shows the summary, and `result["fees"]` reads a field of `summary`."""
 
     final_equity: float
     """Equity after the last bar has closed all positions, in the quote currency."""
@@ -572,9 +573,10 @@ def backtest(
 ) -> BacktestResult:
     """Run [`tradetui backtest`](backtest.md) in this process: `backtest(MyStrategy, prices, fill="close")`.
 
-    `strategy` is a class or a file. `data` is a path, the name of a bundled data set, or a pandas or Polars DataFrame
-    in any layout that `--data` reads. `start` is `--from`, and the other arguments are the flags of the same name; any
-    setting can be given too, such as `starting_cash=10_000`. `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
+    `backtest` takes the strategy as a class or a file. `data` is a path, the name of a bundled data set, or a pandas
+    or Polars DataFrame in any layout that `--data` reads. `start` corresponds to the command's flag `--from`, and the
+    other arguments to the flags of the same name. Any setting can be given too, such as `starting_cash=10_000`.
+    `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
     Raises ValueError for invalid input, and if the strategy fails.
     """
     costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
