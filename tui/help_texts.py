@@ -163,10 +163,11 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "compare": (
         ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
-         "B A A B, and discards the first 2 cycles of each block. Each replicate gives one ratio, first / second, in "
-         "which steady drift of the machine cancels out; above 1 the second value is faster. The effect is always "
-         "reported from off to on, even if the toggle was on at the start. The experiment stops when the 95 % "
-         "interval is within ±2.5 %, or within 15 % of a larger effect. If the interval is still wider after 300 "
+         "B A A B, and discards the first 2 cycles of each block. Each group of four blocks (a replicate) gives "
+         "one ratio of cycle times, A / B, in which steady drift of the machine cancels out; above 1, B is faster. "
+         "The effect is always reported from off to on, even if the toggle was on at the start. The experiment stops "
+         "when the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. "
+         "If the interval is still wider after 300 "
          "replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's law gives before the "
          "run."),
         ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
@@ -175,8 +176,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "keep that setting. If there is no real difference, this happens in at most 5 of 100 experiments. The p99 is "
          "compared from the twelfth replicate on."),
         ("Several toggles", "Selecting several toggles for an experiment runs a factorial design with main effects "
-         "and interactions. With four or more toggles only a fraction of the combinations runs, and interactions "
-         "joined by “=” share one estimate."),
+         "and interactions. With four or more toggles only a fraction of the combinations runs, so some "
+         "interactions cannot be told apart: they are joined by “=” and share one estimate."),
         ("Spans", ("This table shows an experiment's effect on each span of the cycle. “Alone” is the speed-up of the "
         "whole cycle if only that span's own time had changed (Amdahl's law). Of 30 confidence intervals, "
         "expect one or two to miss the true value by chance.")),
@@ -195,8 +196,8 @@ SCREENS: Final[dict[str, Rows]] = {
     "orders": (
         ("Price", ("The chart shows the closing prices of one instrument, one column per market step, updated every "
         "second. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Below is the "
-        "equity of the whole account, scaled from the lowest to the highest value shown. Prices start again "
-        "with each lap of a recording.")),
+        "equity of the whole account, scaled from the lowest to the highest value shown. Recorded prices are traded in "
+        "a loop, and the prices start again with each pass.")),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Orders denied by the gateway were "
          "never sent. Below, it counts the trades of the whole session that were cut, vetoed, denied or left "
          "unfilled; → names the setting that controls each reason. Press D on any screen for all reasons, and "
@@ -231,8 +232,8 @@ EVERYWHERE: Final[Rows] = (
      "and the market time (the timestamp of the step's bar, in UTC) "
      "on the left. On the right it shows who is in control and whether the swarm is trading. A live market also shows "
      "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
-     "denied as too old once its prices are a whole step old. Time spent waiting for prices and for the gateway "
-     "counts too, so this can happen with a budget far below 100 %."),
+     "denied as too old once its prices are a whole step old. That age includes time spent waiting for prices "
+     "and for the gateway, so orders can be too old even with a budget far below 100 %."),
     ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
      "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
@@ -244,9 +245,9 @@ DETAILS: Final[Rows] = (
     ("a span", "A span's page shows what the span measures and its time in recent cycles, with p50, p99 and share of "
      "the cycle for each recent toggle setting. Below are the toggles that speed it up, each with its measured "
      "effect. Their keys work on this page."),
-    ("an order", ("An order's page shows its history, with the time of each step: which node proposed it and why, the "
-    "opinions of the first nodes to respond, its log entry, the gateway, the venue and its fills. If it ended "
-    "early, where and why.")),
+    ("an order", ("An order's page shows its history, with the time of each step: which node proposed it and why, how "
+    "the first nodes to respond judged it, its log entry, its way through the gateway and the venue, and its fills. "
+    "If the order ended early, the page shows where and why.")),
     ("a node", "A node's page shows its activity, memory and CPU use, log position, links and latest events."),
     ("an instrument", "An instrument's page shows its price chart and order book."),
     ("an event", "The full text."),

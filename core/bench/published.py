@@ -20,14 +20,15 @@ BATCHING = "toggle.b.others_on"
 FILE_BYTES_MAX = 4 * MIB
 
 _METHOD = """\
+The benchmarks are measured as follows:
 - Each row of the tables compares a variant with a baseline. The two alternate within one run,
   so a change in the machine's speed affects both alike. Ratios are
   therefore more reliable than absolute times.
-- Rows that state a cycle count come from one running swarm, which switches between the two settings in blocks of cycles
+- Rows that state a cycle count come from one running swarm, which runs a block of cycles with each setting in turn
   (A B B A). Their values are geometric means of the blocks' medians. The swarm has four nodes and trades the shipped
   data unless the row says otherwise.
-- The other rows alternate in rounds. Their values are medians, and their speed-up is the median of the rounds' ratios,
-  so it can differ from the ratio of the two values.
+- For the other rows, the variant and the baseline take turns over several rounds. Their values are medians.
+  Their speed-up is the median of the rounds' ratios, so it can differ from the ratio of the two values.
 - A speed-up above 1 is faster than the baseline. The result is a gain if the whole 95 % interval is above 1, and a
   loss if it is below 1.
 - Venue latency and link delay are injected, and only where a row or its section names them."""

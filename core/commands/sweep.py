@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def add_sweep_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
     sweep = commands.add_parser(
-        "sweep", help="measure every combination of toggles and settings, each as a swarm of its own"
+        "sweep", help="measure every combination of toggles and settings, starting a new swarm for each"
     )
     sweep.add_argument(
         "spec",
