@@ -359,10 +359,12 @@ def _entry_from_table(table: Any) -> RosterEntry:
                 f"roster: member {label!r} has the unknown field {name!r}; allowed: {', '.join(_FIELDS)}"
             )
         if type(value) is not _FIELDS[name]:
-            raise IdentityError(f"roster: {name} of member {label!r} must be a {_FIELDS[name].__name__}")
+            raise IdentityError(
+                f"roster: the field {name!r} of member {label!r} must be of type {_FIELDS[name].__name__}"
+            )
     for name in _REQUIRED:
         if name not in table:
-            raise IdentityError(f"roster: member {label!r} lacks {name}")
+            raise IdentityError(f"roster: member {label!r} lacks the required field {name!r}")
     try:
         public_key = bytes.fromhex(table["public_key"])
     except ValueError as error:
@@ -370,7 +372,7 @@ def _entry_from_table(table: Any) -> RosterEntry:
     expires = table.get("expires")
     if expires is not None and expires.tzinfo is None:
         raise IdentityError(
-            f"roster: expires of member {label!r} needs an offset from UTC, such as 2030-01-01T00:00:00Z"
+            f"roster: the field 'expires' of member {label!r} needs an offset from UTC, such as 2030-01-01T00:00:00Z"
         )
     return RosterEntry(
         id=table["id"],

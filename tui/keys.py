@@ -88,7 +88,10 @@ def parse_keys(text: str) -> dict[str, str]:
             hint = f"did you mean {' or '.join(nearest)}?" if nearest else f"valid actions: {', '.join(names)}"
             raise ConfigError(f"keys = {text!r}: unknown action {name!r}; {hint}")
         if not keys:
-            raise ConfigError(f"keys = {text!r}: {name} has no key; expected NAME=KEY, with spaces between keys")
+            raise ConfigError(
+                f"keys = {text!r}: the action {name} has no key; expected ACTION=KEY, or several keys separated by "
+                "spaces"
+            )
         found[name] = ",".join(_key(key, text) for key in keys.split())
     taken = {key: name for name, keys in found.items() for key in keys.split(",")}
     if "D" in taken:  # stored settings may have it for something else, and must still open

@@ -96,7 +96,10 @@ def _theme(name: str, values: dict[str, Any]) -> Theme:
         raise ValueError(f"the theme's setting dark = {dark!r} must be true or false")
     for colour, value in values.items():
         if colour not in COLOURS:
-            raise ValueError(f"unknown colour {colour!r} in the theme; expected {', '.join(COLOURS)} or dark")
+            raise ValueError(
+                f"unknown colour {colour!r} in the theme; expected one of {', '.join(COLOURS)}, or the true/false "
+                "setting `dark`"
+            )
         try:
             Color.parse(str(value))
         except ColorParseError:

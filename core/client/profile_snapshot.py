@@ -84,7 +84,7 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
     for letter, side in (("A", first), ("B", second)):
         if side.decisions < 1:
             raise ValueError(
-                f"no decision was committed while setting {letter} of the A/B comparison was profiled; try again "
+                f"cannot compare the A/B profiles: the swarm committed no decision during profile {letter}; try again "
                 "while the swarm trades"
             )
         if "profile.folded" not in side.files:

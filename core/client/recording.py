@@ -298,7 +298,7 @@ class SessionRecording:
             f"SELECT min(taken_ns), max(taken_ns), (SELECT min({_ENDED_NS}) FROM cycles) FROM states"
         ).fetchall()[0]
         if first is None or cycle is None:
-            raise RecordingError(f"the recording {self.path} holds no cycle")
+            raise RecordingError(f"the recording {self.path} holds no completed trading cycle")
         return min(int(first), int(cycle)), int(last)
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:

@@ -146,7 +146,7 @@ class OrderGuard:
         if known is None and epoch > max(self._modes) and mode is not Mode.BFT:
             raise UnknownEpochError(
                 f"cannot verify a certificate of epoch {epoch} in mode {mode.name.lower()}: too few nodes have "
-                "reported it yet to the gateway"
+                "reported that epoch to the gateway so far"
             )
         if known is not None and mode is not known:
             raise GuardError(
@@ -163,7 +163,7 @@ class OrderGuard:
         epoch, running = committed.epoch, max(self._modes)
         if epoch > running:
             raise UnknownEpochError(
-                f"cannot verify an entry of epoch {epoch}: too few nodes have reported it yet to the gateway"
+                f"cannot verify an entry of epoch {epoch}: too few nodes have reported that epoch to the gateway so far"
             )
         try:
             check_known(self._rules.get(epoch, self._rules.get(running, FIRST_RULES)))
@@ -283,7 +283,8 @@ class OrderGuard:
         rows = batch.proposals
         if (rows["step"] != batch.step).any() or np.unique(rows["instrument"]).size != rows.size:
             raise GuardError(
-                f"entry {index}: the swarm decided nothing, because the entry's decisions are not well formed"
+                f"entry {index}: the swarm ignored this entry's decisions, which are not well formed: an instrument "
+                "appears twice, or the steps differ"
             )
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
             raise GuardError(
@@ -308,7 +309,7 @@ class OrderGuard:
         except (PayloadError, PayloadBatchError) as error:
             raise GuardError(str(error)) from error
         if not found:
-            raise GuardError("cannot create orders: the payload holds no decisions")
+            raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
         return found
 
     def _decisions(self, payload: bytes) -> DecisionBatch:
@@ -317,9 +318,9 @@ class OrderGuard:
         except PayloadError as error:
             raise GuardError(str(error)) from error
         if not isinstance(batch, DecisionBatch):
-            raise GuardError("cannot create orders: the payload holds no decisions")
+            raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
         if batch.proposals.size and int(batch.proposals["instrument"].max()) >= self._portfolio.instruments:
-            raise GuardError("cannot create orders: a decision names an instrument that is not traded")
+            raise GuardError("cannot create orders: a decision names an instrument that this session does not trade")
         return batch
 
     def _refuse_unwitnessed(self, committed: Committed, rows: NDArray[np.void]) -> None:
@@ -328,7 +329,10 @@ class OrderGuard:
             return
         notional = rows["quantity"].astype(np.float64) * rows["limit_price"]
         if ((rows["side"] != Side.HOLD.value) & (notional > self._limits.critical_notional)).any():
-            raise GuardError(f"entry {committed.entry.index} is critical and has no Byzantine certificate")
+            raise GuardError(
+                f"entry {committed.entry.index} holds an order above critical_notional but has no Byzantine "
+                "certificate, which consensus mode auto requires for such orders"
+            )
 
     def _marks_with(self, rows: NDArray[np.void]) -> NDArray[np.int64]:
         marks = self._marks.copy()

@@ -184,12 +184,15 @@ class KillSwitch:
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)
         if not isinstance(message, CommittedEntries) or len(message.entries) != 1:
-            raise GuardError("invalid operator command: the proof is not one committed entry of the log")
+            raise GuardError("invalid operator command: it must carry exactly one committed log entry as proof")
         entry = message.entries[0]
         self._guard.verify_certificate(entry)
         if entry.certificate.mode is Mode.AUTO and entry.witness is None:
             # An operator's word is critical: without its witness the state machine denied it.
-            raise GuardError(f"entry {entry.entry.index} is critical and has no Byzantine certificate")
+            raise GuardError(
+                f"entry {entry.entry.index} holds an operator command but has no Byzantine certificate, which "
+                "consensus mode auto requires for such commands"
+            )
         return entry
 
     def _change_limits(self, sender: int, change: LimitsChange, whose: str) -> None:

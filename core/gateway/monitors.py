@@ -239,7 +239,9 @@ class Ladders(MonitorAnswers):
         if not 1 <= levels <= LEVELS_MAX:
             raise ValueError(f"cannot show an order book with {levels} levels: must be 1 to {LEVELS_MAX}")
         if not isinstance(self._connector, BookSource):
-            raise ConnectorError("the gateway's protocol to the venue does not provide order books")
+            raise ConnectorError(
+                "cannot show an order book: this session's gateway_protocol does not provide order books"
+            )
         instrument = self._scale.instruments.index(symbol)
         bids, asks = await self._connector.depth(instrument, levels)
         return ladder(self._scale, instrument, bids, asks, self._open_orders()).to_dict()

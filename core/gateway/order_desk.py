@@ -129,7 +129,7 @@ class OrderDesk:
         """Check, journal and send what is new. Orders that are known already keep their outcome."""
         proof = decode(bytes(values["proof"]))
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
-            raise GuardError("invalid order request: the proof is not one committed entry")
+            raise GuardError("invalid order request: it must carry exactly one committed log entry as proof")
         committed = proof.entries[0]
         positions, part = [int(position) for position in values["positions"]], int(values["part"])
         office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])

@@ -15,7 +15,8 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
     """Raise GuardError unless the decisions name `generation`. This rule alone keeps an order from being sent twice."""
     if batch.generation != generation:
         raise GuardError(
-            f"only gateway generation {batch.generation} may send these orders, and this is generation {generation}"
+            f"only gateway generation {batch.generation} may send these orders, but this gateway is generation "
+            f"{generation} (each activation of a gateway starts a new generation)"
         )
 
 

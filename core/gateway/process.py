@@ -58,7 +58,9 @@ class GatewayProcess:
         roster = session.roster()
         entry, name = roster.get(gateway_id), gateway_name(gateway_id)
         if entry is None:
-            raise SessionError(f"this session has no {name}; start a session with --gateways 2 to get a standby")
+            raise SessionError(
+                f"this session has no gateway named {name}; to get a standby gateway, start a session with --gateways 2"
+            )
         folder = session.folder(name)
         data = market_data(session, settings)
         self._identity = Identity.load_or_create(session.key_file(name), gateway_id)
@@ -286,8 +288,8 @@ class GatewayProcess:
         voters = ", ".join(map(str, self._members.membership.voters))
         self._feed.event(
             Severity.INFO,
-            f"the gateway accepts signatures of nodes {voters} from epoch {epoch} on (mode "
-            f"{mode.name.lower()}, rules {rules})",
+            f"the gateway accepts signatures of nodes {voters} starting with epoch {epoch} (consensus mode "
+            f"{mode.name.lower()}, log rules version {rules})",
         )
 
     def _on_venue_state(self, state: VenueState, reason: str) -> None:

@@ -124,7 +124,10 @@ class Resolutions(MonitorAnswers):
         lot, tick = scale.lots[request.instrument], scale.ticks[request.instrument]
         lots = _amount("--filled", resolution.filled) / lot.step
         if lots != int(lots) or lots > order.leaves_quantity:
-            raise ValueError(f"--filled must be a multiple of {lot.step}, at most {lot.text(order.leaves_quantity)}")
+            raise ValueError(
+                f"--filled must be a multiple of the lot size {lot.step} and at most the order's unfilled quantity of "
+                f"{lot.text(order.leaves_quantity)}"
+            )
         if not lots:
             return 0, 0
         ticks = _amount("--price", resolution.price) / tick.step

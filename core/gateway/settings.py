@@ -52,5 +52,6 @@ class GatewaySettings:
             raise ValueError(f"gateway: reconcile_interval_s = {self.reconcile_interval_s}; must be 0 or more")
         if not 0 < self.backoff_min_ms <= self.backoff_max_ms:
             raise ValueError(
-                f"gateway: backoff {self.backoff_min_ms} to {self.backoff_max_ms} ms; must be 0 < min <= max"
+                f"gateway: backoff_min_ms = {self.backoff_min_ms} must be above 0 and at most backoff_max_ms = "
+                f"{self.backoff_max_ms}"
             )

@@ -195,7 +195,10 @@ def read_spec(path: Path) -> SweepSpec:
     spec = SweepSpec(_factors(path, values.get("factors", {})), _settings(path, values.get("settings", {})), **numbers)
     runs = math.prod(len(factor.levels) for factor in spec.factors) * spec.replicates
     if runs > RUNS_MAX:
-        raise ConfigError(f"{path}: {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,} are allowed in a sweep")
+        raise ConfigError(
+            f"{path}: the sweep needs {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,} are allowed, so use fewer "
+            "factors, values or replicates"
+        )
     for cell in spec.cells():
         load_settings(**flags_of(spec, cell))
     return spec
@@ -204,14 +207,18 @@ def read_spec(path: Path) -> SweepSpec:
 def _settings(path: Path, values: Any) -> dict[str, Any]:
     if not isinstance(values, dict):
         raise ConfigError(
-            f"{path}: settings = {shorten(repr(values))}: must be a table [settings], such as venue_latency_ms = 3"
+            f"{path}: settings = {shorten(repr(values))}: must be a table; write [settings], followed by lines such as "
+            "venue_latency_ms = 3"
         )
     return values
 
 
 def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
     if not isinstance(values, dict) or not values:
-        raise ConfigError(f"{path}: factors must be a table [factors], such as b = ['off', 'on']")
+        raise ConfigError(
+            f"{path}: the file needs a [factors] table that lists the values to compare, with lines such as b = "
+            "['off', 'on']"
+        )
     found = []
     for name, levels in values.items():
         if name not in ANY_FIELD_OF_KEY and (name not in Settings.model_fields or name in ("toggles", "cycles")):
@@ -219,7 +226,10 @@ def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
                 f"{path}: factor {shorten(name)!r} is neither a toggle ({' '.join(ANY_FIELD_OF_KEY)}) nor a setting"
             )
         if not isinstance(levels, list) or len(levels) < 2 or len({repr(level) for level in levels}) < len(levels):
-            raise ConfigError(f"{path}: factor {name} = {shorten(repr(levels))}: must be two different values or more")
+            raise ConfigError(
+                f"{path}: factor {name} = {shorten(repr(levels))}: must be a list of at least two different values, "
+                "without repeats"
+            )
         found.append(Factor(name, tuple(levels)))
     return tuple(found)
 

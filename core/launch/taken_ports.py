@@ -30,7 +30,7 @@ def refuse_taken_ports(session: Session, settings: Settings) -> None:
             )
         if not _is_free(socket.SOCK_DGRAM, host, port, deadline_s):
             raise SessionError(
-                f"another program uses UDP port {port} of {name}; stop that program, or start a new session"
+                f"another program uses UDP port {port}, which {name} needs; stop that program, or start a new session"
             )
     for port in [settings.http_port + node for node in nodes] if settings.http_port else []:
         if not _is_free(socket.SOCK_STREAM, loopback(), port, deadline_s):

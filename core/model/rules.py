@@ -28,6 +28,6 @@ def check_known(rules: int) -> None:
     """Raises UnknownRulesError for rules that this release does not know."""
     if rules > NEWEST_RULES:
         raise UnknownRulesError(
-            f"the session's rules {rules} need a newer release of tradetui; this release supports rules up to "
-            f"{NEWEST_RULES}"
+            f"the session uses version {rules} of the log rules, which needs a newer release of tradetui; this release "
+            f"supports versions up to {NEWEST_RULES}"
         )

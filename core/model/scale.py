@@ -73,7 +73,10 @@ class _EachItsOwn(DecimalScale):
         """Without a step."""
 
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError("tick and lot sizes differ by instrument in this market: use `ticks` and `lots`")
+        raise AttributeError(
+            "tick and lot sizes differ by instrument in this market: use `ticks[instrument]` and `lots[instrument]` "
+            "instead of `tick` and `lot`"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +129,8 @@ class MarketScale:
         worth = {tick.step * lot.step for tick, lot in zip(ticks, lots, strict=True)}
         if len(worth) > 1:
             raise ValueError(
-                f"tick size times lot size must be the same for each instrument, but ranges from {min(worth)} to "
-                f"{max(worth)}"
+                "the product of tick size and lot size must be the same for all instruments, but ranges from "
+                f"{min(worth)} to {max(worth)}"
             )
         index = {name: i for i, name in enumerate(names)}
         quantum = DecimalScale(worth.pop())

@@ -72,7 +72,7 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
             assert isinstance(batch, DecisionBatch)
             row = batch.proposals[position]
             return _decision(batch.proposer, row, _opinions(batch, row), spec)
-    raise ValueError(f"log entry {index:,} did not decide this order")
+    raise ValueError(f"cannot show the decision: log entry {index:,} holds no decision for this order")
 
 
 def _opinions(batch: DecisionBatch, row: np.void) -> Opinions:

@@ -345,7 +345,7 @@ class Leader:
             if not self._trouble:
                 self._event(
                     Severity.INFO,
-                    f"sending the gateway {len(orphans)} earlier decisions whose orders have no result yet",
+                    f"{len(orphans)} earlier decisions have no order result yet; sending them to the gateway",
                 )
             one_by_one = Toggles()
             try:

@@ -360,7 +360,8 @@ class Node(FormerNodeMethods):
         if self._lost_disk:
             self._event(
                 Severity.WARNING,
-                "this node has lost its log; it votes again once the other nodes have admitted it with its new disk",
+                "this node has lost its log; it will not vote until the other nodes readmit it through a membership "
+                "change",
             )
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
@@ -390,7 +391,7 @@ class Node(FormerNodeMethods):
         source = source_for(market, Pause(self._session.pause_file))
 
         def lost(reason: str) -> None:
-            self._event(Severity.WARNING, f"the strategy gets no order books: {reason}")
+            self._event(Severity.WARNING, f"cannot fetch live order books for the strategy: {reason}")
 
         books = LiveBooks(source, len(market.traded.symbols), BOOK_LEVELS, market.step_ms, lost)
         self._trader.live_books = books.book

@@ -240,7 +240,9 @@ class ConsensusObserver:
             mode = self._replica.mode
             # A Byzantine leader that starts again has given up its view: another one may have led for long.
             if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
-                self._event(Severity.INFO, f"this node leads in {mode.name.lower()} term {term}")
+                self._event(
+                    Severity.INFO, f"this node is the leader in term {term} (consensus mode {mode.name.lower()})"
+                )
             self.tell_operators_words()
             self._leader.start()
         else:

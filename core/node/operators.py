@@ -123,7 +123,7 @@ class LoopProfiler:
         taken.
         """
         if self._profiling:
-            raise ValueError("a profile is already running")
+            raise ValueError("cannot start profiling: this node is already being profiled")
         self._profiling = True
         self._first_cycle = self._first_cycle or self._state.cycles_done + 1
         try:

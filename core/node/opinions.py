@@ -62,7 +62,9 @@ def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.v
     try:
         return bars[[found[int(row["step"]), int(row["instrument"])] for row in proposals]]
     except KeyError as error:
-        raise ValueError(f"this node has no price bar for (step, instrument) {error}") from None
+        raise ValueError(
+            f"this node has no price bar for step {error.args[0][0]} of instrument {error.args[0][1]}"
+        ) from None
 
 
 class Wire(Protocol):

@@ -138,7 +138,7 @@ class Portfolio:
         """
         self._refuse_bad(instrument, side, quantity, price)
         if client_order_id in self._reservations:
-            raise ValueError(f"portfolio: order {client_order_id} is already reserved against the limits")
+            raise ValueError(f"portfolio: cannot reserve exposure for order {client_order_id}: it is already reserved")
         if len(self._reservations) >= ORDERS_IN_FLIGHT_MAX:
             raise OverflowError(
                 f"portfolio: more than {ORDERS_IN_FLIGHT_MAX} orders in flight; wait for the venue to report on some"

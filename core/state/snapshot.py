@@ -201,7 +201,7 @@ def adopt_proofs(state: SwarmState, data: bytes) -> int:
     except WireError as error:
         raise ValueError(f"cannot decode the proofs of committed entries ({len(data)} bytes): {error}") from error
     if not isinstance(message, CommittedEntries):
-        raise ValueError(f"expected committed entries, but a {type(message).__name__} message holds no proofs")  # noqa: TRY004 - malformed data, not a wrong call
+        raise ValueError(f"cannot decode the proofs: expected CommittedEntries, got {type(message).__name__}")  # noqa: TRY004 - malformed data, not a wrong call
     missing = {d.committed.entry.index for d in state.open_decisions.values() if not is_proven(d.committed)}
     verifiers: dict[int, Verifier] = {}
     good = []

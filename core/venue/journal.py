@@ -245,7 +245,9 @@ def _requests(file: BinaryIO, path: Path, start: Position, at: int) -> Iterator[
                 at += len(frame)
                 yield frame, events
         if not before < at <= start.end:
-            raise JournalError(f"{name} is damaged: it does not end where the next file begins")
+            raise JournalError(
+                f"{name} is damaged: this segment of the venue's journal does not end where the next segment begins"
+            )
     file.seek(at - start.end, os.SEEK_CUR)
     yield from _frames(file, size, path)
 

@@ -290,7 +290,9 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
     halts = []
     for symbol, first, last in parse_halts(settings.venue_halts):
         if symbol not in scale.index:
-            raise ConfigError(f"venue_halts names {symbol}, which is not traded")
+            raise ConfigError(
+                f"the setting venue_halts names the instrument {symbol}, which this session does not trade"
+            )
         halts.append(Halt(scale.index[symbol], first, last))
     return ExchangeSettings(
         fees=_fees(settings, FeeSchedule()),

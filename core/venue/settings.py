@@ -68,7 +68,10 @@ class Halt:
     def __post_init__(self) -> None:
         """Raises ValueError unless 0 <= first <= last."""
         if not 0 <= self.first <= self.last:
-            raise ValueError(f"venue: halt from step {self.first} to {self.last}; must be 0 <= first <= last")
+            raise ValueError(
+                f"venue: invalid trading halt from step {self.first} to step {self.last}; the first step must be 0 or "
+                "more and not after the last"
+            )
 
 
 @dataclass(frozen=True, slots=True)

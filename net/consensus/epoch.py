@@ -262,7 +262,9 @@ def decode_change(payload: bytes) -> MembershipChange:
 
 def _check_later(epoch: Epoch, rules: int | None) -> None:
     if rules is not None and not epoch.rules < rules <= _RULES_MAX:
-        raise MembershipError(f"cannot upgrade to rules {rules}: epoch {epoch.number} already has rules {epoch.rules}")
+        raise MembershipError(
+            f"cannot upgrade the log rules to version {rules}: epoch {epoch.number} already uses version {epoch.rules}"
+        )
 
 
 def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, int]) -> None:
@@ -280,8 +282,8 @@ def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, i
     ]
     if behind:
         raise MembershipError(
-            f"{' and '.join(behind)} did not report support for rules {rules}: run a newer release on those nodes, "
-            "then try again"
+            f"{' and '.join(behind)} did not report support for version {rules} of the log rules: run a newer release "
+            "on those nodes, then try again"
         )
 
 
@@ -304,8 +306,8 @@ def check_log_stays(running: Epoch, following: Membership) -> None:
     strangers = [node for node in voters if running.membership.member(node) is None]
     if len(voters) - len(strangers) < quorum:
         raise MembershipError(
-            f"nodes {', '.join(map(str, strangers))} do not hold the log yet: admit them first, then remove other "
-            "members"
+            f"nodes {', '.join(map(str, strangers))} are new and do not hold the log yet: add them in one membership "
+            "change, then remove other members in a second change"
         )
 
 
@@ -320,10 +322,15 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
     keys = {**epoch.membership.keys, **authorities}
     said = _said_of_members(epoch.context, change.membership, change.leader_hint, change.rules)
     if change.author not in keys or not Verifier(keys).verifies(change.author, said, change.signature):
-        raise MembershipError(f"the membership change is not signed by {change.author} for epoch {epoch.number}")
+        raise MembershipError(
+            f"the membership change is not signed by its author, member {change.author}, for epoch {epoch.number}"
+        )
     readmits = change.rules is None and _readmits_only(change.author, epoch.membership, change.membership)
     if change.author not in authorities and not readmits:
-        raise MembershipError(f"membership change refused: node {change.author} may only change its own disk identity")
+        raise MembershipError(
+            f"membership change refused: node {change.author} is not an operator, so it may only register its own "
+            "replacement disk"
+        )
     rules = epoch.rules if change.rules is None else change.rules
     return make_epoch(epoch.number + 1, epoch.mode, index, digest, change.leader_hint, change.membership, rules)
 

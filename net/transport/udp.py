@@ -237,17 +237,17 @@ def parse_links(text: str) -> LinkModels:
         if not colon:
             if default is not None:
                 raise LinkModelError(
-                    f"link {text!r}: two fault specifications apply to all pairs of nodes, but only one may; name a "
-                    "pair as in 0-1:delay=4ms"
+                    f"invalid `link` setting {text!r}: two fault specifications apply to all pairs of nodes, but only "
+                    "one may; name a pair as in 0-1:delay=4ms"
                 )
             default = _parse_model(part)
             continue
         found = _PAIR.fullmatch(head.strip())
         if found is None or found[1] == found[2]:
-            raise LinkModelError(f"the setting link {part!r}: {head!r} is not a pair of members, such as 0-1")
+            raise LinkModelError(f"invalid `link` setting {part!r}: {head!r} is not a pair of members, such as 0-1")
         pair = (min(int(found[1]), int(found[2])), max(int(found[1]), int(found[2])))
         if pair in pairs:
-            raise LinkModelError(f"the setting link {text!r}: the pair {head} is named twice")
+            raise LinkModelError(f"invalid `link` setting {text!r}: the pair {head} is named twice")
         pairs[pair] = _parse_model(rest)
     return LinkModels(default or PLAIN, MappingProxyType(pairs))
 
@@ -257,22 +257,24 @@ def _parse_model(text: str) -> LinkModel:
     for part in text.split(","):
         name, _, value = (piece.strip() for piece in part.partition("="))
         if name in values:
-            raise LinkModelError(f"the setting link {text!r}: {name} is given twice")
+            raise LinkModelError(f"invalid `link` setting {text!r}: {name} is given twice")
         if name in ("delay", "jitter"):
             found = _TIME.fullmatch(value)
             if found is None or float(found[1]) * _SECONDS[found[2]] > DELAY_S_MAX:
                 raise LinkModelError(
-                    f"the setting link {text!r}: {name}={value} must be a time up to 10 s, such as 4ms"
+                    f"invalid `link` setting {text!r}: {name}={value} must be a time up to 10 s, such as 4ms"
                 )
             values[name] = float(found[1]) * _SECONDS[found[2]]
         elif name == "loss":
             found = _SHARE.fullmatch(value)
             if found is None or float(found[1]) > 100:
-                raise LinkModelError(f"the setting link {text!r}: loss={value} must be a percentage, such as 0.5%")
+                raise LinkModelError(
+                    f"invalid `link` setting {text!r}: loss={value} must be a percentage, such as 0.5%"
+                )
             values[name] = float(found[1]) / 100
         else:
-            raise LinkModelError(f"the setting link {text!r}: {name!r} is unknown; use delay, jitter and loss")
+            raise LinkModelError(f"invalid `link` setting {text!r}: {name!r} is unknown; use delay, jitter and loss")
     model = LinkModel(values.get("delay", 0.0), values.get("jitter", 0.0), values.get("loss", 0.0))
     if model.jitter_s > model.delay_s:
-        raise LinkModelError(f"the setting link {text!r}: jitter must not exceed delay")
+        raise LinkModelError(f"invalid `link` setting {text!r}: jitter must not exceed delay")
     return model

@@ -59,14 +59,19 @@ def _check_dtype(layout: int, dtype: np.dtype[Any]) -> None:
     for name in dtype.names:
         part, offset = dtype.fields[name][:2]
         if offset != width:
-            raise ValueError(f"record layout {layout}: field {name} leaves padding; pack the dtype")
+            raise ValueError(
+                f"record layout {layout}: the dtype has padding before field {name}; define it without alignment or "
+                "gaps"
+            )
         if part.subdtype is not None or part.kind not in _PYTHON_TYPE or part.newbyteorder("<") != part:
             raise ValueError(
                 f"record layout {layout}: field {name} must be a little-endian number, boolean or S string"
             )
         width += part.itemsize
     if width != dtype.itemsize:
-        raise ValueError(f"record layout {layout}: the dtype ends in padding; pack it")
+        raise ValueError(
+            f"record layout {layout}: the dtype has padding after its last field; define it without alignment or gaps"
+        )
 
 
 def layout_dtype(layout: int) -> np.dtype[np.void]:

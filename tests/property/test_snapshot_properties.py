@@ -77,7 +77,7 @@ def test_byzantine_proofs_come_back_from_the_node_that_saw_them_and_forged_ones_
     assert adopt_proofs(restored, proofs_of(state)) == 0
     assert restored.open_decisions == state.open_decisions
     assert adopt_proofs(restored, proofs_of(make_state())) == 0
-    with pytest.raises(ValueError, match=r"cannot decode the proofs|holds no proofs"):
+    with pytest.raises(ValueError, match=r"cannot decode the proofs"):
         adopt_proofs(restored, b"junk")
 
 

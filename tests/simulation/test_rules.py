@@ -60,7 +60,9 @@ def test_a_node_of_an_earlier_release_stops_and_its_log_goes_on_with_the_next(mo
     state = make_state()
     monkeypatch.setattr("core.model.rules.NEWEST_RULES", 1)
     with pytest.raises(
-        ValueError, match="rules 2 need a newer release of tradetui; this release supports rules up to 1"
+        ValueError,
+        match="version 2 of the log rules, which needs a newer release of tradetui; this release supports versions up "
+        "to 1",
     ):
         apply_log(cluster, state)
     monkeypatch.undo()

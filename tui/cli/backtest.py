@@ -158,7 +158,8 @@ def add_backtest_bench(subjects: Commands) -> None:
         type=float,
         default=[1.0],
         metavar="Y",
-        help="years of minute bars in each long backtest whose time and memory are measured, such as 1 10",
+        help="lengths of the backtests whose time and memory are measured, in years of minute bars; `--years 1 10` "
+        "runs two",
     )
     add_json_flag(bench)
     bench.set_defaults(run=_bench)

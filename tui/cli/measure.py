@@ -50,11 +50,12 @@ def add_bench_command(commands: Commands) -> None:
         type=int,
         default=6,
         metavar="N",
-        help="number of repetitions, 6 or more; each has four timed segments: without, with, with and without the "
-        "monitor",
+        help="number of repetitions, 6 or more; each has four timed segments, the middle two with the monitor attached",
     )
     monitor.add_argument(
-        "--recorder", action="store_true", help="measure the overhead of the recorder instead of the monitor's"
+        "--recorder",
+        action="store_true",
+        help="measure the overhead of recording the session instead of the overhead of the monitor",
     )
     monitor.add_argument(
         "--soak-s",
@@ -102,8 +103,8 @@ def add_experiment_command(commands: Commands) -> None:
         "keys",
         nargs="+",
         metavar="KEYS",
-        help="keys of the toggles to test, such as b for one toggle or bp for two in every combination; aa compares "
-        "a setting with itself; a SESSION may follow",
+        help="toggles to test, each named by its key in the monitor: `b` tests one toggle, `bp` tests two in every "
+        "combination, and `aa` compares identical settings as a control; a session's name or directory may follow",
     )
     add_json_flag(experiment)
     experiment.add_argument(
@@ -167,7 +168,7 @@ def add_sim_command(commands: Commands) -> None:
         type=int,
         default=2_000,
         metavar="N",
-        help="minimum number of events to simulate in each cluster; does not apply to the family gateways",
+        help="minimum number of events to simulate in each cluster; ignored by `--family gateways`",
     )
     sim.add_argument("--jobs", type=int, default=os.cpu_count() or 1, metavar="N", help="worker processes")
     add_json_flag(sim)

@@ -140,7 +140,8 @@ def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
         return None
     if arguments.command == "attach":
         raise ConfigError(
-            "--watch: a running session keeps the code that it began with; start a new session to use --watch"
+            "--watch cannot be used with `attach`, because a running session cannot change its strategy code; start a "
+            "new session to use --watch"
         )
     return WatchedStrategy(settings_of(arguments))
 

@@ -41,7 +41,11 @@ def add_resolve_command(commands: Commands) -> None:
         help="confirm that this order can no longer reach the venue; the gateway looks it up once more, and books its "
         "fills or closes it",
     )
-    which.add_argument("--all", action="store_true", help="same as --order, for every order that needs an operator")
+    which.add_argument(
+        "--all",
+        action="store_true",
+        help="apply --order to every order in doubt that the gateway cannot settle by itself",
+    )
     resolve.add_argument(
         "--filled",
         default="",

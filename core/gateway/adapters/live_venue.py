@@ -147,7 +147,9 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
         raise ConfigError(reason)
     where = settings.venue_address
     if not live:
-        raise ConfigError(f"orders would go to {mask_url(where)}, beyond this machine; add --live to allow that")
+        raise ConfigError(
+            f"orders would go to {mask_url(where)}, which is not on this machine; add --live to allow live trading"
+        )
     if ask is None:
         if not sys.stdin.isatty():
             raise ConfigError("--live needs a terminal, where you type the address that orders go to")
@@ -157,7 +159,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
     except EOFError:
         typed = ""
     if typed.strip() != where:
-        raise ConfigError(f"the confirmation address {mask_url(where)} was not typed: nothing is started")
+        raise ConfigError(f"live trading was not confirmed: you did not type {mask_url(where)}, so nothing was started")
 
 
 def give_leave(session: Session, settings: Settings, live: bool) -> None:
@@ -167,8 +169,8 @@ def give_leave(session: Session, settings: Settings, live: bool) -> None:
         return
     if not live:
         raise SessionError(
-            f"orders would go to {mask_url(settings.venue_address)}, beyond this machine; nothing is started without "
-            "--live and a typed confirmation"
+            f"orders would go to {mask_url(settings.venue_address)}, which is not on this machine; nothing is started "
+            "without --live and a typed confirmation"
         )
     descriptor = os.open(session.live_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:

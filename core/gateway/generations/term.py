@@ -131,7 +131,7 @@ class Term:
         if handover.last_report and (not latest or latest[0].sequence > 1):
             feed.event(
                 Severity.INFO,
-                "the counts of unfilled orders by reason may omit orders from before this gateway started",
+                "the breakdown of why orders went unfilled may omit orders placed before this gateway started",
             )
         feed.set_totals(handover.orders_filled, handover.orders_unfilled)
         for each in handover.orders:

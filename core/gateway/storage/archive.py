@@ -146,7 +146,8 @@ class JournalArchive:
                 self._index(read_segment(path))
         if self._last_indexed() < sequence:
             raise JournalDamagedError(
-                f"the order archive {self._folder} lacks the reports from {self._last_indexed() + 1} to {sequence}"
+                f"the order archive {self._folder} is missing the order reports with sequence numbers "
+                f"{self._last_indexed() + 1} to {sequence}"
             )
 
     def _last_indexed(self) -> int:

@@ -390,7 +390,7 @@ class SpotApi:
         try:
             return {"step": self._advance_to(step)}
         except ValueError as error:
-            raise VenueReject(rejects.ILLEGAL_PARAMETER, f"replay.advance to step {step}: {error}") from None
+            raise VenueReject(rejects.ILLEGAL_PARAMETER, f"cannot advance the replay to step {step}: {error}") from None
 
     def _times(self, params: Params, owner: int, now_ms: int) -> Any:
         return {"orders": self.times.after(owner, _integer(params, "after", 0))}

@@ -159,8 +159,8 @@ def check_certificate(certificate: CheckpointCertificate, membership: Membership
     if (known := sum(signed)) < wanted:
         kind = UnknownSigners if all(signed) and len(certificate.signers) >= wanted else CheckpointError
         raise kind(
-            f"checkpoint of entry {certificate.index} has valid signatures from only {known} signers known "
-            f"to this node, {wanted} are needed"
+            f"the checkpoint of entry {certificate.index} needs {wanted} valid signatures from voters known "
+            f"to this node, but has only {known}"
         )
 
 

@@ -137,5 +137,5 @@ def test_a_person_types_where_orders_go(tmp_path: Path) -> None:
     os.close(theirs)
     assert process.returncode == 2
     assert f"Type {address} to continue" in out
-    assert "was not typed: nothing is started" in " ".join(said.split())
+    assert "live trading was not confirmed: you did not type" in " ".join(said.split())
     assert not (tmp_path / "sessions").exists()

@@ -122,8 +122,8 @@ GOOD = f'[[member]]\nid = 1\nname = "a"\nrole = "node"\npublic_key = "{KEY}"\n'
     [
         ("[[member]", "not a TOML roster"),
         ("x = 1", "member"),
-        (GOOD.replace("id = 1\n", ""), "lacks id"),
-        (GOOD.replace("id = 1", "id = true"), "id of member 'a' must be a int"),
+        (GOOD.replace("id = 1\n", ""), "lacks the required field 'id'"),
+        (GOOD.replace("id = 1", "id = true"), "the field 'id' of member 'a' must be of type int"),
         (GOOD.replace(KEY, "zz"), "not hexadecimal"),
         (GOOD + "addres = 'x'\n", "unknown field 'addres'"),
         (GOOD + "address = 'x'\n", "must be host:port"),

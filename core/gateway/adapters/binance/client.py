@@ -115,7 +115,7 @@ class BinanceClient:
         )
         if wait_ms:
             raise ConnectorError(
-                f"the venue's rate limit allows no connection for {wait_ms / 1e3:.0f} s", wait_ms / 1e3
+                f"the venue's rate limit allows no connection for the next {wait_ms / 1e3:.0f} s", wait_ms / 1e3
             )
         self.budget.spend(Counted.CONNECTIONS, 1, clock_ms)
         self.budget.spend(Counted.WEIGHT, _CONNECT_WEIGHT, clock_ms)

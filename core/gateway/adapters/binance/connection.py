@@ -143,7 +143,7 @@ class BinanceWire:
             return
         if len(self._pending) >= PENDING_MAX:
             raise ConnectorError(
-                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+                f"the request was not sent: the venue has yet to respond to {PENDING_MAX} earlier requests"
             )
         request_id = self._next_id
         self._next_id += 1

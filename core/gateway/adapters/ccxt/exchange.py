@@ -167,7 +167,7 @@ class CcxtRequests:
         """Run `work`; `answered` gets what it returns. Only orders can be recalled. Raises ConnectorError."""
         if len(self._pending) >= PENDING_MAX:
             raise ConnectorError(
-                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+                f"the request was not sent: the venue has yet to respond to {PENDING_MAX} earlier requests"
             )
         request = _Request(answered, is_order)
         self._pending[asyncio.create_task(self._run(request, work))] = request
@@ -267,5 +267,5 @@ async def _leaves(session: Any, context: types.SimpleNamespace, params: Any) -> 
     if request is None:
         return
     if request.is_recalled:
-        raise _Recalled("the request was recalled before it was sent to the venue")
+        raise _Recalled("the gateway withdrew the request before it was sent to the venue")
     request.is_on_wire = True

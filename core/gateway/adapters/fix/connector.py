@@ -329,7 +329,7 @@ class FixConnector:
             return False
         if len(self._orders) + len(self._cancels) >= PENDING_MAX:
             raise ConnectorError(
-                f"{PENDING_MAX} requests wait for the venue; it does not keep up, so this request was not sent"
+                f"the request was not sent: the venue has yet to respond to {PENDING_MAX} earlier requests"
             )
         return True
 

@@ -420,7 +420,7 @@ def test_what_is_no_recording_is_refused(tmp_path):
     with pytest.raises(RecordingError, match="recording"):
         SessionRecording(tmp_path / "text", read_only=True)
     empty = SessionRecording(tmp_path / "empty")
-    with pytest.raises(RecordingError, match="holds no cycle"):
+    with pytest.raises(RecordingError, match="holds no completed trading cycle"):
         empty.span_ns()
     recording = SessionRecording(tmp_path / "some")
     written(Recorder(recording, 10**9), FakeSession(seed=1, cycles=3).snapshot())

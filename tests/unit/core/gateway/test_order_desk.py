@@ -129,7 +129,7 @@ def test_orders_of_an_epoch_that_nobody_tells_of_are_refused_at_last(
         desk.desk.execute(LEADER, values, STEP)
         kind, body = desk.answer()
         assert (kind, len(desk.wire.sent)) == (OrderKind.REFUSED, 1), "one waits, no more fit"
-        assert "too few nodes have reported it yet" in body["reason"]
+        assert "too few nodes have reported that epoch to the gateway so far" in body["reason"]
         for _ in range(200):
             if len(desk.wire.sent) == 2:
                 break

@@ -85,7 +85,7 @@ def test_a_node_tells_who_proposed_who_agreed_and_who_refused(batched: bool) -> 
     found = decision_of(log_of(entry), SPEC, order, 1, 1, 1)
     assert (found.proposer, found.agent, found.confidence) == (0, "momentum", 0.5)
     assert found.opinions == (PeerOpinion(1, "hold", 0.0, "price band"), PeerOpinion(2, "hold", 0.0, "price band"))
-    with pytest.raises(ValueError, match="did not decide this order"):
+    with pytest.raises(ValueError, match="holds no decision for this order"):
         decision_of(log_of(entry), SPEC, order, 1, 1, 0)
     with pytest.raises(ValueError, match="from entry 1 on"):
         decision_of(log_of(entry), SPEC, order, 1, 2, 1)

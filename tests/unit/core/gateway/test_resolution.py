@@ -90,8 +90,8 @@ def test_a_typed_fill_is_needed_where_the_lookup_fails_and_becomes_a_transfer(tm
     ("arguments", "reason"),
     [
         ({"key": 0}, "not signed by an operator"),
-        ({"filled": "11", "price": "1"}, "at most 10"),
-        ({"filled": "0.5", "price": "1"}, "a multiple of 1"),
+        ({"filled": "11", "price": "1"}, "at most the order's unfilled quantity of 10"),
+        ({"filled": "0.5", "price": "1"}, "a multiple of the lot size 1"),
         ({"filled": "nan"}, "expected a number"),
         ({"filled": "-1"}, "expected a number"),
         ({"filled": "1"}, "--price must be above 0"),

@@ -109,7 +109,7 @@ def test_a_port_that_another_program_has_is_named_before_anything_starts(
             monkeypatch.setattr("core.runtime.session.free_udp_ports", lambda count: [port, *range(1, count)])
             settings, said = (
                 load_settings(),
-                f"uses UDP port {port} of node-0; stop that program, or start a new session",
+                f"uses UDP port {port}, which node-0 needs; stop that program, or start a new session",
             )
         with pytest.raises(SessionError, match=said):
             start_swarm(settings, owned=True, session=create_session(settings, tmp_path / "one"))

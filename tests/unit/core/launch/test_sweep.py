@@ -56,7 +56,7 @@ def test_a_specification_is_every_combination_in_an_order_as_drawn(tmp_path):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("cycles = 20", "must be a table"),
+        ("cycles = 20", r"needs a \[factors\] table"),
         ("cycles = 5\n[factors]\nb=['off','on']", "cycles = 5"),
         ("replicates = 0\n[factors]\nb=['off','on']", "replicates = 0"),
         ("cycle = 20\n[factors]\nb=['off','on']", "cycle is unknown"),

@@ -93,7 +93,7 @@ def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> N
         without = Ladders(wire, object(), SCALE, list)
         without.answer(300, question(6))
         await asyncio.sleep(0.01)
-        assert "protocol to the venue does not provide order books" in str(wire.sent[-1][2]["text"])
+        assert "gateway_protocol does not provide order books" in str(wire.sent[-1][2]["text"])
         await ladders.close()
 
     asyncio.run(session())

@@ -71,9 +71,9 @@ def test_an_operator_begins_later_rules_and_a_switch_keeps_them() -> None:
 
 def test_rules_never_go_back_and_no_node_begins_them() -> None:
     for rules in (1, 2):
-        with pytest.raises(MembershipError, match="already has rules 2"):
+        with pytest.raises(MembershipError, match="already uses version 2"):
             begin(rules, begin(2))
-    with pytest.raises(MembershipError, match="may only change its own disk identity"):
+    with pytest.raises(MembershipError, match="may only register its own replacement disk"):
         begin(2, author=0)
     version, *fields, _ = msgpack.unpackb(sign_change(EPOCH, MEMBERS, 1, OPERATOR, signer(OPERATOR), 2))
     assert version == 2
@@ -88,11 +88,13 @@ def test_rules_wait_for_the_word_of_every_voter() -> None:
     second = begin(2)
     check_rules_known(EPOCH, EPOCH, {})
     check_rules_known(EPOCH, second, {0: 2, 1: 2, 2: 3, 3: 2})
-    with pytest.raises(MembershipError, match=r"^node 1 and node 3 did not report support for rules 2: run a newer"):
+    with pytest.raises(
+        MembershipError, match=r"^node 1 and node 3 did not report support for version 2 of the log rules: run a newer"
+    ):
         check_rules_known(EPOCH, second, {0: 2, 1: 1, 2: 2})
     five = replace(second, membership=all_voters(roster_of(5)))
     check_rules_known(second, five, {4: 2})
-    with pytest.raises(MembershipError, match=r"^node 4 did not report support for rules 2"):
+    with pytest.raises(MembershipError, match=r"^node 4 did not report support for version 2 of the log rules"):
         check_rules_known(second, five, {0: 2, 1: 2, 2: 2, 3: 2})
 
 
@@ -147,7 +149,9 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 4)
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
     with pytest.raises(
-        ValueError, match="rules 4 need a newer release of tradetui; this release supports rules up to 3"
+        ValueError,
+        match="version 4 of the log rules, which needs a newer release of tradetui; this release supports versions up "
+        "to 3",
     ):
         make_state().apply(entry)
     monkeypatch.setattr("core.model.rules.NEWEST_RULES", 4)
@@ -160,7 +164,7 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     restore_snapshot(restored, snapshot)
     assert (restored.rules, restored.state_hash()) == (4, state.state_hash())
     monkeypatch.undo()
-    with pytest.raises(ValueError, match=r"^the session's rules 4 need a newer release"):
+    with pytest.raises(ValueError, match=r"^the session uses version 4 of the log rules, which needs a newer release"):
         restore_snapshot(make_state(), snapshot)
 
 
@@ -191,7 +195,9 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     monkeypatch.setenv("TRADETUI_RULES", "4")
     assert read_settings(file).rules == 1, "whatever the environment of today says"
     monkeypatch.undo()
-    with pytest.raises(ConfigError, match="rules = 4: the session's rules 4 need a newer release"):
+    with pytest.raises(
+        ConfigError, match="rules = 4: the session uses version 4 of the log rules, which needs a newer release"
+    ):
         load_settings(rules=4)
 
 
@@ -208,8 +214,8 @@ def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(
     guard.set_members(voters, members.modes, members.rules)
     guard.verify(bought)
     for epoch, error, words in (
-        (2, GuardError, "entry 1: the session's rules 4 need a newer release"),
-        (3, UnknownEpochError, "epoch 3: too few nodes have reported it yet"),
+        (2, GuardError, "entry 1: the session uses version 4 of the log rules, which needs a newer release"),
+        (3, UnknownEpochError, "epoch 3: too few nodes have reported that epoch to the gateway so far"),
     ):
         with pytest.raises(error, match=words):
             guard.verify(replace(bought, epoch=epoch, certificate=replace(bought.certificate, epoch=epoch)))

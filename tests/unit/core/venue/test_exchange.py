@@ -430,7 +430,7 @@ def test_a_halt_refuses_orders_takes_cancels_and_ends() -> None:
 
 
 def test_a_halt_without_a_range_is_refused() -> None:
-    with pytest.raises(ValueError, match="must be 0 <= first <= last"):
+    with pytest.raises(ValueError, match="the first step must be 0 or more and not after the last"):
         Halt(0, 5, 4)
 
 

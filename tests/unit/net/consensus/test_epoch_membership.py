@@ -46,14 +46,14 @@ def test_a_node_names_its_own_disk_and_nothing_else() -> None:
     readmitted = readmission(MEMBERS, 2, INCARNATION)
     assert after(change(readmitted, 2)).membership.entitles(2, INCARNATION)
     for members in (WITH_LEARNER, readmission(MEMBERS, 1, INCARNATION), MEMBERS, readmission(readmitted, 1, b"j" * 16)):
-        with pytest.raises(MembershipError, match="may only change its own disk identity"):
+        with pytest.raises(MembershipError, match="may only register its own replacement disk"):
             after(change(members, 2))
 
 
 def test_a_change_counts_in_its_own_epoch_only() -> None:
     payload = change(WITH_LEARNER, OPERATOR)
     later = after(payload)
-    with pytest.raises(MembershipError, match="not signed by 15 for epoch 2"):
+    with pytest.raises(MembershipError, match="not signed by its author, member 15, for epoch 2"):
         after(payload, later)
     other = first_epoch(Mode.BFT, 0, MEMBERS)
     with pytest.raises(MembershipError, match="not signed"):

@@ -164,7 +164,7 @@ def test_the_address_must_be_typed() -> None:
     with pytest.raises(ConfigError, match="needs a terminal"):
         confirm_live(settings(FAR), live=True)
     for typed in ("", "y", "yes", FAR[:-1]):
-        with pytest.raises(ConfigError, match="nothing is started"):
+        with pytest.raises(ConfigError, match="so nothing was started"):
             confirm_live(settings(FAR), live=True, ask=lambda question, typed=typed: typed)  # type: ignore[misc]
     asked: list[str] = []
 

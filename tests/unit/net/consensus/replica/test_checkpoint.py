@@ -96,15 +96,17 @@ def test_votes_are_bounded_for_each_voter() -> None:
 
 def test_one_honest_signer_among_those_known_is_needed() -> None:
     check_certificate(certificate_of(1, 3), MEMBERS, VERIFIER)
-    with pytest.raises(CheckpointError, match="1 signers known to this node, 2 are needed"):
+    with pytest.raises(
+        CheckpointError, match="needs 2 valid signatures from voters known to this node, but has only 1"
+    ):
         check_certificate(certificate_of(1), MEMBERS, VERIFIER)
-    with pytest.raises(UnknownSigners, match="1 signers known"):
+    with pytest.raises(UnknownSigners, match="voters known to this node, but has only 1"):
         check_certificate(certificate_of(1, 9), MEMBERS, VERIFIER)
     twice = certificate_of(1, 1)
     with pytest.raises(CheckpointError, match="named twice"):
         check_certificate(twice, MEMBERS, VERIFIER)
     for lie in (replace(certificate_of(1, 3), index=13), replace(certificate_of(1, 9), index=13), certificate_of(1)):
-        with pytest.raises(CheckpointError, match="signers known") as raised:
+        with pytest.raises(CheckpointError, match="voters known") as raised:
             check_certificate(lie, MEMBERS, VERIFIER)
         assert not isinstance(raised.value, UnknownSigners), "what a known node did not sign is a lie"
 
