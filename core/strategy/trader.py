@@ -36,6 +36,7 @@ from core.strategy.inputs import AgentInputs, agent_inputs
 from core.strategy.judgement import judge
 from core.strategy.market_view import BarHistory, Levels, market_at, market_before
 from core.strategy.matching import matcher
+from core.strategy.matching.matcher import Answer as Answer
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
 from core.strategy.news import HeadlineFeed, RssHeadlines, SampleHeadlines, SentimentAggregator
@@ -61,7 +62,6 @@ from kernels.indicator_table import IndicatorStream, start_indicators, step_indi
 from kernels.readiness import is_compiled
 
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
-Answer = matcher.Answer
 """Earlier releases defined these here."""
 NEIGHBOURS_REMEMBERED = 8
 TRADES_WAITING_MAX = 10_000
