@@ -99,12 +99,12 @@ def _checked(values: Sequence[float] | NDArray[np.float64], side: str) -> NDArra
     array = np.asarray(values, dtype=np.float64)
     if array.ndim != 1 or len(array) < 2:
         raise ValueError(
-            f"cannot compare cycle times: the sample {side} needs at least 2 cycle times in one dimension, has shape "
-            f"{array.shape}"
+            f"cannot compare cycle times: the `{side}` sample must be a 1-D array of at least 2 cycle times, but has "
+            f"shape {array.shape}"
         )
     if not np.all(np.isfinite(array) & (array > 0.0)):
         raise ValueError(
-            f"cannot compare cycle times: the sample {side} has cycle times that are not finite and positive"
+            f"cannot compare cycle times: the `{side}` sample has cycle times that are not finite and positive"
         )
     return array
 

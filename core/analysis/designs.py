@@ -78,7 +78,7 @@ def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
             f"an experiment needs distinct toggle keys from {' '.join(FIELD_OF_KEY)}, not {' '.join(keys)!r}"
         )
     if len(keys) > FACTORS_MAX:
-        raise ValueError(f"an experiment needs {FACTORS_MAX} toggles at most, but {len(keys)} were given")
+        raise ValueError(f"an experiment needs at most {FACTORS_MAX} toggles, but {len(keys)} were given")
     ordered = tuple(key for key in ANY_FIELD_OF_KEY if key in keys)
     if len(ordered) == 1:
         return pair_design(base, pressed(base, ordered[0]))
@@ -176,7 +176,7 @@ def effects(
     0; factors: name and words of its levels. Raises ValueError where the runs do not determine the model.
     """
     if not (np.isfinite(times).all() and (times > 0).all()):
-        raise ValueError("effects: all measured cycle times must be finite and above 0")
+        raise ValueError("cannot estimate the factors' effects: all measured cycle times must be finite and above 0")
     names: list[str] = []
     columns: list[NDArray[np.float64]] = []
     of_factor: list[list[tuple[str, NDArray[np.float64]]]] = []
@@ -198,7 +198,8 @@ def effects(
     log_ms = np.log(times)
     if np.linalg.matrix_rank(table) < table.shape[1]:
         raise ValueError(
-            f"effects: {len(times)} runs are too few to estimate {table.shape[1]} coefficients; let the sweep finish"
+            f"cannot estimate the factors' effects: {len(times)} runs are too few to estimate {table.shape[1]} "
+            "coefficients; let the sweep finish"
         )
     found, *_ = np.linalg.lstsq(table, log_ms, rcond=None)
     freedom = len(times) - table.shape[1]

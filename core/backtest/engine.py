@@ -67,9 +67,14 @@ class Backtester:
     ) -> None:
         """`strategy_class` and `data` replace those that the settings name. Raises ConfigError and StrategyError."""
         if settings.market:
-            raise ConfigError(f"a backtest needs recorded prices, but market = {settings.market!r}; use --data instead")
+            raise ConfigError(
+                "a backtest needs recorded prices, but the setting `market` names the live market "
+                f"{settings.market!r}; use --data instead"
+            )
         if settings.rules != NEWEST_RULES:
-            raise ConfigError(f"a backtest uses rules {NEWEST_RULES}; remove the setting rules = {settings.rules}")
+            raise ConfigError(
+                f"a backtest always uses rules version {NEWEST_RULES}; remove the setting `rules = {settings.rules}`"
+            )
         self.settings = settings
         self.fill = fill
         if strategy_class is None:

@@ -39,7 +39,9 @@ class Extras:
             self._library = pack_library(library.patterns, settings.band_steps)
         if "news" in needs:
             if settings.headlines != "sample":
-                raise ConfigError("a backtest has no past headlines from an RSS feed; set headlines to `sample`")
+                raise ConfigError(
+                    "a backtest has no past headlines from an RSS feed; change the setting `headlines` to `sample`"
+                )
             self.warnings.append("the strategy sees sample headlines, which are unrelated to these prices")
             self._headlines = SampleHeadlines(traded.spec.symbols)
             self._sentiment = SentimentAggregator(traded.spec.symbols)

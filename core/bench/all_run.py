@@ -98,7 +98,9 @@ async def _compare(client: SwarmClient, task: Task, comparison: Comparison, say:
             with contextlib.suppress(asyncio.CancelledError):
                 await work
     if experiment.result is None:
-        raise SessionError(f"{comparison.row}: {experiment.failure or 'no interval'}")
+        raise SessionError(
+            f"{comparison.row}: {experiment.failure or 'the experiment ended without a confidence interval'}"
+        )
     return experiment.result
 
 

@@ -196,7 +196,7 @@ class BenchNode:
                 self._endpoint.dial(peer)
 
     def evidence(self, culprit: int, reason: str, proof: bytes) -> None:
-        print(f"evidence against node {culprit}: {reason}", file=sys.stderr, flush=True)
+        print(f"evidence of Byzantine behaviour by node {culprit}: {reason}", file=sys.stderr, flush=True)
 
     def stranded(self, peer: int, index: int) -> None:
         raise AssertionError(

@@ -211,8 +211,8 @@ async def strangers(folder: Path, rounds: int, console: Console) -> list[Row]:
             rows.append(row_of_pairs(name, "rounds/s", ours, "in peace", theirs, higher_is_better=True))
             status = await cluster.ask(0, do="status")
             remarks(console).print(
-                f"load from unknown clients (each {('answers' if answers else 'ignores')} the QUIC Retry): "
-                f"{flood.opened} connections; node 0 sent {status['retries_sent']} Retries, shed "
+                f"connection flood from clients outside the roster (each {('answers' if answers else 'ignores')} the "
+                f"QUIC Retry): {flood.opened} connections; node 0 sent {status['retries_sent']} Retries, shed "
                 f"{status['strangers_shed']} clients and refused {status['refusals']}",
                 style="dim",
             )
@@ -274,8 +274,8 @@ async def reconnect_row(folder: Path, rounds: int, link: str = "") -> Row:
                 continue  # the first life has no ticket
             if reply["resumed"] != resumes:
                 raise ClusterError(
-                    f"after node restart {number}, expected QUIC session resumption to be {resumes}, but it was "
-                    f"{reply['resumed']}"
+                    f"after node restart {number}, the QUIC session should have had resumed={resumes}, but had "
+                    f"resumed={reply['resumed']}"
                 )
             found[resumes].append(reply["first_message_ms"])
     finally:

@@ -38,7 +38,7 @@ def add_consensus_benches(subjects: Any) -> None:
         type=int,
         default=[1, 16, 64],
         metavar="N",
-        help="numbers of proposals to keep in flight at once",
+        help="how many proposals to keep in flight at once; each value is measured separately",
     )
     consensus.add_argument(
         "--batch",
@@ -46,14 +46,14 @@ def add_consensus_benches(subjects: Any) -> None:
         type=int,
         default=[1, 16],
         metavar="N",
-        help="numbers of payloads to batch into each proposal",
+        help="how many payloads to batch into each proposal; each value is measured separately",
     )
     consensus.add_argument(
         "--durability",
         nargs="+",
         choices=("strict", "none"),
         default=["strict", "none"],
-        help="durability to measure: strict syncs the log to disk; none does not",
+        help="durability modes to measure: `strict` syncs the log to disk, `none` does not",
     )
     consensus.add_argument(
         "--seconds", type=float, default=2.0, help="seconds for which each benchmark case runs in each repetition"
@@ -70,7 +70,9 @@ def add_consensus_benches(subjects: Any) -> None:
         help="also measure the one-round fast path of Byzantine consensus, with 4 or 5 nodes",
     )
     consensus.add_argument(
-        "--qh3", action="store_true", help="also measure node links that use the QUIC library qh3 (extra `fast`)"
+        "--qh3",
+        action="store_true",
+        help="also measure node links that use the QUIC library qh3 (installed with the `fast` extra)",
     )
     consensus.add_argument(
         "--failovers",
@@ -249,7 +251,7 @@ def _bench_orders(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.rows import ROUNDS_MIN
 
     if arguments.rounds < ROUNDS_MIN or not all(0 <= latency <= 10_000 for latency in arguments.latency_ms):
-        raise ConfigError(f"bench orders needs --rounds of {ROUNDS_MIN} or more, and --latency-ms of 0 to 10,000")
+        raise ConfigError(f"--rounds must be at least {ROUNDS_MIN}, and each --latency-ms must be 0 to 10,000")
     bench_orders(arguments.latency_ms, arguments.rounds, arguments.json, console)
     return 0
 
@@ -296,7 +298,12 @@ def add_bench_all(subjects: Any) -> None:
     toggles = subjects.add_parser(
         "toggles", help="measure each toggle under the condition that it is designed for, such as a slow link or venue"
     )
-    toggles.add_argument("keys", nargs="*", metavar="KEY", help="keys of the toggles to measure; all nine if omitted")
+    toggles.add_argument(
+        "keys",
+        nargs="*",
+        metavar="KEY",
+        help="toggles to measure, each named by the key that switches it in the monitor; default: all nine",
+    )
     toggles.add_argument(
         "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
     )
@@ -431,7 +438,7 @@ def add_bench_timers(subjects: Any) -> None:
         "--replicates",
         type=int,
         default=12,
-        help="number of repetitions, each of four blocks of cycles with the span timers on, off, off, on; 6 or more "
+        help="number of repetitions (each runs four blocks of cycles: span timers on, off, off, on); 6 or more "
         "give confidence intervals",
     )
     timers.add_argument(
@@ -456,7 +463,7 @@ def _timers(arguments: argparse.Namespace, console: Console) -> int:
 
     if min(arguments.replicates, arguments.block) < 1 or not 0 < arguments.seconds <= SECONDS_MAX:
         raise ConfigError(
-            f"bench timers needs --replicates and --block of 1 or more, and --seconds up to {SECONDS_MAX:g}"
+            f"--replicates and --block must be at least 1, and --seconds must be above 0 and at most {SECONDS_MAX:g}"
         )
     settings = load_settings(toggles=arguments.toggles)
     work = bench_timers(settings, arguments.replicates, arguments.block, arguments.seconds, arguments.json, console)
@@ -502,7 +509,8 @@ def add_bench_cycles(subjects: Any) -> None:
     others.add_argument(
         "--qh3",
         action="store_true",
-        help="compare the QUIC libraries qh3 (extra `fast`) and aioquic by measuring them alternately",
+        help="compare the QUIC libraries qh3 (installed with the `fast` extra) and aioquic by measuring them "
+        "alternately",
     )
     cycles.add_argument(
         "--rounds",
@@ -537,7 +545,8 @@ def _cycles(arguments: argparse.Namespace, console: Console) -> int:
     sizes = arguments.instruments + arguments.patterns + [arguments.rounds]
     if min(sizes) < 1 or arguments.seconds <= 0 or not 0 <= arguments.load <= 64:
         raise ConfigError(
-            "bench cycles needs sizes and --rounds of 1 or more, --seconds above 0, and --load of 0 to 64"
+            "--instruments, --patterns and --rounds must be at least 1, --seconds must be above 0, and --load must be "
+            "0 to 64"
         )
     transport_settings(load_settings(**settings))  # refuses what is none, and qh3 where it is not installed
     cases = [Case(*size) for size in itertools.product(arguments.instruments, arguments.nodes, arguments.patterns)]

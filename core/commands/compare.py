@@ -180,7 +180,10 @@ def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) ->
         from core.runtime.session import SessionError
 
         ran = "; ".join(", ".join(toggles.label() for toggles in side) or "too few cycles" for side in sides)
-        raise SessionError(f"no toggle setting has enough cycles in both sessions to compare; found: {ran}")
+        raise SessionError(
+            "no combination of toggles ran for enough cycles in both sessions to compare them; the combinations in "
+            f"each session: {ran}"
+        )
     best = max(common, key=lambda toggles: min(len(side[toggles].own_ms) for side in sides))
     return [side[best] for side in sides]
 

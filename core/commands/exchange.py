@@ -71,7 +71,7 @@ def add_exchange_command(commands: Any) -> None:
         type=int,
         default=1,
         metavar="N",
-        help="list N copies of every instrument, to simulate a larger market",
+        help="offer N copies of every instrument for trading, to simulate a larger market",
     )
     exchange.add_argument(
         "--balance",
@@ -248,7 +248,7 @@ def _tape(data: MarketData, arguments: argparse.Namespace) -> Tape:
         raise ValueError(f"--speed {arguments.speed:g}: must be 0.001 to 1,000,000")
     bar_ms = 0 if arguments.bar is None else length_ms(arguments.bar)
     if arguments.bar is not None and not bar_ms:
-        raise ValueError(f"--bar {arguments.bar}: must be longer, such as 1s")
+        raise ValueError(f"--bar {arguments.bar}: must be a duration above 0, such as 1s")
     # A row begins as a bar does, so that each is one kline.
     whole_ms = max(1_000, bar_ms) if arguments.speed == 1 else 1_000
     return Tape(data, Pace(row, unix_ms() // whole_ms * whole_ms, bar_ms, arguments.speed), arguments.copies)

@@ -118,7 +118,10 @@ async def _first_cycles(client: SwarmClient) -> None:
     while sum(not record.numpy_kernels for record in client.cycles) < FIRST_CYCLES:
         if client.phase.startswith("failed") or time.monotonic() > deadline:
             phase = client.phase or "the swarm does not respond"
-            raise SessionError(f"the swarm has not completed {FIRST_CYCLES} cycles on compiled kernels: {phase}")
+            raise SessionError(
+                f"the swarm has not completed {FIRST_CYCLES} cycles since its numerical kernels were compiled; its "
+                f"status: {phase}"
+            )
         await asyncio.sleep(0.1)
 
 
@@ -128,8 +131,8 @@ def design_of(client: SwarmClient, keys: str) -> Design:
     base, own = snapshot.toggles, [switch.key for switch in own_switches(snapshot.nodes)]
     if keys != "aa" and (missing := [key for key in keys if key in SWITCH_OF_KEY and key not in own]):
         raise ValueError(
-            f"the key {missing[0]} is for a switch of your own strategy, but no switch uses that key: see "
-            "docs/strategy.md"
+            f"the toggle key `{missing[0]}` is reserved for a strategy's own switch, but the running strategy has no "
+            "switch on that key: see docs/strategy.md"
         )
     return pair_design(base, base) if keys == "aa" else toggle_design(base, tuple(keys))
 

@@ -77,7 +77,7 @@ async def add_node(session: Session, console: Console) -> int:
         console.print(f"node {node}: caught up to log entry {index:,} after {time.monotonic() - began:.1f} s")
         await change_members(client, lambda before: _with(before, replace(learner, voter=True)))
         await _until(lambda: node in _newest(client).voters, f"waiting for node {node} to become a voter")
-        console.print(f"node {node} votes now; voters are {', '.join(map(str, _newest(client).voters))}")
+        console.print(f"node {node} is now a voter; the voters are {', '.join(map(str, _newest(client).voters))}")
         return node
 
 

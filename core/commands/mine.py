@@ -60,11 +60,11 @@ def mine_library(
     remove_work(settings, work)
     console.print(_table(settings, library))
     console.print(
-        "the returns that follow each pattern, in sample and out of sample, have rank correlation "
-        f"{library.rank_correlation:+.3f}, p = {library.p_value:.3f} against {library.shifts} shifts of the returns "
-        f"in time: {_verdict(library)}"
+        "the rank correlation between the patterns' in-sample and out-of-sample returns is "
+        f"{library.rank_correlation:+.3f} (p = {library.p_value:.3f}, tested against {library.shifts} time-shifted "
+        f"copies of the returns): {_verdict(library)}"
     )
-    console.print(f"wrote {len(library.patterns)} patterns in {out}, {time.perf_counter() - began:.1f} s")
+    console.print(f"wrote {len(library.patterns)} patterns to {out} in {time.perf_counter() - began:.1f} s")
     remarks(console).print(f"to trade with these patterns: tradetui --patterns {out}", style="dim")
     return library
 

@@ -32,7 +32,7 @@ def add_otlp_command(commands: Any) -> None:
 
 def _otlp(arguments: argparse.Namespace, console: Console) -> int:
     if not arguments.endpoint.startswith(("http://", "https://")) or arguments.seconds < 0:
-        raise ConfigError("otlp needs --endpoint http://HOST:PORT or https://HOST, and --seconds of 0 or more")
+        raise ConfigError("--endpoint must be http://HOST:PORT or https://HOST, and --seconds must be 0 or more")
     session = running_session(arguments.session)
     sent = asyncio.run(export(session, arguments.endpoint.rstrip("/"), arguments.seconds, console))
     return 0 if sent else 1

@@ -64,8 +64,8 @@ def show_performance(session: Session, console: Console) -> None:
         text = f"fees as {'maker' if paid.is_maker else 'taker'}: {amount}, {rate}"
         console.print(text, highlight=False, markup=False)
     remarks(console).print(
-        "Columns: FIFO is realised profit after fees; average is realised profit at average cost, before fees; open "
-        "is unrealised profit; slip is the cost relative to the mid price at the order's market step",
+        "Columns: 'FIFO' is realised profit after fees; 'average' is realised profit at average cost, before fees; "
+        "'open' is unrealised profit; 'slip' is the cost relative to the mid price at the order's market step",
         style="dim",
     )
 

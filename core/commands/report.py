@@ -35,8 +35,8 @@ def add_report_command(commands: Any) -> None:
         "--days",
         metavar="KEY=N,...",
         default="",
-        help="your estimate of the days of work that each optimisation would take, such as x=2; the report "
-        "ranks them by time saved per day",
+        help="your estimate of the days of work that each optimisation would take, such as x=2 for two days on toggle "
+        "x; the report ranks them by time saved per day",
     )
     report.set_defaults(run=_report)
 
@@ -94,6 +94,9 @@ def parse_days(text: str) -> dict[str, float]:
         except ValueError:
             days = 0.0
         if key not in ANY_FIELD_OF_KEY or not 0.0 < days < 10_000.0:
-            raise ConfigError(f"--days {part!r}: must be a toggle key and days above 0, such as x=2")
+            raise ConfigError(
+                f"--days {part!r}: expected KEY=DAYS, a toggle's key and a number of days above 0 and below 10,000, "
+                "such as x=2"
+            )
         found[key] = days
     return found

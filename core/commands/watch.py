@@ -35,7 +35,7 @@ def add_watch_command(commands: Any) -> None:
         type=int,
         default=0,
         metavar="N",
-        help="stop after comparing the cycle time with its initial value N times (0: never); exit code 1 if the "
+        help="stop after N comparisons of recent cycle times with the initial ones (0: never stop); exit code 1 if the "
         "swarm is then slower",
     )
     watch.set_defaults(run=_watch)
@@ -43,7 +43,7 @@ def add_watch_command(commands: Any) -> None:
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.window < 30 or arguments.looks < 0:
-        raise ConfigError("watch needs --window of 30 cycles or more, and --looks of 0 (no limit) or more")
+        raise ConfigError("--window must be at least 30 cycles, and --looks must be 0 (no limit) or more")
     session = running_session(arguments.session)
     return asyncio.run(watch(session, arguments.window, arguments.looks, console))
 

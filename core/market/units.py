@@ -100,8 +100,8 @@ def units_for(
         lots = step * lot / quantum if at in chosen else Decimal(1)
         if lots != int(lots):
             raise ValueError(
-                f"orders of {symbols[at]} in steps of {lot:f} are too fine for {wanted.cash:,.0f} of cash; set "
-                "lot_sizes to a larger lot size"
+                f"the lot size {lot:f} of {symbols[at]} is too small to be represented in an account with "
+                f"{wanted.cash:,.0f} of cash; set lot_sizes to a larger lot size"
             )
         orders.append(int(lots))
     sizes = tuple(float(quantum / step) for step in steps)

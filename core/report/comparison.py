@@ -103,7 +103,8 @@ def compare(
     for side, table in (("before", before_ms), ("after", after_ms)):
         if table.ndim != 2 or table.shape[1] != len(rows) or table.shape[0] < SPANS_CYCLES_MIN:
             raise ValueError(
-                f"{side}: expected at least {SPANS_CYCLES_MIN} cycles of {len(rows)} spans, got shape {table.shape}"
+                f"cannot compare the `{side}` span times: expected at least {SPANS_CYCLES_MIN} cycles of {len(rows)} "
+                f"spans, got shape {table.shape}"
             )
     random = np.random.default_rng(seed)
     after_medians, after_means = _resampled(after_ms, resamples, random)

@@ -306,7 +306,8 @@ class Settings(BaseSettings):
     def _fast_path_fits(self) -> Settings:
         if self.fast_path and not fast_path_possible(self.nodes):
             raise ValueError(
-                f"fast_path needs 4 or 5 nodes, there are {self.nodes}: turn fast_path off, or change nodes"
+                f"fast_path needs 4 or 5 nodes, there are {self.nodes}: turn fast_path off, or change the setting "
+                "`nodes`"
             )
         return self
 
@@ -314,8 +315,8 @@ class Settings(BaseSettings):
     def _rules_have_lots(self) -> Settings:
         if self.lot_sizes and self.rules < RULES_OF_OWN_UNITS:
             raise ValueError(
-                f"lot_sizes needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the setting rules, "
-                "or remove lot_sizes"
+                f"the setting lot_sizes needs rules version {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise "
+                "the setting `rules`, or remove lot_sizes"
             )
         return self
 
@@ -323,8 +324,8 @@ class Settings(BaseSettings):
     def _rules_have_standby(self) -> Settings:
         if self.gateways > 1 and self.rules < RULES_OF_GENERATIONS:
             raise ValueError(
-                f"a standby gateway needs rules = {RULES_OF_GENERATIONS} or later, not {self.rules}: raise the setting "
-                "rules, or set gateways = 1"
+                f"a standby gateway needs rules version {RULES_OF_GENERATIONS} or later, not {self.rules}: raise the "
+                "setting `rules`, or set gateways = 1"
             )
         return self
 
@@ -338,8 +339,8 @@ class Settings(BaseSettings):
     def _one_market(self) -> Settings:
         if self.market and self.rules < RULES_OF_OWN_UNITS:
             raise ValueError(
-                f"market needs rules = {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the setting rules, or "
-                "remove market"
+                f"the setting `market` needs rules version {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the "
+                "setting `rules`, or remove `market`"
             )
         if self.market and self.data != type(self).model_fields["data"].default:
             raise ValueError(f"market = {self.market!r} and data = {self.data!r}: set only one of them")
@@ -403,7 +404,10 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _alerts_have_a_sender(self) -> Settings:
         if self.on_alert and not self.recording_mb_max:
-            raise ValueError("on_alert needs the recorder, which sends alerts: set recording_mb_max above 0")
+            raise ValueError(
+                "the setting on_alert needs recording to be on, because the recorder sends the alerts: set "
+                "recording_mb_max above 0"
+            )
         return self
 
     @field_validator("strategy")
@@ -618,7 +622,9 @@ def parse_halts(text: str) -> tuple[tuple[str, int, int], ...]:
         symbol, _, steps = part.strip().rpartition(":")
         first, _, last = steps.partition("-")
         if not (symbol and first.isdecimal() and last.isdecimal() and int(first) <= int(last)):
-            raise ValueError(f"invalid halt {part!r}: expected SYMBOL:FIRST-LAST in market steps")
+            raise ValueError(
+                f"invalid trading halt {part!r}: expected SYMBOL:FIRST-LAST, where FIRST and LAST are market steps"
+            )
         found.append((symbol, int(first), int(last)))
     return tuple(found)
 

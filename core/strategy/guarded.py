@@ -466,7 +466,9 @@ class GuardedStrategy:
         if tell and fault not in self._told and len(self._told) < LINES_TOLD:
             self._told.add(fault)
             self._event(
-                Severity.ERROR, f"{fault}; the strategy gives no signals at such steps, and positions are unchanged"
+                Severity.ERROR,
+                f"{fault}; whenever this happens, the strategy gives no signals for that step and positions stay "
+                "unchanged",
             )
 
     def _pass_on_prints(self, *, tell: bool) -> None:

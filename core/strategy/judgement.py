@@ -70,7 +70,7 @@ def judge(
     """
     chosen = config or JudgementConfig()
     if proposals.dtype != PROPOSAL_DTYPE:
-        raise TypeError(f"judge needs PROPOSAL_DTYPE rows, not {proposals.dtype}")
+        raise TypeError(f"judge(): `proposals` must have the dtype PROPOSAL_DTYPE, not {proposals.dtype}")
     opinions = np.zeros(len(proposals), OPINION_DTYPE)
     opinions["step"] = proposals["step"]
     opinions["instrument"] = proposals["instrument"]

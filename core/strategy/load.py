@@ -81,7 +81,9 @@ def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
     most = HISTORY_ROWS if live else HISTORY_MAX
     if not isinstance(history, Integral) or not 0 <= int(history) <= most:
         where = " on a live market" if live else ""
-        raise ValueError(f"history = {history!r:.30}: must be a whole number of bars, at most {most:,}{where}")
+        raise ValueError(
+            f"the strategy's `history` is {history!r:.30}, but must be a whole number of bars, at most {most:,}{where}"
+        )
     return int(history)
 
 

@@ -139,8 +139,8 @@ def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
     least = min(settings.window, settings.patterns, settings.horizon, settings.stride, settings.iterations)
     if least < 1 or settings.window < 2 or not 0.0 < settings.band_fraction <= 1.0:
         raise ValueError(
-            "invalid mining settings: window must be 2 or more; k, horizon, stride and iterations must be 1 or "
-            "more; band must be within (0, 1]"
+            "invalid mining settings: --window must be 2 or more; --k, --horizon, --stride and --iterations must be 1 "
+            "or more; band_fraction must be above 0 and at most 1"
         )
     found = partitions_of(settings.source, settings.reading)
     instruments, rows = found.closes.shape
@@ -155,8 +155,8 @@ def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
     if not (len(inside) and len(outside)):
         raise ValueError(
             f"the part of {settings.source} reserved for the pattern library has {rows} rows, too few for"
-            f" windows of {settings.window} in and out of sample; give a shorter window or a longer"
-            " recording"
+            f" windows of {settings.window} steps in both its in-sample and out-of-sample parts; give a shorter "
+            "--window or a longer recording"
         )
     return inside, outside
 

@@ -95,7 +95,7 @@ class SampleHeadlines:
         if not instruments or not 0 <= per_step <= 20:
             raise ValueError(
                 "sample headlines: expected at least 1 instrument and 0 to 20 headlines per step, got"
-                f" {len(instruments)} and {per_step}"
+                f" {len(instruments)} instruments and {per_step} headlines per step"
             )
         self._per_step = per_step
         traded = set(instruments)

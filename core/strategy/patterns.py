@@ -74,8 +74,8 @@ def build_library(
     if rows < length + horizon:
         raise ValueError(
             f"no pattern fits into the market data: the library is built from the first 40 % of the recording, {rows} "
-            f"rows, and a window of {length} with the return over the next {horizon} needs {length + horizon}. Make "
-            "the window or the horizon shorter, or give a longer recording"
+            f"rows, but a window of {length} steps plus a return horizon of {horizon} needs {length + horizon} rows. "
+            "Make the window or the horizon shorter, or give a longer recording"
         )
     closes = data.closes(0, rows)
     instrument, end_row = _choose(count, len(closes), first=length - 1, stop=rows - horizon, seed=seed)
@@ -136,7 +136,7 @@ def hindsight(library: PatternLibrary, data: MarketData) -> str:
     raise ValueError(
         f"the patterns were mined from {dates[0]} to {dates[1]}, which overlaps the period traded in"
         f" {data.spec.name}, and both include {shared[0]}: that is look-ahead bias. Mine the recording"
-        " that is traded (only its first 40 % is read), or one that ends before"
+        " that is traded (only its first 40 % is read), or one that ends before the traded period begins"
     )
 
 
@@ -145,7 +145,7 @@ def check_window(settings: Settings, data: MarketData) -> None:
     most = data.layout.history_rows
     if settings.window_steps > most:
         raise ValueError(
-            f"window_steps {settings.window_steps} is too long for {data.spec.name}: the feed keeps"
+            f"the setting window_steps = {settings.window_steps} is too long for {data.spec.name}: the feed keeps"
             f" {most} of its {data.layout.steps_total} steps as history. Set window_steps to {most} or"
             " less, or give a longer recording"
         )
@@ -210,7 +210,10 @@ def forecast_from_distances(
     """
     chosen = config or PatternConfig()
     if distances.ndim != 2 or distances.shape[1] != len(forward_return):
-        raise ValueError(f"distances of shape {distances.shape} do not fit {len(forward_return)} patterns")
+        raise ValueError(
+            f"`distances` has shape {distances.shape}: must be 2-D, with one column for each of the "
+            f"{len(forward_return)} patterns"
+        )
     from kernels.nearest import nearest  # here: whoever only starts a swarm must not wait for numba
 
     indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))

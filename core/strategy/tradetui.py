@@ -170,7 +170,7 @@ class Market:
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
         if self.closes.ndim != 2:
-            raise ValueError(f"closes has shape {self.closes.shape}: must be [instruments, steps]")
+            raise ValueError(f"`closes` has shape {self.closes.shape}: must be [instruments, steps]")
         n = len(self.closes)
         self.symbols: tuple[str, ...] = tuple(symbols) or tuple(f"S{i}" for i in range(n))
         """Names of the instruments, in row order."""
@@ -200,7 +200,9 @@ class Market:
             self._times = np.array(times, "datetime64[ns]")
             self._times.flags.writeable = False
             if self._times.shape != self.closes.shape[1:]:
-                raise ValueError(f"times {self._times.shape}: must have one entry for each of the steps of closes")
+                raise ValueError(
+                    f"`times` has shape {self._times.shape}: must have one entry for each step (column) of `closes`"
+                )
 
     def _for_strategy(self, history: int, wrap: Callable[[NDArray[Any]], NDArray[Any]]) -> Market | None:
         """Return a copy with at least `history` bars, whose arrays of bars pass through `wrap`.

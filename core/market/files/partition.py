@@ -151,7 +151,9 @@ def _write(panel: _Panel, folder: Path) -> None:
         twice = first_true(t[1:] == t[:-1])
         if twice is not None:
             raise MarketDataError(
-                panel.path, f"instrument {name} has two rows at {t[twice]}", "Remove one of the duplicate rows"
+                panel.path,
+                f"instrument {name} has two rows with the timestamp {t[twice]}",
+                "Remove one of the duplicate rows",
             )
         complete &= not ranges or np.array_equal(t, times)
         times = t

@@ -102,7 +102,9 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
     check_instruments(source, len(found))
     if not found:
         raise MarketDataError(
-            source, "no instrument is left after applying without= in data_reading", "Leave out fewer instruments"
+            source,
+            "the option `without=` of the setting data_reading excludes every instrument",
+            "Leave out fewer instruments",
         )
     return found
 
@@ -588,7 +590,7 @@ class _Reader:
             place = self._form.time
             raise MarketDataError(
                 self._sheet.label,
-                f"{date!r} could be day-first or month-first, and no date in the file settles it",
+                f"{date!r} could be day-first or month-first, and no other date in the file shows which",
                 "Set data_reading to dates=day-first or dates=month-first",
                 row=1,
                 column=self._sheet.names[place],

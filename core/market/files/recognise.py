@@ -237,7 +237,7 @@ def _chosen(names: Sequence[str], price: str) -> int | None:
     if price not in names:
         raise Unrecognised(
             f"the column is missing; the file has {', '.join(names)}",
-            "Set price= in data_reading to a column that the file has",
+            "In the setting data_reading, give `price=COLUMN` with a column that the file has",
             price,
         )
     return names.index(price)

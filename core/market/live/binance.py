@@ -122,7 +122,8 @@ class BinanceMarket:
                 body = await read_body(answer.content.iter_any())
                 if answer.status != 200:
                     raise SourceError(
-                        f"{path}: the exchange answers {answer.status} {body[:200].decode(errors='replace')}"
+                        f"the request for {path} failed: the exchange responded with HTTP status {answer.status} "
+                        f"{body[:200].decode(errors='replace')}"
                     )
                 return parse_json(body, "the response")
         except (aiohttp.ClientError, TimeoutError, ValueError, OSError) as error:

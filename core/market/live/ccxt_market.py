@@ -98,7 +98,8 @@ class CcxtMarket:
         if self._step not in self._exchange.timeframes:
             offered = [name for name in self._exchange.timeframes if name[-1] in "smhd"]
             raise SourceError(
-                f"{self._name} has no steps of {self._step}; choose one of these with --step: {', '.join(offered)}"
+                f"the exchange {self._name} offers no bars of length {self._step}; choose one of these with --step: "
+                f"{', '.join(offered)}"
             )
 
     async def close(self) -> None:

@@ -56,7 +56,9 @@ def parse_step(text: str) -> int:
     step_ms = length_ms(text)
     shortest, longest = INTERVALS_MS
     if not shortest <= step_ms <= longest:
-        raise ValueError(f"invalid step {text}: expected an interval from 1s to 1d that the exchange offers")
+        raise ValueError(
+            f"invalid market step length {text}: expected an interval from 1s to 1d that the exchange offers"
+        )
     return step_ms
 
 

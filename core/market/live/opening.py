@@ -50,7 +50,7 @@ def source_of(
     from core.market.live.ccxt_market import CcxtMarket
 
     if address:
-        raise SourceError("market_address only works with a host that serves the Binance Spot API")
+        raise SourceError("the setting market_address only works with a host that serves the Binance Spot API")
     return CcxtMarket(exchange, traded, step, pause, facts)
 
 

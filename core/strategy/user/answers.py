@@ -97,16 +97,17 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
     signals = _numbers(value if isinstance(value, _PLAIN) else _aligned_signals(value, symbols, agents))
     if signals is None or not signals.ndim:
         expected = f"{n} numbers, one for each instrument" if n > 1 else "a list with one number, such as [1.0]"
-        raise AnswerError(f"signals returned {value!r:.60}, must be {expected}")
+        raise AnswerError(f"signals() returned {value!r:.60}, but must return {expected}")
     if signals.shape != shape:
         raise AnswerError(
-            f"signals returned numbers of shape {signals.shape}, must be {shape}: one for each instrument"
+            f"signals() returned numbers of shape {signals.shape}, but the shape must be {shape}: one for each "
+            "instrument"
         )
     for signal in (signals.ravel() if agents else signals).tolist():
         if not -1.0 <= signal <= 1.0:  # NaN fails too
             symbol = symbols[np.argwhere(~(np.abs(signals) <= 1.0))[0, 0]]
             hint = _NAN_HINT if math.isnan(signal) else ""
-            raise AnswerError(f"signals returned {signal:g} for {symbol}, must be -1 to +1{hint}")
+            raise AnswerError(f"signals() returned {signal:g} for {symbol}, but a signal must be -1 to +1{hint}")
     return signals
 
 
@@ -165,11 +166,11 @@ def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = ma
     values = _numbers(_aligned(name, value, symbols, missing))
     if values is None or values.shape not in ((), (n,)):
         raise AnswerError(
-            f"signals returned invalid {name}: expected one value, or one for each instrument ({n});"
+            f"signals() returned invalid {name}: expected one value, or one for each instrument ({n});"
             f" a value must be {_EXPECTED[name]}"
         )
     if (wrong := values[_is_invalid(name, values)]).size:
-        raise AnswerError(f"signals returned invalid {name}: {wrong[0]:g} must be {_EXPECTED[name]}")
+        raise AnswerError(f"signals() returned invalid {name}: {wrong[0]:g} must be {_EXPECTED[name]}")
     return values + np.zeros(n)
 
 
@@ -226,10 +227,10 @@ def _indices(field: str, labels: Sequence[Any], names: Sequence[str], kind: str)
         if index is None:
             more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
             raise AnswerError(
-                f"signals returned the unknown {kind} {str(label)!r:.60}{where};"
+                f"signals() returned the unknown {kind} {str(label)!r:.60}{where};"
                 f" the {kind}s are {', '.join(names[:_NAMES_SHOWN])}{more}"
             )
         if index in found:
-            raise AnswerError(f"signals returned the {kind} {names[index]} twice{where}; give each {kind} once")
+            raise AnswerError(f"signals() returned the {kind} {names[index]} twice{where}; give each {kind} once")
         found[index] = None
     return list(found)

@@ -147,7 +147,7 @@ def test_ticks_lots_fees_and_names_are_the_exchanges_own(monkeypatch: pytest.Mon
 @pytest.mark.parametrize(
     ("exchange", "step", "reason"),
     [
-        ("kraken", "1s", "no steps of 1s; choose one of these with --step: 1m, 5m"),
+        ("kraken", "1s", "offers no bars of length 1s; choose one of these with --step: 1m, 5m"),
         ("bitfinex", "1m", "no fixed ticks"),
         ("bitflyer", "1m", "cannot stream"),
         ("nowhere", "1m", "cannot stream"),

@@ -54,7 +54,7 @@ def test_equal_constants_have_a_ratio_of_one():
 
 @pytest.mark.parametrize("bad", [[1.0], [1.0, 0.0], [1.0, float("nan")], [[1.0, 2.0]], [1.0, -3.0]])
 def test_bad_times_are_refused(bad):
-    with pytest.raises(ValueError, match="cannot compare cycle times: the sample after"):
+    with pytest.raises(ValueError, match="cannot compare cycle times: the `after` sample"):
         effect([1.0, 2.0], bad, seed=0)
 
 

@@ -38,7 +38,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        ("--bar 0s", "must be longer"),
+        ("--bar 0s", "must be a duration above 0"),
         ("--bar 1x", "invalid duration"),
         ("--speed 0", "--speed"),
         ("--from 200", "rows 0 to 199"),

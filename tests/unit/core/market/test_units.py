@@ -81,7 +81,9 @@ def test_lots_that_are_set_are_what_orders_are_multiples_of() -> None:
     assert min(found.order_lots) == 1
     _, found = units([190.0, 20.5], 1e4, {"": 1.0})
     assert (found.lot_sizes, found.order_lots) == ((1.0, 1.0), (1, 1)), "whole shares, whatever they cost"
-    with pytest.raises(ValueError, match=r"of S0 in steps of 0\.00000001 are too fine for 1,000,000,000 of cash"):
+    with pytest.raises(
+        ValueError, match=r"0\.00000001 of S0 is too small to be represented in an account with 1,000,000,000 of cash"
+    ):
         units([60_416.14], 1e9, {"S0": 1e-8})
     with pytest.raises(ValueError, match="the symbol DOGE is not in the market data"):
         units([1.0], 1e6, {"DOGE": 1.0})

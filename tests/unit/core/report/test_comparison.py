@@ -112,9 +112,9 @@ def test_a_span_that_ran_in_just_over_half_of_the_cycles_has_a_finite_interval()
 
 def test_bad_tables_are_refused():
     good = drawn_own_ms(60, 1)
-    with pytest.raises(ValueError, match="after: expected at least"):
+    with pytest.raises(ValueError, match="the `after` span times: expected at least"):
         compare(good, good[:29], 1)
-    with pytest.raises(ValueError, match="before: expected at least"):
+    with pytest.raises(ValueError, match="the `before` span times: expected at least"):
         compare(good[:, :-1], good, 1)
 
 
@@ -217,7 +217,7 @@ def test_the_command_says_what_it_cannot_compare(tmp_path, run):
     )
     code, said = run(session.directory, session.directory, "--toggles", "optimised,b=off")
     assert code == 2
-    assert "no toggle setting has enough cycles" in said
+    assert "no combination of toggles ran for enough cycles" in said
     code, said = run(tmp_path / "nothing.json", session.directory)
     assert code == 2
     assert "No such file" in said

@@ -504,7 +504,7 @@ def test_the_command_as_a_person_runs_it(session, tmp_path, capsys, monkeypatch)
 def test_days_are_refused_whole():
     assert parse_days("x=2,z=0.5") == {"x": 2.0, "z": 0.5}
     for bad in ("x", "x=0", "x=-1", "y=1", "x=nan", "x=two"):
-        with pytest.raises(ConfigError, match="must be a toggle key"):
+        with pytest.raises(ConfigError, match="expected KEY=DAYS, a toggle's key"):
             parse_days(bad)
 
 

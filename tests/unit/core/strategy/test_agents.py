@@ -149,7 +149,7 @@ def test_both_forms_of_the_forecast_agree_and_ignore_abandoned_candidates() -> N
         np.testing.assert_allclose(getattr(full, name), getattr(top, name), rtol=1e-5)
     nothing = forecast_from_neighbours(indices, np.full_like(nearest, np.inf), forward)
     assert (nothing.confidence == 0).all()
-    with pytest.raises(ValueError, match="do not fit"):
+    with pytest.raises(ValueError, match="must be 2-D, with one column for each of the"):
         forecast_from_distances(distances, forward[:-1])
 
 

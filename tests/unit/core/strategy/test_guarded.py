@@ -87,16 +87,23 @@ def test_signals_come_from_the_market_and_from_what_start_made(tmp_path: Path) -
         ("        return 1 / 0\n", "mine.py, line 7: ZeroDivisionError: division by zero"),
         (
             "        return np.zeros(3)\n",
-            "mine.py, line 6: signals returned numbers of shape (3,), must be (2,): one for each instrument",
+            "mine.py, line 6: signals() returned numbers of shape (3,), but the shape must be (2,): one for each "
+            "instrument",
         ),
-        ("        return None\n", "mine.py, line 6: signals returned None, must be 2 numbers"),
-        ("        return np.array([0.5, np.nan])\n", "mine.py, line 6: signals returned nan for TWO, must be -1 to +1"),
-        ("        return [7, 0]\n", "mine.py, line 6: signals returned 7 for ONE, must be -1 to +1"),
+        ("        return None\n", "mine.py, line 6: signals() returned None, but must return 2 numbers"),
+        (
+            "        return np.array([0.5, np.nan])\n",
+            "mine.py, line 6: signals() returned nan for TWO, but a signal must be -1 to +1",
+        ),
+        ("        return [7, 0]\n", "mine.py, line 6: signals() returned 7 for ONE, but a signal must be -1 to +1"),
         ("        return market.closes[:, 30]\n", "future prices are not available"),
         ("        market.closes[0] = 1\n", "mine.py, line 7: ValueError: assignment destination is read-only"),
         ("        import nowhere\n", "mine.py, line 7: module 'nowhere' is not installed"),
         ("        raise SystemExit\n", "mine.py, line 7: SystemExit"),
-        ("        return Mine\n", "mine.py, line 6: signals returned <class 'tradetui_strategy_mine.Mine'>, must be"),
+        (
+            "        return Mine\n",
+            "mine.py, line 6: signals() returned <class 'tradetui_strategy_mine.Mine'>, but must return",
+        ),
         (
             "        class Mute(Exception):\n            __str__ = None\n        raise Mute\n",
             "mine.py, line 9: Mute: its text cannot be read",

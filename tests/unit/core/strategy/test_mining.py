@@ -339,7 +339,7 @@ def test_a_library_without_dates_is_traded_under_a_caption(library: MinedLibrary
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        (MiningSettings("us-stocks", window=1), "window must be 2 or more"),
+        (MiningSettings("us-stocks", window=1), "--window must be 2 or more"),
         (MiningSettings("us-stocks", patterns=0), "1 or more"),
         (MiningSettings("us-stocks", window=2_000), "too few for windows of 2000"),
     ],

@@ -119,6 +119,6 @@ def test_bad_arguments_are_named(stocks: MarketData) -> None:
     with pytest.raises(ValueError, match="count 0"):
         build_library(stocks, count=0)
     with pytest.raises(
-        ValueError, match=r"no pattern fits into the market data: .* 3326 rows, and a window of 3326 .* needs 3327"
+        ValueError, match=r"no pattern fits into the market data: .* 3326 rows, but a window of 3326 .* needs 3327"
     ):
         build_library(stocks, length=3_326)

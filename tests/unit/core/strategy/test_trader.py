@@ -102,7 +102,9 @@ def test_a_window_longer_than_the_feed_remembers_is_refused_before_anything_star
     for settings in (Settings(data=str(path), window_steps=longest + 1), Settings(data=str(path), window_steps=252)):
         with pytest.raises(ValueError, match=f"Set window_steps to {longest} or less"):
             library_of(settings, load_market(path))
-        with pytest.raises(ConfigError, match=f"--data .*short.csv: window_steps .* the feed keeps {longest}"):
+        with pytest.raises(
+            ConfigError, match=f"--data .*short.csv: the setting window_steps .* the feed keeps {longest}"
+        ):
             check_data(settings)
 
 
