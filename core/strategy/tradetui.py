@@ -101,8 +101,8 @@ class Indicators(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """`Forecast` holds the returns that followed the library patterns most similar to the latest prices. Each field
-    is float64[n].
+    """`Forecast` predicts the next return from the past price patterns that are most similar to the latest prices.
+    Each field is float64[n].
     """
 
     expected_return: NDArray[np.float64]
@@ -162,10 +162,11 @@ class Market:
     ) -> None:
         """To test a strategy, build a `Market` from only the closing prices, `closes`: float64[n, t], oldest first.
 
-        The argument `bars` is a function that `Market` calls when a strategy first reads the bars. Pass `inputs` only
-        if the built-in agents' inputs are already computed for these closes. Without `times`, the steps are one day
-        apart. `held` returns `entry_prices`, `bars_held`, `best_prices` and `worst_prices`. tradetui itself passes
-        `past` in place of `bars` and `times`.
+        The other arguments of `Market` are optional. `bars` is a function that is called when a strategy first reads
+        the bars. `held` is a function that returns the arrays `entry_prices`, `bars_held`, `best_prices` and
+        `worst_prices`. Without `times`, the steps are one day apart. Tests rarely need `inputs` (the built-in
+        strategy's indicators, if already computed for these closes) or `past` (the price history, which tradetui
+        itself passes in place of `bars` and `times`).
         """
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
