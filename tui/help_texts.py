@@ -215,8 +215,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
          "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
          "(Amdahl's law). A span is marked “stalls” if its p99.9 is more than five times its p50."),
-        ("Over time", "This heat map shows one span's latency, one column per second; darker cells contain more "
-         "cycles."),
+        ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "
+         "each row a latency range; the darker a cell, the more trading cycles had that latency."),
         ("Flame view", "The flame graph shows the last profile of the leader (press e to take one): one row per call "
          "depth, each function as wide as its share of the samples. The leader's idle time is excluded."),
     ),
