@@ -163,13 +163,12 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "compare": (
         ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
-         "B A A B, and discards the first 2 cycles of each block. Each group of four blocks (a replicate) gives "
-         "one ratio of cycle times, A / B, in which steady drift of the machine cancels out; above 1, B is faster. "
-         "The effect is always reported from off to on, even if the toggle was on at the start. The experiment stops "
-         "when the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. "
-         "If the interval is still wider after 300 "
-         "replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's law gives before the "
-         "run."),
+         "B A A B, and discards the first 2 cycles of each block. Each group of four blocks (a replicate) gives one "
+         "ratio of cycle times, A / B, in which steady drift of the machine cancels out; above 1, B is faster. The "
+         "effect is always reported from off to on, even if the toggle was on at the start. The experiment stops when "
+         "the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. If the interval is "
+         "still wider after 300 replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's "
+         "law gives before the run."),
         ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
          "replicate (four blocks of cycles). It is wider than the final interval so that it stays valid however often "
          "you look. Once it excludes 1, one setting is significantly faster: press enter to end the experiment and "

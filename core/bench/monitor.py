@@ -163,8 +163,7 @@ async def soak_monitor(settings: Settings, seconds: float, json_file: Path | Non
     """
     if seconds < SOAK_S_MIN:
         raise SessionError(
-            f"a soak test of {seconds:g} s is too short to show memory growth; it must be {SOAK_S_MIN:g} "
-            "s or more"
+            f"a soak test of {seconds:g} s is too short to show memory growth; it must be {SOAK_S_MIN:g} s or more"
         )
     samples: dict[str, list[float]] = {}
     async with trading_swarm(settings, push_interval_s=COUNTING_PUSH_S) as (session, client):

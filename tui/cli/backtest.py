@@ -32,8 +32,7 @@ def add_backtest_command(commands: Commands) -> None:
         default="",
         metavar="DATE",
         help="first bar to trade, such as 2020-01-31 or 2020-01-31T14:30 (UTC); earlier bars serve as history; "
-        "default: as"
-        " soon as the strategy has enough history",
+        "default: as soon as the strategy has enough history",
     )
     backtest.add_argument(
         "--until",
@@ -57,9 +56,8 @@ def add_backtest_command(commands: Commands) -> None:
     backtest.add_argument(
         "--grid",
         metavar="RANGES",
-        help="search these ranges of strategy parameters, such as fast=5:50:5,slow=100/200: choose the values with "
-        "the best Sharpe ratio on the first part of"
-        " the period, and report the result on the rest",
+        help="search these ranges of strategy parameters, such as fast=5:50:5,slow=100/200: choose the values with the "
+        "best Sharpe ratio on the first part of the period, and report the result on the rest",
     )
     backtest.add_argument(
         "--train-fraction",
