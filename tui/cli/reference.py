@@ -15,7 +15,7 @@ from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
 from tui.cli.commands import GROUPS, build_parser
-from tui.cli.settings_flags import SETTINGS_GROUP, add_settings_flags
+from tui.cli.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_settings_flags
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
 from tui.widgets.toggles import value_word
 
@@ -139,8 +139,11 @@ def _arguments(parser: argparse.ArgumentParser) -> list[str]:
                 rows.append(f"| {action.metavar} | {heading}: {', '.join(f'`{name}`' for name in names)} |")
             continue
         rows.append(_row(action))
-    if shared:
+    if {each.dest for each in shared} >= set(SETTINGS_FLAGS):
         rows.append("| `--config FILE`, … | all [flags for settings](#flags-for-settings) |")
+    elif shared:
+        flags = ", ".join(f"`{each.option_strings[-1]}`" for each in shared)
+        rows.append(f"| {flags} | only these [flags for settings](#flags-for-settings) |")
     return [*_ARGUMENTS_HEADER, *rows] if rows else []
 
 

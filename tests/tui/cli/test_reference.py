@@ -47,3 +47,5 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
         "tradetui experiment",
         "tradetui doctor",
     }
+    assert "only these [flags" in sections["tradetui backtest"]
+    assert "--nodes" not in sections["tradetui backtest"]
