@@ -153,6 +153,8 @@ class Scenario:
         )
         self._appetite.steps = 0
         await self._until(is_settled, resume_if_halted, "the last orders are still open")
+        # A gateway reports a difference in the balances only after two reconciliations.
+        await asyncio.sleep(2 * world.settings.reconcile_interval_s + 10.0)
         portfolio = state.portfolio
         world.judge.close_books(portfolio.positions.tolist(), portfolio.cash - portfolio.starting_cash)
 
