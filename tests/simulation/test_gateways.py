@@ -17,25 +17,26 @@ from rich.console import Console
 
 from core.commands.sim import replay, simulate
 from core.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
-from tests.support.simulation.gateway_mutations import MUTATIONS
+from tests.support.simulation.gateway_mutations import MUTATIONS, Mutation
 
 pytestmark = pytest.mark.slow
 
 SEARCHED_KINDS = ("gateways, no standby", "gateways, a standby")
-RUNS_MAX = 2_000
+RUNS_MAX = 300
 FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
     *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
 }
 
 
-def first_failing_run(violations: tuple[str, ...], start: int) -> int | None:
-    """Return the first run from `start` on with one of these violations. Runs alternate between the kinds."""
-    for run in range(start, start + RUNS_MAX):
-        _, error = run_gateway_seed(SEARCHED_KINDS[run % 2], run // 2)
-        if error.startswith(tuple(f"BrokenPromiseError: {each}" for each in violations)):
-            return run
-    return None
+def fails_only_with(mutation: Mutation, run: int) -> bool:
+    """Return whether a run shows the planted bug and passes without it. Runs alternate between the kinds."""
+    kind, seed = SEARCHED_KINDS[run % 2], run // 2
+    with pytest.MonkeyPatch.context() as patch:
+        mutation.plant(patch)
+        error = run_gateway_seed(kind, seed)[1]
+    is_found = error.startswith(tuple(f"BrokenPromiseError: {each}" for each in mutation.violations))
+    return is_found and run_gateway_seed(kind, seed)[1] == ""
 
 
 def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -> None:
@@ -55,14 +56,12 @@ def test_many_seeds_keep_every_promise(kind: str) -> None:
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_the_simulation_fails_without_a_safeguard(name: str) -> None:
+def test_the_simulation_fails_without_a_safeguard(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A change to the product can make another seed the first to fail, so the search goes on from the known one."""
     mutation = MUTATIONS[name]
-    with pytest.MonkeyPatch.context() as patch:
-        mutation.plant(patch)
-        run = first_failing_run(mutation.violations, mutation.known_run)
-    assert run is not None
-    assert run_gateway_seed(SEARCHED_KINDS[run % 2], run // 2)[1] == ""
+    mutation.prepare(monkeypatch)
+    runs = range(mutation.known_run, mutation.known_run + RUNS_MAX)
+    assert any(fails_only_with(mutation, run) for run in runs), f"none of {RUNS_MAX} runs shows the bug"
 
 
 def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:

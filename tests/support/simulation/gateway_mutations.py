@@ -24,6 +24,8 @@ from core.gateway.reconcile import Reconciler
 from core.gateway.storage import rows
 from core.node.execution import OrderFlow
 from core.node.leader import Leader
+from core.simulation.exchange import Exchange
+from core.simulation.faults import Faults
 from core.state.deadlines import Deadlines
 from core.state.generations import Generations
 from core.state.handover import Handover
@@ -41,15 +43,33 @@ class Mutation:
     violations: tuple[str, ...]
     """The violations that the missing safeguard explains."""
     known_run: int = 0
-    """The first run that was seen to fail: twice the seed, plus one with a standby."""
+    """A run that was seen to fail: twice the seed, plus one with a standby."""
+    fault: Callable[[Faults], None] | None = None
+    """The only fault to inject, where the usual mix would need hundreds of runs to show the bug."""
+    background: tuple[Edit, ...] = ()
+    """Edits that remove a second line of defence. With these alone, the failing run must pass."""
 
     def plant(self, patch: pytest.MonkeyPatch) -> None:
-        for function, old, new in self.edits:
-            source = textwrap.dedent(inspect.getsource(function))
-            assert source.count(old) == 1, f"{function.__qualname__} has changed; update this mutation"
-            defined: dict[str, Any] = {}
-            exec(source.replace(old, new), function.__globals__, defined)
-            patch.setattr(function, "__code__", defined[function.__name__].__code__)
+        _apply(self.edits, patch)
+
+    def prepare(self, patch: pytest.MonkeyPatch) -> None:
+        """Set up what the runs with and without the bug have in common."""
+        _apply(self.background, patch)
+        if (fault := self.fault) is not None:
+            patch.setattr(Faults, "inject", lambda faults, keeps_journals: fault(faults))
+
+
+def _apply(edits: tuple[Edit, ...], patch: pytest.MonkeyPatch) -> None:
+    for function, old, new in edits:
+        source = textwrap.dedent(inspect.getsource(function))
+        assert source.count(old) == 1, f"{function.__qualname__} has changed; update this mutation"
+        defined: dict[str, Any] = {}
+        exec(source.replace(old, new), function.__globals__, defined)
+        patch.setattr(function, "__code__", defined[function.__name__].__code__)
+
+
+def _put_gateway_ahead(faults: Faults) -> None:
+    faults._set_clock(faults._victim(), 20.0)
 
 
 TWICE, UNCOUNTED, MISCOUNTED = ("order sent twice",), ("fill uncounted",), ("fill miscounted", "books differ")
@@ -58,6 +78,7 @@ HALT_NOT_IN_LOG = ("no recovery: a halt",)
 
 ANY_GENERATION: Edit = (OrderDesk._release, "refuse_other_generation(", "(")
 FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
+EARLY_BASELINE: Edit = (Reconciler._take_baseline, "(before or under_way", "(under_way")
 
 MUTATIONS = {
     "a successor sends its predecessor's decisions": Mutation(
@@ -69,7 +90,7 @@ MUTATIONS = {
             (Placement.inherit, "if known is None:", "if known is None:\n            continue"),
         ),
         TWICE,
-        7,
+        0,
     ),
     "an order without a response is sent again": Mutation(
         (
@@ -85,20 +106,20 @@ MUTATIONS = {
     "a duplicate process acts on another's appointment": Mutation(
         ((Candidate.confirm, "!= (self._gateway, self._nonce)", "!= (self._gateway, handover.generation.nonce)"),),
         TWICE + UNCOUNTED + MISCOUNTED,
-        1,
+        0,
     ),
     "an order is sent after its deadline": Mutation(
-        (FULL_WINDOW, (Placement._reason_to_withhold, "if request.deadline_ms and", "if False and")), UNCOUNTED, 109
+        (FULL_WINDOW, (Placement._reason_to_withhold, "if request.deadline_ms and", "if False and")), UNCOUNTED, 157
     ),
-    "voters accept any deadline": Mutation(((Deadlines.is_too_far, "return ", "return False and "),), STUCK, 10),
+    "voters accept any deadline": Mutation(((Deadlines.is_too_far, "return ", "return False and "),), STUCK, 7),
     "a doubt ends at the deadline, without the 15 s": Mutation(
-        ((DoubtWatch.settles_at_ms, "else SETTLE_MS", "else 0"),), UNCOUNTED
+        ((DoubtWatch.settles_at_ms, "else SETTLE_MS", "else 0"),), UNCOUNTED, 5
     ),
     "a doubt ends at the first lookup that finds nothing": Mutation(
-        ((DoubtWatch._check, "if left_ms < 0 and", "if"),), UNCOUNTED
+        ((DoubtWatch._check, "if left_ms < 0 and", "if"),), UNCOUNTED, 1
     ),
     "an unknown error code counts as a refusal": Mutation(
-        ((BinanceConnector._order_answer, "if is_definite(code, message)", "if True"),), UNCOUNTED, 15
+        ((BinanceConnector._order_answer, "if is_definite(code, message)", "if True"),), UNCOUNTED, 4
     ),
     "a 5xx response counts as a refusal": Mutation(
         (
@@ -109,10 +130,10 @@ MUTATIONS = {
             ),
         ),
         UNCOUNTED,
-        9,
+        1,
     ),
     "open orders reserve nothing": Mutation(
-        ((Portfolio.reserve, "self._refuse_bad(", "return\n    self._refuse_bad("),), ("limit exceeded",), 12
+        ((Portfolio.reserve, "self._refuse_bad(", "return\n    self._refuse_bad("),), ("limit exceeded",), 41
     ),
     "a successor does not inherit open orders": Mutation(
         ((Term._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
@@ -120,17 +141,22 @@ MUTATIONS = {
     "the log books a replaced generation's reports": Mutation(
         ((SwarmState._apply_reports, "!= (current.number, current.gateway)", "is None"),),
         UNCOUNTED + MISCOUNTED + STUCK,
-        72,
+        0,
+        Faults._overtake_entries,
     ),
     "a restored journal is continued": Mutation(
         ((journals._usable, "if continues_log(", "if True or continues_log("),), UNCOUNTED + MISCOUNTED + STUCK, 4
     ),
-    "checksums are not checked": Mutation(((rows.is_intact, "return ", "return True or "),), MISCOUNTED, 17),
+    "checksums are not checked": Mutation(((rows.is_intact, "return ", "return True or "),), MISCOUNTED, 26),
     "balances are compared while an order is in doubt": Mutation(
-        ((Reconciler._watched, "return []", "return [] if True else []"),), MISCOUNTED, 103
+        ((Reconciler._watched, "return []", "return [] if True else []"),),
+        MISCOUNTED,
+        85,
+        Faults._lose_journal,
+        background=(EARLY_BASELINE,),
     ),
     "a halt is forgotten at a restart": Mutation(
-        ((TradingGate._keep, "replace_file(", "False and replace_file("),), HALT_IGNORED, 94
+        ((TradingGate._keep, "replace_file(", "False and replace_file("),), HALT_IGNORED, 2, Faults._kill_switch
     ),
     "a standby forgets a halt when it takes over": Mutation(
         (
@@ -143,33 +169,44 @@ MUTATIONS = {
             ),
         ),
         HALT_IGNORED,
-        153,
+        31,
+        Faults._kill_switch,
     ),
-    "a gateway accepts another generation's decisions": Mutation((ANY_GENERATION,), TWICE, 1),
-    "a receive window reaches beyond the deadline": Mutation((FULL_WINDOW,), ("deadline ignored",), 34),
+    "a gateway accepts another generation's decisions": Mutation((ANY_GENERATION,), TWICE, 12),
+    "a receive window reaches beyond the deadline": Mutation((FULL_WINDOW,), ("deadline ignored",), 78),
     "a doubt ends by the gateway's clock instead of the venue's": Mutation(
         ((DoubtWatch._check, "await self._clock.venue_time_ms()", "__import__('time').time_ns() // 1_000_000"),),
         UNCOUNTED,
+        5,
+        _put_gateway_ahead,
+        # Binance refuses lookups from a clock that is so far off, which hides the bug.
+        background=((Exchange.handle, 'if "timestamp" in params', 'if method == "order.place"'),),
     ),
     "an appointment need not name the generation that it replaces": Mutation(
-        ((Generations.appoint, "if candidacy.succeeds != self.current.number", "if False"),), ("takeover forced",)
+        ((Generations.appoint, "if candidacy.succeeds != self.current.number", "if False"),), ("takeover forced",), 1
     ),
     "a halt is not offered to the log after a restart": Mutation(
-        ((TradingGate._read, "self.uncommitted = change", "pass"),), HALT_NOT_IN_LOG
+        ((TradingGate._read, "self.uncommitted = change", "pass"),), HALT_NOT_IN_LOG, 42, Faults._kill_switch
     ),
     "only a standby offers a halt to the log by itself": Mutation(
-        ((Office._check_forever, "self._switch.remind(", "self.term or self._switch.remind("),), HALT_NOT_IN_LOG
+        ((Office._check_forever, "self._switch.remind(", "self.term or self._switch.remind("),),
+        HALT_NOT_IN_LOG,
+        46,
+        Faults._kill_switch,
     ),
     "a refused cancel is repeated without a pause": Mutation(
-        ((Placement._resolve, "if pause_s:", "if False:"),), ("exchange flooded",)
+        ((Placement._resolve, "if pause_s:", "if False:"),), ("exchange flooded",), 19, Faults._kill_switch
     ),
     "only the last node that asked for an order gets its outcome": Mutation(
-        ((OrderDesk._remember, ".setdefault(name, set()).add(sender)", "[name] = {sender}"),), STUCK
+        ((OrderDesk._remember, ".setdefault(name, set()).add(sender)", "[name] = {sender}"),),
+        STUCK,
+        39,
+        Faults._duplicate,
     ),
     "a successor takes its baseline from balances that may lag": Mutation(
-        ((Reconciler._take_baseline, "(before or under_way", "(under_way"),), MISCOUNTED
+        (EARLY_BASELINE,), MISCOUNTED, 64, Faults._lose_journal
     ),
     "a successor reports booked fills again": Mutation(
-        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 15
+        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 29
     ),
 }
