@@ -84,6 +84,8 @@ class OrderFlow:
         self._certify = certify
         self._on_refused = on_refused
         self._waiting: dict[str, _Waiting] = {}
+        self.given: set[str] = set()
+        """The orders that the leader has dealt with: `execute` adds to them, and the leader removes ended ones."""
         self._filled = 0
         self._unfilled = 0
         self._reports: ReportBatch | None = None
@@ -115,6 +117,7 @@ class OrderFlow:
 
     async def execute(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
         """Place these decisions. Raises GatewayAwayError when the gateway or the venue goes away meanwhile."""
+        self.given.update(each.client_order_id for each in decisions)
         decisions = [each for each in decisions if each.generation == self._generation]  # no other may be sent
         if not decisions:
             return

@@ -186,11 +186,21 @@ class Leader:
                     self._on_cycle(record)
                 else:  # what was committed decided nothing: the step is traded again, and told of then
                     self._cycle.forget_last()
+                if self._has_late_decisions():
+                    self._cycle.forget_last()
+                    await self._reconcile()
                 if self._settlement is None or not self._state.open_decisions:  # else `settle` requests them
                     self._orders.request_reports(self._state.last_report)
         finally:
             self.activity = "following"
             self.stand_down()
+
+    def _has_late_decisions(self) -> bool:
+        """Return whether a former leader's decision was committed after this one had reconciled. Nobody has sent it."""
+        given, names = self._orders.given, self._state.open_decisions.keys()
+        is_late = not given.issuperset(names)
+        self._orders.given = set(names)
+        return is_late and self._settlement is None  # a settlement sends them with the rest of their step
 
     def _must_end_lap(self, step: int) -> bool:
         if self._prices is not None or self._settlement is not None:
@@ -334,6 +344,7 @@ class Leader:
         self.activity = "reconciling orders"
         await self._commit_reports()
         await self._wait_for_proofs()
+        self._orders.given = set(self._state.open_decisions)
         in_doubt = self._state.generations.in_doubt  # the gateway asks the venue about these
         orphans = [each for name, each in self._state.open_decisions.items() if name not in in_doubt]
         orphans = [each for each in orphans if is_proven(each.committed)]

@@ -68,6 +68,11 @@ def _apply(edits: tuple[Edit, ...], patch: pytest.MonkeyPatch) -> None:
         patch.setattr(function, "__code__", defined[function.__name__].__code__)
 
 
+def _overtake_leader(faults: Faults) -> None:
+    faults._slow_consensus()
+    faults._then(0.5, faults._new_leader)
+
+
 def _put_gateway_ahead(faults: Faults) -> None:
     faults._set_clock(faults._victim(), 20.0)
 
@@ -205,6 +210,9 @@ MUTATIONS = {
     ),
     "a successor takes its baseline from balances that may lag": Mutation(
         (EARLY_BASELINE,), MISCOUNTED, 64, Faults._lose_journal
+    ),
+    "a new leader overlooks a decision that commits after its election": Mutation(
+        ((Leader._has_late_decisions, "return is_late", "return False"),), STUCK, 20, _overtake_leader
     ),
     "a successor reports booked fills again": Mutation(
         ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 29

@@ -185,6 +185,7 @@ def test_a_lap_begins_once_the_fills_of_the_last_one_are_booked(monkeypatch, tim
     async def run(step: int, toggles: object) -> CycleRecord:
         found.append(len(orders))
         orders[step] = None
+        swarm.orders.given.add(step)
         return await cycle(step, toggles)
 
     async def commit_one_report() -> None:
