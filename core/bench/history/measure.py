@@ -67,7 +67,7 @@ def _bytes(session: Session, folder: str) -> int:
 def _measure_verify(session: Session) -> list[tuple[str, str, float]]:
     command = module_command("tui.cli.commands", "verify", str(session.directory))
     peak_bytes, used_s = 0, 0.0
-    with tempfile.TemporaryFile("w+") as output:
+    with tempfile.TemporaryFile("w+", encoding="utf-8") as output:
         with subprocess.Popen(command, stdout=output, stderr=output) as process:
             while process.poll() is None:
                 with contextlib.suppress(OSError):
