@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -18,7 +17,7 @@ from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.model.toggles import Toggles
-from core.node.agreement import Decided, LeadershipLostError, PendingCommits
+from core.node.agreement import Decided, PendingCommits
 from core.node.execution import Fence, OrderFlow
 from core.node.gateways.links import GatewayLinks
 from core.node.leader import Leader
@@ -103,14 +102,12 @@ class SimulatedNode:
         self.process.spawn(self._gateways.run())
 
     def submit(self, payload: bytes) -> None:
-        """Propose an operator's or a gateway's change if this node leads."""
+        """Propose an operator's or a gateway's change if this node leads.
 
-        async def commit() -> None:
-            with contextlib.suppress(LeadershipLostError):
-                await self.commit(payload)
-
+        It does not wait for the commit: a repeated appointment would displace the waiter for the original.
+        """
         if self.leads():
-            self.process.spawn(commit())
+            self._log.propose(self._term, [payload])
 
     def _event(self, severity: Severity, text: str) -> None:
         self._world.note(text)
