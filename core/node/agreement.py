@@ -39,10 +39,12 @@ class RefusedError(RuntimeError):
 
 
 class PendingCommits:
-    """Payloads that this node proposed and that are not committed yet, each with who waits for it."""
+    """Payloads that this node proposed and that are not committed yet, each with the tasks that wait for it."""
 
     def __init__(self) -> None:
-        self._futures: dict[bytes, asyncio.Future[Decided]] = {}
+        self._futures: dict[bytes, list[asyncio.Future[Decided]]] = {}
+        """A payload can have several waiters: a gateway repeats its halt until the log has it."""
+        self._waiting = 0
 
     async def agree(self, payloads: list[bytes], propose: Callable[[list[bytes]], None]) -> list[Decided]:
         """Propose and wait until every payload is committed and applied.
@@ -50,40 +52,45 @@ class PendingCommits:
         Raises LeadershipLostError when the lead goes to another node first, RefusedError for what the voters do not
         vote for, RuntimeError for too many at once.
         """
-        if len(self._futures) + len(payloads) > PENDING_MAX:
+        if self._waiting + len(payloads) > PENDING_MAX:
             raise RuntimeError(
                 f"cannot submit another log entry: more than {PENDING_MAX} payloads are waiting for consensus"
             )
         loop = asyncio.get_running_loop()
         futures: list[asyncio.Future[Decided]] = [loop.create_future() for _ in payloads]
-        self._futures.update(zip(payloads, futures, strict=True))
+        for payload, future in zip(payloads, futures, strict=True):
+            self._futures.setdefault(payload, []).append(future)
+        self._waiting += len(payloads)
         try:
             propose(payloads)
             return [await future for future in futures]
         finally:
-            for payload in payloads:
-                self._futures.pop(payload, None)
+            self._waiting -= len(payloads)
+            for payload, future in zip(payloads, futures, strict=True):
+                if others := [each for each in self._futures.pop(payload, ()) if each is not future]:
+                    self._futures[payload] = others
 
     def committed(self, payload: bytes, decided: Decided) -> None:
-        future = self._futures.pop(payload, None)
-        if future is not None and not future.done():
-            future.set_result(decided)
+        for future in self._futures.pop(payload, ()):
+            if not future.done():
+                future.set_result(decided)
 
     def refused(self, payload: bytes, reason: str) -> None:
         """This payload will not be decided, whoever leads."""
-        _end(self._futures.pop(payload, None), RefusedError(reason))
+        _end(self._futures.pop(payload, []), RefusedError(reason))
 
     def fail(self, reason: str) -> None:
-        """Nobody will hear of these payloads under this lead."""
-        for future in self._futures.values():
-            _end(future, LeadershipLostError(reason))
+        """Fail every waiter, because this node no longer leads."""
+        for futures in self._futures.values():
+            _end(futures, LeadershipLostError(reason))
         self._futures.clear()
 
 
-def _end(future: asyncio.Future[Decided] | None, error: Exception) -> None:
-    if future is not None and not future.done():
-        future.set_exception(error)
-        future.exception()  # one that nobody awaits any more is not "never retrieved"
+def _end(futures: list[asyncio.Future[Decided]], error: Exception) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_exception(error)
+            future.exception()  # Mark the exception as retrieved, so that asyncio does not log it.
 
 
 @dataclass(frozen=True, slots=True)

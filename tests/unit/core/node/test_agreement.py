@@ -197,3 +197,16 @@ def test_the_opinion_of_one_who_votes_no_longer_does_not_count() -> None:
         assert [each.peer for each in given] == [1, 3]
 
     asyncio.run(work())
+
+
+def test_every_task_that_proposed_the_same_payload_learns_its_outcome() -> None:
+    async def work() -> None:
+        pending, decided = PendingCommits(), object()
+        first, cancelled, last = (asyncio.create_task(pending.agree([b"halt"], lambda _: None)) for _ in range(3))
+        await asyncio.sleep(0)
+        cancelled.cancel()
+        await asyncio.sleep(0)
+        pending.committed(b"halt", decided)
+        assert await asyncio.wait_for(asyncio.gather(first, last), 5) == [[decided], [decided]]
+
+    asyncio.run(work())
