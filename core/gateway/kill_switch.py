@@ -169,12 +169,12 @@ class KillSwitch:
         except ValueError as error:
             self._refused(sender, error)
 
-    def remind(self, *nodes: int) -> None:
-        """Send `nodes` a change that the swarm has missed, for example because it had no quorum at the time."""
+    def remind(self, leader: int, *others: int) -> None:
+        """Send these nodes a change that the swarm has missed, for example because it had no quorum at the time."""
         change, now_s = self._gate.uncommitted, time.monotonic()
         if change is not None and now_s - self._taken_s >= REMIND_AFTER_S:
             self._taken_s = now_s
-            self._ask_to_commit(change, nodes)
+            self._ask_to_commit(change, (leader, *others))
 
     def _ask_to_commit(self, change: TradingChange, nodes: Sequence[int]) -> None:
         body = {"change": encode_trading(change), "generation": self._guard.generation}

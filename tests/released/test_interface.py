@@ -37,7 +37,8 @@ FORMER_BASES = (
 # The default is still 127.0.0.1, except on a machine whose loopback has no IPv4 address.
 LOOPBACK = "core.venue.settings.VenueSettings(host)"
 ACCEPTED = {
-    "0.2": {LOOPBACK},
+    # A new session starts with the newest rules of the log; a stored session keeps its own.
+    "0.2": {LOOPBACK, "setting rules", "core.runtime.settings.Settings(rules)"},
     "0.1": {
         LOOPBACK,
         # Release 0.2 changed these defaults, and only one value can be the default.
