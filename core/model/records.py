@@ -369,7 +369,7 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
         if worst.silent:
             # The fault comes last, so that a narrow screen cuts off only its end.
             others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
-            traded = f"only {others} traded" if others else "nothing was traded"
+            traded = f"only {others} traded" if others else "nothing traded"
             found.append(f"{NO_SIGNALS} at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
         common = Counter(each.digest for each in told).most_common(1)[0][0]
         for node, each in zip(trading, told, strict=True):

@@ -74,14 +74,17 @@ class StatusLine(Panel):
             rest += [Part("   step ", "muted"), Part(f"{latest.step:,}"), Part("  lap ", "muted")]
             rest.append(Part(f"{latest.lap}"))
         right = self._right(view, width)
-        if latest is not None and latest.market_ns:
-            time = market_time(latest.market_ns)
-            used = sum(len(part.text) for part in (*left, *rest, *right)) + len(market.partition(":")[0]) + 3
-            rest.append(Part(f"  {time if used + len(time) <= width else time.rpartition(' ')[2]}"))
+        time = market_time(latest.market_ns) if latest is not None and latest.market_ns else ""
+        used = sum(len(part.text) for part in (*left, *rest, *right)) + 3
+        if live is not None and width >= 100 and used + len(market) + len(time) > width:
+            time = ""  # A live market's time is about now, so its description matters more.
+        if time:
+            fits = used + len(market.partition(":")[0]) + len(time) <= width
+            rest.append(Part(f"  {time if fits else time.rpartition(' ')[2]}"))
         if width >= 100 and snapshot.session:
             rest += [Part("   session ", "muted"), Part(plain(snapshot.session))]
         crowded = sum(len(part.text) for part in (*left, *rest, *right)) + len(market) + 1 >= width
-        if width < 100 or (crowded and latest is not None and latest.market_ns):
+        if width < 100 or (crowded and time):
             market = market.partition(":")[0]
         return [row_of([*left, Part(f" {market}"), *rest], right, width)]
 
