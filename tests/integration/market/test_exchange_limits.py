@@ -121,7 +121,7 @@ def test_a_stream_message_beyond_a_limit_ends_the_stream(message: bytes, cause: 
 async def place(exchange: Any, address: str) -> Answer:
     answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
     watch_wire(exchange)
-    requests = CcxtRequests(60_000, lambda: None)
+    requests = CcxtRequests(60_000, lambda: None, "binance")
     requests.start(lambda: exchange.fetch(f"{address}/api/v3/order", "POST"), answer.set_result, is_order=True)
     return await answer
 
@@ -147,11 +147,18 @@ def test_a_malformed_response_through_ccxt_leaves_the_order_in_doubt(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("code", [-2010, -99_999], ids=["known to ccxt", "unknown to ccxt"])
-def test_an_error_with_a_code_through_ccxt_is_a_rejection(code: int) -> None:
-    answer = asyncio.run(with_ccxt(responds(b'{"code":%d,"msg":"no"}' % code, 400), place))
+def test_a_documented_refusal_through_ccxt_is_a_rejection() -> None:
+    answer = asyncio.run(with_ccxt(responds(b'{"code":-2010,"msg":"no"}', 400), place))
     assert isinstance(answer, Refusal)
-    assert answer.code == code
+    assert answer.code == -2010
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("code", [-1007, -99_999], ids=["a timeout", "an undocumented code"])
+def test_any_other_error_code_through_ccxt_leaves_the_order_in_doubt(code: int) -> None:
+    answer = asyncio.run(with_ccxt(responds(b'{"code":%d,"msg":"no"}' % code, 400), place))
+    assert isinstance(answer, NoAnswer)
+    assert str(code) in answer.reason
 
 
 @pytest.mark.slow
