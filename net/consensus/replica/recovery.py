@@ -94,7 +94,10 @@ class Recovery:
         return log.raft if epoch == log.epoch else None
 
     def _misplaced(self, protocol: str, epoch: int) -> RecordError:
-        text = f"a {protocol} record of epoch {epoch} in epoch {self._log.epoch} of mode {self._log.mode.name}"
+        text = (
+            f"the log holds a {protocol} consensus record of epoch {epoch} inside epoch {self._log.epoch}, "
+            f"whose mode is {self._log.mode.name}"
+        )
         denied = set(self._denied)
         refused = [each.entry for each in self._decided if each.entry.index in denied and each.entry.kind in ENDS_EPOCH]
         return RecordError(f"{text}; {_unsigned(refused[-1])}" if refused else text)

@@ -377,7 +377,7 @@ def test_a_venue_of_another_market_or_clock_is_refused(tmp_path: Path) -> None:
         async with running_venue(tmp_path) as (venue, port):
             trader = Trader(tmp_path, port)
             trader.connector._scale = MarketScale.of(["S0"], "0.05", "1")
-            with pytest.raises(ConnectorError, match=r"tick 0\.01"):
+            with pytest.raises(ConnectorError, match=r"tick size 0\.01"):
                 await trader.connector.connect(trader.gateway._link)
             trader.connector._scale = MarketScale.of(["GOOG"], "0.01", "1")
             with pytest.raises(ConnectorError, match="does not trade GOOG"):

@@ -265,13 +265,13 @@ def test_a_row_is_copied_and_a_table_saved_as_text(tmp_path):
         await pilot.press("y")
         assert "no row is selected" in await settle(app, pilot)
         await pilot.press("down", "y")
-        assert app.clipboard.split("\t")[-2:] == ["'" + orders[0].reason, orders[0].client_order_id]
+        assert app.clipboard.split("\t")[-3:] == ["'" + orders[0].reason, orders[0].client_order_id, "1979-06-08"]
         await pilot.press("Y")
         await settle(app, pilot)
         (file,) = tmp_path.iterdir()
         head, first, *rest = csv.reader(file.read_text(encoding="utf-8").splitlines())
         assert head[:3] == ["step", "instrument", "side"]
-        assert first[-2] == "'" + orders[0].reason
+        assert first[head.index("reason")] == "'" + orders[0].reason
         assert len(rest) == len(orders) - 1
         assert str(file.name) in (await settle(app, pilot)).replace("\n", "")
 

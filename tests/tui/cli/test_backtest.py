@@ -66,7 +66,10 @@ def test_it_says_when_the_data_ends_early(capsys: pytest.CaptureFixture[str], mo
         ((*COMMAND, "--processes", "2"), "add --grid"),
         ((*COMMAND, "--grid", ""), "--grid is empty"),
         ((*COMMAND, "--from", "2031-01-01"), "choose an earlier date"),
-        ((*COMMAND, "--strategy-parameters", "slow=99"), f"stopped at {day(30)}: cross.py, line 11: reads 99 bars"),
+        (
+            (*COMMAND, "--strategy-parameters", "slow=99"),
+            f"stopped at {day(30)}: cross.py, line 11: the strategy reads 99 bars",
+        ),
     ],
 )
 def test_bad_input_is_refused_with_its_cause(

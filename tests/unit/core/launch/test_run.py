@@ -20,7 +20,7 @@ def polls_until_settled(ordered: int, told: list[tuple[int, int, int]]) -> int:
         sent, filled, rejected = told[min(asked, len(told) - 1)]
         asked += 1
         totals = {"orders_sent_total": sent, "orders_filled_total": filled, "orders_rejected_total": rejected}
-        return SimpleNamespace(cycles=[SimpleNamespace(orders_sent=ordered)], **totals)
+        return SimpleNamespace(cycles=[SimpleNamespace(orders_sent=ordered)], results=None, **totals)
 
     asyncio.run(run._settle(SimpleNamespace(snapshot=snapshot)))  # type: ignore[arg-type]
     return asked
