@@ -113,7 +113,7 @@ class Trading:
                 self.decided += run["decided"]
             except ClusterError as error:
                 # The node that was chosen to be killed may have come to lead, or was about to answer.
-                if "is gone" not in str(error):
+                if "has exited" not in str(error):
                     raise
             first_id += 1_000_000
 

@@ -39,4 +39,4 @@ def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:
     assert [record.cycle for record in end.cycles] == list(range(1, len(end.cycles) + 1)), "no cycle is missing"
     assert len(end.nodes) == 4
     assert end.orders
-    assert any("leads" in event.text for event in end.events)
+    assert any("is the leader" in event.text for event in end.events)
