@@ -68,8 +68,9 @@ def environment(tmp_path: Path) -> dict[str, str]:
 
 
 @pytest.mark.swarm
+@pytest.mark.prove
 # Without this file the processor has another name, so all kernels are compiled again.
-@pytest.mark.parametrize("readable", ["/proc/cpuinfo", pytest.param("", marks=pytest.mark.prove)])
+@pytest.mark.parametrize("readable", ["/proc/cpuinfo", ""])
 def test_a_swarm_trades_and_syncs_fully(readable: str, environment: dict[str, str], tmp_path: Path) -> None:
     environment["READABLE"] = readable
     trade = ("run", "--cycles", "20", "--durability", "strict", "--session", str(tmp_path / "session"))

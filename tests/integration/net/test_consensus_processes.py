@@ -219,6 +219,7 @@ def runs(statuses: dict[int, dict[str, Any]], mode: str) -> bool:
     return {status["mode"] for status in statuses.values()} == {mode}
 
 
+@pytest.mark.prove
 def test_the_bench_measures_and_leaves_no_process(tmp_path: Path) -> None:
     file = tmp_path / "consensus.json"
     cases = cases_of(["RAFT", "BFT"], [4], [1], [1], [True])
