@@ -52,7 +52,7 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
 
 
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
-    """The worst first. `drift` is the latest look; `mended`: strategies that were silent answer again.
+    """Return the alerts, worst first. `drift` is the latest drift check; `mended` means failed strategies work again.
 
     A swarm that has run no cycle yet is starting, which is no alarm unless it failed.
     """

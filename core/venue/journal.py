@@ -212,7 +212,7 @@ def _open_segment(file: Path) -> BinaryIO:
     try:
         return file.open("rb", _CHUNK)
     except FileNotFoundError:
-        pass
+        pass  # The segment has been compressed.
     try:
         return io.BytesIO(read_compressed(file.with_suffix(SUFFIX)))
     except FileNotFoundError:

@@ -100,7 +100,7 @@ def _long_run(file: Path, name: str) -> Iterator[Row]:
                 peak_bytes = max(peak_bytes, process.memory_info().rss)
                 time.sleep(_MEMORY_POLL_S)
         except psutil.NoSuchProcess:
-            pass
+            pass  # The child ended between the poll and the reading.
         except BaseException:
             child.kill()
             raise
