@@ -86,12 +86,16 @@ class Side:
     """So many it was asked for so far."""
     figures: dict[str, list[float]] = field(default_factory=dict)
 
-    def _processor_s(self) -> dict[str, float]:
-        """Return the CPU seconds that each process has used so far, keyed by process name."""
+    def pids(self) -> dict[str, int]:
+        """Return the id of each process, keyed by process name. Raises SessionError if the swarm has ended."""
         state = self.session.running()
         if state is None:
             raise SessionError(f"session {self.session.directory} is no longer running")
-        return {process.name: processor_s(process.pid) for process in state.processes if process.pid}
+        return {process.name: process.pid for process in state.processes if process.pid}
+
+    def used_s(self) -> dict[str, float]:
+        """Return the CPU seconds that each process has used so far, keyed by process name."""
+        return {name: processor_s(pid) for name, pid in self.pids().items()}
 
     async def trade(self, cycles: int) -> float:
         """Trade so many cycles more; returns the seconds that they took. Raises SessionError where none comes."""
@@ -109,19 +113,22 @@ class Side:
             await asyncio.sleep(POLL_S)
         return time.monotonic() - began_s
 
-    async def measure(self, cycles: int) -> None:
-        """Trade a block, and keep its figures."""
-        before, before_s = self.cycles, self._processor_s()
-        await self.trade(cycles)
-        used_ms = {
-            name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in self._processor_s().items()
-        }
-        # Whoever followed may have told that all are decided before the leader tells of one.
-        told_by_s = time.monotonic() + SILENCE_MAX_S
-        while not (records := [record for record in self.client.cycles if record.cycle > before]):
-            if time.monotonic() > told_by_s:
+    async def records_after(self, cycle: int) -> list[CycleRecord]:
+        """Return the records of the cycles after `cycle`, waiting for the first of them."""
+        # A follower may report that all cycles are committed before the leader sends their records.
+        deadline_s = time.monotonic() + SILENCE_MAX_S
+        while not (records := [record for record in self.client.cycles if record.cycle > cycle]):
+            if time.monotonic() > deadline_s:
                 raise SessionError("the swarm reported no cycle during a measurement interval of the benchmark")
             await asyncio.sleep(POLL_S)
+        return records
+
+    async def measure(self, cycles: int) -> None:
+        """Trade a block, and keep its figures."""
+        before, before_s = self.cycles, self.used_s()
+        await self.trade(cycles)
+        used_ms = {name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in self.used_s().items()}
+        records = await self.records_after(before)
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
         # Times compare only where both sides did the same work.
         work = {
@@ -155,15 +162,17 @@ def _stages(records: Sequence[CycleRecord]) -> dict[str, float]:
 
 
 @contextlib.asynccontextmanager
-async def _side(python: str | None, directory: Path, settings: dict[str, Any]) -> AsyncIterator[Side]:
-    """A swarm of this installation, or of the one that `python` belongs to, behind its first cycles."""
+async def started_side(
+    python: str | None, directory: Path, settings: dict[str, Any], environment: dict[str, str] | None = None
+) -> AsyncIterator[Side]:
+    """Run a swarm of this installation, or of the one that `python` belongs to, and wait for its first cycles."""
     arguments = (str(directory), json.dumps(settings))
     module = Path(__file__).with_name("swarm_process.py")
     command = module_command("core.bench.swarm_process", *arguments)
     if python is not None:
         command = [python, "-P", str(module), *arguments]
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe)
+    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, env=environment)
     assert process.stdin is not None
     assert process.stdout is not None
     try:
@@ -200,22 +209,28 @@ def busy(processes: int) -> Iterator[None]:
             process.wait()
 
 
+async def settings_of_case(case: Case, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the settings for `started_side`. Writes a resampled market and pattern library to `folder` if needed."""
+    values = settings | {"nodes": case.nodes, "cycles": WARM_UP_CYCLES}
+    if case.instruments != 20:
+        values["data"] = str(folder / "resampled.parquet")
+        await asyncio.to_thread(write_market, Path(values["data"]), case.instruments, SEED)
+    if case.patterns != PATTERNS:
+        values["patterns"] = str(folder / "resampled.npz")
+        length = load_settings(**settings).window_steps
+        await asyncio.to_thread(write_library, Path(values["patterns"]), case.patterns, length, SEED)
+    return values
+
+
 async def _measure(
     case: Case, against: Against | None, rounds: int, seconds: float, load: int, settings: dict[str, Any], step: Step
 ) -> list[Row]:
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
-        values = settings | {"nodes": case.nodes, "cycles": WARM_UP_CYCLES}
-        if case.instruments != 20:
-            values["data"] = str(Path(folder) / "resampled.parquet")
-            await asyncio.to_thread(write_market, Path(values["data"]), case.instruments, SEED)
-        if case.patterns != PATTERNS:
-            values["patterns"] = str(Path(folder) / "resampled.npz")
-            length = load_settings(**settings).window_steps
-            await asyncio.to_thread(write_library, Path(values["patterns"]), case.patterns, length, SEED)
+        values = await settings_of_case(case, Path(folder), settings)
         async with contextlib.AsyncExitStack() as stack:
-            sides = [await stack.enter_async_context(_side(None, Path(folder) / "ours", values))]
+            sides = [await stack.enter_async_context(started_side(None, Path(folder) / "ours", values))]
             if against is not None:
-                theirs = _side(against.python, Path(folder) / "theirs", values | against.settings)
+                theirs = started_side(against.python, Path(folder) / "theirs", values | against.settings)
                 sides.append(await stack.enter_async_context(theirs))
             stack.enter_context(busy(load))
             terms = [side.term() for side in sides]

@@ -15,6 +15,7 @@ from core.commands.bench import (
     add_consensus_benches,
     add_kernel_bench,
     add_order_benchmark,
+    add_speed_benches,
     add_transport_benches,
 )
 from core.commands.session_argument import (
@@ -37,6 +38,7 @@ def add_bench_command(commands: Commands) -> None:
     add_bench_all(subjects)
     add_bench_timers(subjects)
     add_bench_cycles(subjects)
+    add_speed_benches(subjects)
     add_consensus_benches(subjects)
     add_kernel_bench(subjects)
     add_transport_benches(subjects)

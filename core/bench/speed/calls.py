@@ -1,0 +1,172 @@
+"""`tradetui bench calls`: Python calls and CPU time per cycle, for each process of a swarm with all toggles on.
+
+CPU time is measured first; then the calls are counted over the same number of cycles, with cProfile in every thread. A
+resumed coroutine or generator counts as a call. Timers (gossip, heartbeats, telemetry) add more calls to a slow cycle
+than to a fast one, so the count depends on the machine. The net count depends on it much less: it excludes the calls
+that the swarm makes in the same time while it does not trade.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import signal
+import tempfile
+import time
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import fmean
+from typing import Any, Final
+
+from rich.console import Console
+from rich.table import Table
+
+from core.bench.cycles import POLL_S, Case, Side, settings_of_case, started_side
+from core.bench.rows import Row
+from core.runtime.session import SessionError
+from core.strategy.patterns import PATTERNS
+
+REPORT_TIMEOUT_S: Final = 30.0
+REST_S: Final = 2.0
+SETTLE_S: Final = 0.2
+"""Time for the orders of the last cycle to finish in the background."""
+_PACKAGE_PATH: Final = re.compile(r".*/(?:site[^/]*|python3\.\d+)/(?:_tradetui/)?|.*?/(?=(?:core|net|kernels)/)")
+
+Calls = Counter[tuple[str, str]]
+"""Calls, keyed by file and function. The file of a function that is written in C is empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """What one process did in `cycles` cycles."""
+
+    name: str
+    cycles: int
+    cpu_s: float
+    calls: Calls
+    resting: Calls
+    """Calls in a period without cycles."""
+    rests: float
+    """How many such periods the cycles took."""
+
+    @property
+    def python_calls(self) -> float:
+        """Python calls per cycle, including those of timers."""
+        return sum(count for (file, _), count in self.calls.items() if file) / self.cycles
+
+    @property
+    def cpu_ms(self) -> float:
+        """CPU time per cycle."""
+        return self.cpu_s * 1e3 / self.cycles
+
+    def per_cycle(self, *, python: bool) -> dict[tuple[str, str], float]:
+        """Return the net calls per cycle of each Python function, or of each C function."""
+        net = {key: count - self.rests * self.resting[key] for key, count in self.calls.items()}
+        return {key: count / self.cycles for key, count in net.items() if bool(key[0]) == python}
+
+
+async def read_calls(pid: int, folder: Path) -> Calls:
+    """Return the calls that a process has made since it was first asked. Raises SessionError if it does not respond."""
+    path = folder / f"{pid}.json"
+    path.unlink(missing_ok=True)
+    os.kill(pid, signal.SIGUSR2)
+    try:
+        async with asyncio.timeout(REPORT_TIMEOUT_S):
+            while not path.exists():
+                await asyncio.sleep(POLL_S / 10)
+    except TimeoutError:
+        raise SessionError(f"process {pid} did not report its calls within {REPORT_TIMEOUT_S:g} s") from None
+    calls: Calls = Counter()
+    for file, function, count in json.loads(path.read_bytes()):
+        calls[_PACKAGE_PATH.sub("", file, count=1), function] += count
+    return calls
+
+
+def counting_environment(folder: Path) -> dict[str, str]:
+    """Return the environment in which Python processes respond to `read_calls`."""
+    shutil.copy(Path(__file__).with_name("call_counter.py"), folder / "sitecustomize.py")
+    return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))}
+
+
+async def _calls_by_process(side: Side, folder: Path) -> dict[str, Calls]:
+    pids = side.pids()
+    return dict(zip(pids, await asyncio.gather(*(read_calls(pid, folder) for pid in pids.values())), strict=True))
+
+
+async def count_calls(
+    python: str | None, instruments: int, cycles: int, settings: dict[str, Any]
+) -> tuple[list[Cost], float]:
+    """Return the cost of each process, and the orders per cycle. Raises SessionError if the swarm fails."""
+    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as name:
+        folder = Path(name)
+        values = await settings_of_case(Case(instruments, settings.get("nodes", 4), PATTERNS), folder, settings)
+        async with started_side(python, folder / "session", values, counting_environment(folder)) as side:
+            await side.trade(cycles // 2)
+            before_s = side.used_s()
+            await side.trade(cycles)
+            after_s = side.used_s()
+            await asyncio.sleep(SETTLE_S)
+            first, first_at_s = await _calls_by_process(side, folder), time.monotonic()
+            await asyncio.sleep(REST_S)
+            before, before_at_s = await _calls_by_process(side, folder), time.monotonic()
+            await side.trade(cycles)
+            after = await _calls_by_process(side, folder)
+            rests = (time.monotonic() - before_at_s) / (before_at_s - first_at_s)
+            records = await side.records_after(side.cycles - cycles)
+    roles = {f"node-{records[-1].leader}": "leader"}
+    costs = [
+        Cost(roles.get(n, n), cycles, after_s[n] - before_s[n], after[n] - before[n], before[n] - first[n], rests)
+        for n in sorted(after)
+    ]
+    return sorted(costs, key=lambda cost: cost.name != "leader"), fmean(record.orders_sent for record in records)
+
+
+def rows_of(instruments: int, costs: list[Cost], orders: float) -> list[Row]:
+    """Return the rows for `--json`."""
+    name = f"calls.instruments{instruments}"
+    calls = {cost.name: cost.python_calls for cost in costs}
+    return [
+        Row(f"{name}.all", "calls per cycle", sum(calls.values())),
+        Row(f"{name}.all.net", "calls per cycle", sum(sum(cost.per_cycle(python=True).values()) for cost in costs)),
+        *(Row(f"{name}.{process}", "calls per cycle", count) for process, count in calls.items()),
+        *(Row(f"{name}.{cost.name}.cpu_ms", "ms per cycle", cost.cpu_ms) for cost in costs),
+        Row(f"{name}.orders", "orders per cycle", orders),
+    ]
+
+
+def print_costs(instruments: int, costs: list[Cost], orders: float, top: int, console: Console) -> None:
+    """Print the `top` files and functions of each process (of one follower only), then the totals."""
+    followers = [cost for cost in costs if cost.name.startswith("node-")]
+    for cost in costs:
+        if top and cost not in followers[1:]:
+            _print_top(cost, top, console)
+    table = Table(title=f"Per cycle: {instruments} instruments, {orders:.1f} orders", show_edge=False)
+    table.add_column("process")
+    for heading in ("Python calls", "net of timers", "C calls, net", "CPU ms"):
+        table.add_column(heading, justify="right")
+    lines = {}
+    for cost in costs:
+        python, native = cost.per_cycle(python=True), cost.per_cycle(python=False)
+        lines[cost.name] = (cost.python_calls, sum(python.values()), sum(native.values()), cost.cpu_ms)
+    for name, (*counts, cpu_ms) in (*lines.items(), ("all", [sum(each) for each in zip(*lines.values(), strict=True)])):
+        table.add_row(name, *(f"{count:,.0f}" for count in counts), f"{cpu_ms:.1f}")
+    console.print(table)
+
+
+def _print_top(cost: Cost, top: int, console: Console) -> None:
+    python = cost.per_cycle(python=True)
+    files: dict[str, float] = {}
+    for (file, _), count in python.items():
+        files[file] = files.get(file, 0.0) + count
+    for title, counts in (
+        ("files", files),
+        ("Python functions", {f"{file} {function}": count for (file, function), count in python.items()}),
+        ("C functions", {function: count for (_, function), count in cost.per_cycle(python=False).items()}),
+    ):
+        console.print(f"{cost.name}: {title}, calls per cycle, net of timers", style="bold")
+        for name in sorted(counts, key=counts.__getitem__, reverse=True)[:top]:
+            console.print(f"{counts[name]:10,.1f}  {name}", markup=False, highlight=False, soft_wrap=True)

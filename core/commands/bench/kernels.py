@@ -1,0 +1,81 @@
+"""`tradetui bench kernels`."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from rich.console import Console
+
+from core.runtime.consoles import print_error
+from core.runtime.output_file import add_json_flag
+
+GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
+
+ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
+"""Without them numpy's matrix products have a thread a core."""
+
+
+def add_kernel_bench(subjects: Any) -> None:
+    """Add `tradetui bench kernels`."""
+    kernels = subjects.add_parser(
+        "kernels",
+        help="compare tradetui's dynamic time warping (DTW) and risk kernels with other libraries, on one core",
+    )
+    kernels.add_argument(
+        "--groups",
+        nargs="+",
+        choices=(*GROUPS, "start"),
+        default=list(GROUPS),
+        metavar="GROUP",
+        help=f"which kernels to measure: {', '.join(GROUPS)}; or `start`, which measures the start-up of whole swarms "
+        "and takes minutes",
+    )
+    kernels.add_argument(
+        "--rounds",
+        type=int,
+        default=15,
+        help="number of interleaved measurement rounds, at least 6; their medians are shown",
+    )
+    kernels.add_argument(
+        "--no-python", action="store_true", help="skip the plain Python version of the kernels, which takes minutes"
+    )
+    kernels.add_argument(
+        "--aeon-python",
+        type=Path,
+        metavar="PYTHON",
+        help="Python interpreter of a separate environment with the library aeon to compare with (aeon pins its "
+        "own numba version)",
+    )
+    add_json_flag(kernels)
+    kernels.set_defaults(run=run_kernel_bench)
+
+
+def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
+    """Exit code 1 where two sides disagree or aeon's process fails, 2 for too few rounds."""
+    if any(os.environ.get(name) != "1" for name in ONE_THREAD):
+        # numpy reads them when it is loaded, and it may be loaded already: begin again, in the same process
+        environment = os.environ | dict.fromkeys(ONE_THREAD, "1")
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
+    from core.bench.kernels import bench_kernels
+    from core.bench.rows import ROUNDS_MIN, DisagreementError
+
+    if arguments.rounds < ROUNDS_MIN:
+        print_error(f"--rounds {arguments.rounds}: must be at least {ROUNDS_MIN}", console)
+        return 2
+    try:
+        bench_kernels(
+            arguments.groups,
+            arguments.rounds,
+            not arguments.no_python,
+            arguments.aeon_python,
+            arguments.json,
+            console,
+        )
+    except (DisagreementError, OSError) as error:
+        print_error(error, console)
+        return 1
+    return 0

@@ -1,0 +1,115 @@
+"""`tradetui bench all`, `table` and `toggles`."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from rich.console import Console
+
+from core.runtime.consoles import print_error, remarks
+from core.runtime.output_file import add_json_flag, output_file
+from core.runtime.settings import ConfigError
+
+
+def add_bench_all(subjects: Any) -> None:
+    """Add `all`, `table` and `toggles` to the subjects of `tradetui bench`; each sets `run`."""
+    every = subjects.add_parser(
+        "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
+    )
+    every.add_argument(
+        "--json",
+        type=output_file,
+        metavar="FILE",
+        required=True,
+        help="JSON file for the results; give the same file again to resume an interrupted run",
+    )
+    every.add_argument(
+        "--md", type=Path, metavar="FILE", help="also write the benchmark results to this file as Markdown"
+    )
+    every.add_argument(
+        "--short",
+        action="store_true",
+        help="run a shorter benchmark: about 18 minutes on two idle cores, with wider confidence intervals",
+    )
+    every.add_argument(
+        "--only", metavar="TEXT", default="", help="run only the benchmark tasks with this text in their name"
+    )
+    every.set_defaults(run=_all)
+    table = subjects.add_parser("table", help="print the results of `tradetui bench all` as Markdown")
+    table.add_argument("json", type=Path, metavar="FILE", help="the JSON file that `tradetui bench all` wrote")
+    table.add_argument(
+        "--md",
+        type=Path,
+        metavar="FILE",
+        help="write the Markdown table of results to this file instead of standard output",
+    )
+    table.add_argument(
+        "--readme",
+        type=Path,
+        metavar="FILE",
+        help="also write the headline benchmark figures into this README file, between its `bench` comment markers",
+    )
+    table.set_defaults(run=_table)
+    toggles = subjects.add_parser(
+        "toggles", help="measure each toggle under the condition that it is designed for, such as a slow link or venue"
+    )
+    toggles.add_argument(
+        "keys",
+        nargs="*",
+        metavar="KEY",
+        help="toggles to measure, each named by the key that switches it in the monitor; default: all nine",
+    )
+    toggles.add_argument(
+        "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
+    )
+    add_json_flag(toggles)
+    toggles.set_defaults(run=_toggles)
+
+
+def _toggles(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.cluster import ClusterError
+    from core.bench.toggles.measure import KEYS, bench_toggles
+
+    if unknown := [key for key in arguments.keys if key not in KEYS]:
+        raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
+    keys = list(dict.fromkeys(arguments.keys or KEYS))
+    try:
+        asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
+    except ClusterError as error:
+        print_error(error, console)
+        return 1
+    return 0
+
+
+def _all(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.all import run_bench_all
+    from core.bench.published import read_document, to_markdown
+
+    _, failed = run_bench_all(arguments.short, arguments.json, arguments.only, console)
+    if arguments.md is not None:
+        arguments.md.write_text(to_markdown(read_document(arguments.json)), encoding="utf-8")
+    for each in failed:
+        print_error(each, console)
+    if failed:
+        remarks(console).print("run the same command again to retry the failed benchmark tasks", style="dim")
+    return 1 if failed else 0
+
+
+def _table(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.published import PublishError, read_document, to_markdown, write_readme
+
+    try:
+        document = read_document(arguments.json)
+        if arguments.readme is not None:
+            write_readme(arguments.readme, document)
+    except PublishError as error:
+        raise ConfigError(str(error)) from None
+    text = to_markdown(document)
+    if arguments.md is not None:
+        arguments.md.write_text(text, encoding="utf-8")
+    if arguments.md is None and arguments.readme is None:
+        console.print(text, highlight=False, soft_wrap=True)
+    return 0
