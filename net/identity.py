@@ -16,7 +16,7 @@ import stat
 import time
 import tomllib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from importlib import import_module
 from importlib.metadata import PackageNotFoundError, version
@@ -45,6 +45,15 @@ ID_MAX: Final = 2**32 - 1
 ROSTER_BYTES_MAX: Final = 256 * KIB
 """About 1,500 members."""
 KEY_FILE_BYTES_MAX: Final = 64 * KIB
+SEATS: Final = 8
+"""Links that one operator's or observer's key may have to a member at once, such as a monitor and a command."""
+SEAT_STRIDE: Final = 2**20
+"""The link in seat k has the id of its key's member plus k times this."""
+
+
+def member_id(peer: int) -> int:
+    """Return the id of the member that a link belongs to, whichever seat the link has."""
+    return peer % SEAT_STRIDE
 
 
 class IdentityError(ValueError):
@@ -236,8 +245,13 @@ class Roster:
         return hash(tuple(self._by_id.values()))
 
     def get(self, identity_id: int) -> RosterEntry | None:
-        """The member with this id, or None."""
-        return self._by_id.get(identity_id)
+        """Return the member with this id, or None. A seat's id gives its member's entry under that id."""
+        entry = self._by_id.get(identity_id)
+        if entry is None and 0 < identity_id < SEATS * SEAT_STRIDE:
+            owner = self._by_id.get(member_id(identity_id))
+            if owner is not None and owner.role in MONITOR_ROLES:
+                return replace(owner, id=identity_id, address=None)
+        return entry
 
     def of_role(self, role: str) -> tuple[RosterEntry, ...]:
         """The members of one role, by id."""

@@ -18,6 +18,7 @@ from core.client.gateways import confirms, reply_text
 from core.client.link import (
     FOLLOW_INTERVAL_S,
     REPLY_TIMEOUT_S,
+    LinkLost,
     LinkOptions,
     NotTaken,
     SwarmLink,
@@ -57,10 +58,13 @@ READ_ONLY = "this monitor is read-only"
 GATEWAY_TIMEOUT_S = 5.0
 
 GATEWAY_LINK_S = 1.0
-"""How long to wait for the link to one of several gateways: a command starts as soon as the first is connected."""
+"""How long to wait for a gateway's link if the swarm responds sooner."""
 
 RESOLVE_TIMEOUT_S = 45.0
 """A lookup may wait about 25 s for trades that the venue lists late."""
+
+COMMIT_S = 20.0
+"""How long to wait for a change of the trading state to be committed; a leader without a quorum never responds."""
 
 CLAIM_TIMEOUT_S = 5.0
 
@@ -245,10 +249,10 @@ class SwarmClient(SwarmLink):
         is_alone = len(gateways) == 1
 
         async def tell(gateway: int) -> Any:
-            deadline = time.monotonic() + (0.0 if is_alone else GATEWAY_LINK_S)
+            deadline = time.monotonic() + GATEWAY_LINK_S
             reply = await self._ask(gateway, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
-            while isinstance(reply, NotTaken) and time.monotonic() < deadline:
-                await asyncio.sleep(0.02)
+            while isinstance(reply, NotTaken | LinkLost) and (time.monotonic() < deadline or not committing.done()):
+                await asyncio.sleep(0.005)
                 reply = await self._ask(gateway, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
             if on_gateway is not None:
                 on_gateway(reply_text(gateway, reply, is_alone=is_alone))
@@ -276,10 +280,14 @@ class SwarmClient(SwarmLink):
         """
         await self._hear_dates()
         deadline = time.monotonic() + PRESS_AGAIN_S
-        reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
-        while isinstance(reply, dict) and reply.get("overtaken") and time.monotonic() < deadline:
-            await asyncio.sleep(0.2)
-            reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
+        try:
+            async with asyncio.timeout(COMMIT_S):
+                reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
+                while isinstance(reply, dict) and reply.get("overtaken") and time.monotonic() < deadline:
+                    await asyncio.sleep(0.2)
+                    reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
+        except TimeoutError:
+            return f"not committed within {COMMIT_S:g} s; the swarm may lack a quorum"
         return reply
 
     async def trade_on(self, cycles: int) -> None:
@@ -385,21 +393,34 @@ class SwarmClient(SwarmLink):
 
 
 @contextlib.asynccontextmanager
-async def attached(session: Session, timeout_s: float) -> AsyncIterator[SwarmClient]:
-    """A client of a running swarm that has heard who leads. Raises SessionError where it does not run, or nobody is
-    heard to lead within `timeout_s`."""
+async def linked(session: Session, *, read_only: bool = False, **link: Any) -> AsyncIterator[SwarmClient]:
+    """Connect to a session's swarm, wherever it runs; every command does so through this function.
+
+    Raises SessionError if the swarm does not run or cannot be reached, or this host lacks the key.
+    """
     session.must_run()
-    client = SwarmClient(session, owns_swarm=False)
+    client = SwarmClient(session, owns_swarm=False, read_only=read_only, **link)
     await client.connect()
     try:
-        deadline = time.monotonic() + timeout_s
-        while client.snapshot().leader is None:
-            if time.monotonic() > deadline:
-                raise SessionError(f"no leader of session {session.directory.name} answered within {timeout_s:g} s")
-            await asyncio.sleep(0.02)
+        await client.must_reach()
         yield client
     finally:
         await client.close()
+
+
+@contextlib.asynccontextmanager
+async def attached(session: Session, timeout_s: float, *, read_only: bool = False) -> AsyncIterator[SwarmClient]:
+    """Connect like `linked`, and wait for a leader. Raises SessionError also if none reports within `timeout_s`."""
+    async with linked(session, read_only=read_only) as client:
+        deadline = time.monotonic() + timeout_s
+        while client.snapshot().leader is None:
+            if time.monotonic() > deadline:
+                raise SessionError(
+                    f"no leader of session {session.directory.name} responded within {timeout_s:g} s; "
+                    "`tradetui status` shows the state of each member"
+                )
+            await asyncio.sleep(0.02)
+        yield client
 
 
 def _label() -> str:

@@ -27,16 +27,23 @@ from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
-from net.identity import Identity, Roster
+from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
-from net.transport.loopback import IPV4, IPV6
-from net.transport.settings import PeerEvent, PeerEventKind
+from net.transport.loopback import IPV4, IPV6, host_port, is_loopback
+from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 REPLY_TIMEOUT_S = 60.0
 
+REACH_S = 4.0
+"""How long a command waits for a member's link before it gives that member up."""
+
 REPEATABLE: Final = frozenset({Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS})
 """Repeating these changes nothing more, so they are repeated if an answer was lost."""
+
+
+class UnreachableError(SessionError):
+    """No member of a remote swarm accepted a link."""
 
 
 class NotTaken(str):
@@ -160,6 +167,8 @@ class SwarmLink:
         self._link_toggles: LinkToggles | None = None
         self._first_peers: frozenset[int] = frozenset()
         self._ready = False
+        self._refusals: dict[int, str] = {}
+        self._connecting_s = 0.0
         self._identity: Identity | None = None
         self._endpoint: Endpoint | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -169,11 +178,12 @@ class SwarmLink:
 
         Raises SessionError when as many monitors are attached as there are identities for them.
         """
-        self._identity, roster = self._place.open()
+        seat, roster = self._place.open()
+        self._identity = Identity(member_id(seat.id), seat.signing_key)
         peers = self._place.first_peers()
         self._news.gateways.known = tuple(entry.id for entry in roster.of_role("gateway")) or (GATEWAY_ID,)
         self._endpoint = Endpoint(
-            self._identity,
+            seat,
             roster,
             (self._listen_host(roster, peers), 0),
             monitor_transport_settings(self._push_interval_s),
@@ -183,16 +193,76 @@ class SwarmLink:
         self._questions.endpoint = self._endpoint
         await self._endpoint.start()
         self._first_peers = frozenset(peers)
+        self._connecting_s = time.monotonic()
         self._dial(peers)
+        self._list_hosts()
         self._spawn(self._follow())
+
+    def _list_hosts(self) -> None:
+        if self.is_remote:
+            self._news.hosts = {each.name: host_port(*each.address) for each in self.roster if each.address}
+
+    async def must_reach(self) -> None:
+        """Wait for the first link to a remote swarm. Raises UnreachableError if there is none within `REACH_S`."""
+        deadline = time.monotonic() + REACH_S
+        while self.is_remote and not self._news.connected:
+            if time.monotonic() > deadline:
+                raise UnreachableError(self._why_unreachable())
+            await asyncio.sleep(0.005)
+
+    def _why_unreachable(self) -> str:
+        entries = filter(None, map(self.roster.get, sorted(self._dialled)))
+        tried = ", ".join(f"{each.name} at {host_port(*each.address)}" for each in entries if each.address)
+        if self._refusals:
+            peer, reason = min(self._refusals.items())
+            cause = f"the link to {peer_name(peer)} was refused ({reason}); check that this key is still a member's"
+        else:
+            cause = f"no member responded within {REACH_S:g} s; it may be stopped, or cut off from this machine"
+        return f"cannot reach the swarm of session {self._place.name}: {cause} (tried {tried or 'no address'})"
+
+    async def reach(self, peer: int) -> bool:
+        """Dial a member and return whether its link is up, waiting until `REACH_S` after `connect` at most."""
+        self._dial({peer: None})
+        deadline = max(self._connecting_s + REACH_S, time.monotonic() + 1.0)
+        while peer in self._dialled and not self.is_linked(peer) and time.monotonic() < deadline:
+            await asyncio.sleep(0.01)
+        return self.is_linked(peer)
+
+    def is_linked(self, peer: int) -> bool:
+        return peer in self._news.connected
+
+    async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float) -> dict[str, Any]:
+        """Return a member's response. Raises SessionError if there is none, or the member refuses the request."""
+        return obeyed(await self._ask(peer, kind, values, timeout_s))
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether only the members can tell if the swarm runs."""
+        return self._place.is_remote
+
+    @property
+    def roster(self) -> Roster:
+        """The members, once `connect` has been called."""
+        assert self._endpoint is not None
+        return self._endpoint.roster
+
+    def members(self) -> list[RosterEntry]:
+        """Return the nodes, gateways and recorders that should be running, by id."""
+        nodes = {node.node for node in self.snapshot().nodes if node.reachable} | self._news.members()
+        return [
+            each
+            for each in sorted(self.roster, key=lambda each: each.id)
+            if (each.id in (nodes or self._first_peers) if each.role == "node" else each.address is not None)
+        ]
 
     def _listen_host(self, roster: Roster, peers: Mapping[int, Address | None]) -> str:
         """Choose the local address, in the family of the first peer's."""
         listed = {entry.id: entry.address for entry in roster}
-        first = next(filter(None, (address or listed.get(peer) for peer, address in peers.items())), None)
-        if first is not None and ":" in first[0]:
-            return IPV6 if self.session is not None else "::"
-        return IPV4 if self.session is not None else "0.0.0.0"
+        hosts = [each[0] for peer, address in peers.items() if (each := address or listed.get(peer))]
+        is_local = self.session is not None and all(map(is_loopback, hosts))
+        if hosts and ":" in hosts[0]:
+            return IPV6 if is_local else "::"
+        return IPV4 if is_local else "0.0.0.0"
 
     def _spawn(self, work: Any) -> None:
         task: asyncio.Task[None] = asyncio.ensure_future(work)
@@ -202,8 +272,10 @@ class SwarmLink:
     def _dial(self, peers: Mapping[int, Address | None]) -> None:
         assert self._endpoint is not None
         for peer in peers.keys() - self._dialled:
-            self._dialled.add(peer)
-            self._endpoint.dial(peer, peers[peer])
+            # The log may name a member before this host's roster does.
+            if (entry := self.roster.get(peer)) is not None and (peers[peer] or entry.address):
+                self._dialled.add(peer)
+                self._endpoint.dial(peer, peers[peer])
 
     async def close(self) -> None:
         """Leave; the swarm goes on."""
@@ -216,8 +288,9 @@ class SwarmLink:
 
     @property
     def operator(self) -> int | None:
-        """This monitor's id in the roster."""
-        return self._identity.id if self._identity is not None else None
+        """This monitor's id on its links: that of its key in the roster, or of another seat of that key."""
+        identity = self._identity if self._endpoint is None else self._endpoint.identity
+        return identity.id if identity is not None else None
 
     @property
     def in_control(self) -> bool:
@@ -324,6 +397,8 @@ class SwarmLink:
         elif event.kind is PeerEventKind.DISCONNECTED:
             self._news.connected.discard(event.peer)
             self._questions.link_lost(event.peer)
+        elif is_refusal(event):
+            self._refusals[event.peer] = event.reason
 
     def _greet(self, peer: int) -> None:
         wanted = {**self._news.wanted_of(peer), "interval_s": self._push_interval_s}

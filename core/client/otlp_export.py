@@ -62,6 +62,7 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
     await client.connect()
     try:
         while not seconds or time.monotonic() < began + seconds:
+            await client.must_reach()
             await asyncio.sleep(INTERVAL_S)
             trace = await client.trace_after(marks)
             snapshot = client.snapshot()

@@ -18,10 +18,6 @@ from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
 from core.runtime.endpoints import peer_name
 from core.runtime.session import (
-    OBSERVER_ID,
-    OBSERVERS,
-    OPERATOR_ID,
-    OPERATORS,
     Session,
     SessionError,
     gateway_name,
@@ -30,13 +26,17 @@ from core.runtime.session import (
 )
 from core.runtime.settings import Settings
 from net.bounded import shorten
-from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry, parse_address
-from net.transport.loopback import host_port
+from net.identity import MONITOR_ROLES, SEAT_STRIDE, SEATS, Identity, IdentityError, Roster, RosterEntry, parse_address
+from net.transport.loopback import host_port, is_loopback
 
 Address = tuple[str, int]
 
 SUPERVISOR_START_S = 10.0
 """So long what the files say of a run before this one does not count: its successor has just been started."""
+
+
+class MissingKeyError(SessionError):
+    """This host has no key of the role that a command needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +57,8 @@ class SwarmPlace(Protocol):
     """Whether the identity here is an observer's."""
     settings: Settings | None
     """None: the nodes tell."""
+    is_remote: bool
+    """Whether only the members can tell if the swarm runs (`Session.is_remote`)."""
 
     def open(self) -> tuple[Identity, Roster]:
         """Who this monitor is, and everybody else. Raises SessionError."""
@@ -90,13 +92,14 @@ class SwarmPlace(Protocol):
 
 
 class LocalPlace:
-    """A session directory of this machine."""
+    """A session directory of this machine; its members may run on other hosts."""
 
     def __init__(self, session: Session, *, read_only: bool) -> None:
         self.session = session
         self.name = session.directory.name
         self.settings: Settings | None = session.settings()
         self.read_only = read_only
+        self.is_remote = session.is_remote()
         self._lock: IO[str] | None = None
         self._events_offset = 0
         self._opened_s = time.monotonic()
@@ -106,45 +109,63 @@ class LocalPlace:
     def open(self) -> tuple[Identity, Roster]:
         """Raises SessionError when every identity is taken by another monitor, or the session has no key for one."""
         roster = self.session.roster()
-        return self._take_identity(roster), roster
-
-    def _take_identity(self, roster: Roster) -> Identity:
-        role, first, count = (
-            ("observer", OBSERVER_ID, OBSERVERS) if self.read_only else ("operator", OPERATOR_ID, OPERATORS)
-        )
-        usable = 0
-        for k in range(count):
-            key_file, entry = self.session.key_file(f"{role}-{k}"), roster.get(first + k)
-            if entry is None or not key_file.exists():
-                continue
-            identity = Identity.load_or_create(key_file, entry.id)
-            if identity.public_key != entry.public_key:
-                continue
-            usable += 1
-            lock = (self.session.directory / "keys" / f"{role}-{k}.lock").open("w", encoding="utf-8")
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except OSError:
-                lock.close()
-                continue
-            self._lock = lock
-            return identity
-        if not usable:
-            watch = "" if self.read_only else ", or watch with `tradetui attach --read-only`"
-            raise SessionError(
-                f"{self.session.directory / 'keys'} holds no {role} key that the roster lists; "
-                f"restore {role}-0.key{watch}"
-            )
+        keys = self._keys(roster)
+        # Further seats come last, because members of earlier releases refuse them.
+        for seat in range(SEATS if self.is_remote else 1):
+            for name, identity in keys:
+                lock = self._lock_file(f"{name}.{seat}.lock" if seat else f"{name}.lock")
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except OSError:
+                    lock.close()
+                    continue
+                self._lock = lock
+                return Identity(identity.id + seat * SEAT_STRIDE, identity.signing_key), roster
+        role, count = "observer" if self.read_only else "operator", len(keys) * (SEATS if self.is_remote else 1)
         raise SessionError(
-            f"all {role} keys are in use: {usable} {role}s are attached to {self.session.directory}; detach one first"
+            f"all {role} keys are in use: {count} {role}s are attached to {self.session.directory}; detach one first"
+        )
+
+    def _lock_file(self, name: str) -> IO[str]:
+        return (self.session.directory / "keys" / name).open("w", encoding="utf-8")
+
+    def _keys(self, roster: Roster) -> list[tuple[str, Identity]]:
+        """Return the names and identities of the keys here that may do what is wanted. Raises SessionError for none."""
+        role = "observer" if self.read_only else "operator"
+        # A host of a spread swarm has one key, and an operator's key may read too.
+        roles = MONITOR_ROLES[::-1] if self.read_only and self.is_remote else (role,)
+        here = [entry for entry in roster if self.session.key_file(entry.name).exists()]
+        usable = [
+            (entry.name, identity)
+            for each in roles
+            for entry in here
+            if entry.role == each
+            and (identity := Identity.load_or_create(self.session.key_file(entry.name), entry.id)).public_key
+            == entry.public_key
+        ]
+        if usable:
+            return usable
+        folder = self.session.directory / "keys"
+        if not self.is_remote:
+            watch = "" if self.read_only else ", or watch with `tradetui attach --read-only`"
+            raise SessionError(f"{folder} holds no {role} key that the roster lists; restore {role}-0.key{watch}")
+        needed = "an operator's or observer's key" if self.read_only else "an operator's key"
+        held = f"only the key of {', '.join(entry.name for entry in here)}" if here else "no key that the roster lists"
+        raise MissingKeyError(
+            f"this command needs {needed}, but {folder} holds {held}; run it on an operator's machine"
         )
 
     def first_peers(self) -> dict[int, Address | None]:
-        return dict.fromkeys((*self.session.wanted_nodes(), *self.session.gateways()))
+        if not self.session.is_spread():
+            return dict.fromkeys((*self.session.wanted_nodes(), *self.session.gateways()))
+        members = [each for each in self.session.roster() if each.role not in MONITOR_ROLES and each.address]
+        # A session that was spread by hand still lists its spare nodes, at loopback addresses.
+        afar = [each for each in members if each.address and not is_loopback(each.address[0])]
+        return dict.fromkeys(each.id for each in afar or members)
 
     def read_news(self) -> PlaceNews:
         phase, ready = "", False
-        state = self.session.read_swarm()
+        state = None if self.is_remote else self.session.read_swarm()
         if state is not None:
             phase, ready = state.phase, state.ready
             runs = is_alive(state.supervisor_pid, str(self.session.directory))
@@ -197,6 +218,7 @@ class RemotePlace:
     def __init__(self, address: str, roster_file: Path, key_file: Path, node: int | None = None) -> None:
         """`node` says who listens at `address` where the roster does not. Raises SessionError."""
         self.settings: Settings | None = None
+        self.is_remote = True
         try:
             self._address = parse_address(address)
             self._roster = Roster.load(roster_file)

@@ -122,6 +122,7 @@ class SwarmNews:
         self.faults: dict[int, Fault] = {}
         """Injected faults listed in the session's files; nodes report their own separately."""
         self.phase = ""
+        self.hosts: dict[str, str] = {}
 
     def add_events(self, events: Iterable[EventRow]) -> None:
         """Each process tells its whole past at once. Sorted here, as events are rare and snapshots are not."""
@@ -213,6 +214,10 @@ class SwarmNews:
         """The epoch that each node was last in."""
         return [report.status.replica.epoch for report in self._nodes.values() if report.status.replica is not None]
 
+    def members(self) -> frozenset[int]:
+        """Return the voters and learners according to the node that is furthest ahead; none until a node reports."""
+        return _members(max(self._nodes.values(), key=_progress, default=None))
+
     def in_control(self) -> InControl | None:
         """The latest claim that a reachable node holds to."""
         now = self._clock()
@@ -239,6 +244,7 @@ class SwarmNews:
             venue=VenueState(linked.venue) if linked else VenueState.UNKNOWN,
             gateway_connected=self.gateway_id in self.connected,
             gateways=self.gateways.rows(self.connected),
+            hosts=self.hosts,
             toggles=newest.toggles if newest else parse_toggles(settings.toggles),
             cycles=tuple(self.cycles),
             cycles_total=max((report.cycles_total for report in reports), default=0),

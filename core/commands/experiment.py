@@ -86,6 +86,7 @@ async def _run(
     states: list[ExperimentState] = []
     try:
         await client.connect()
+        await client.must_reach()
         await _first_cycles(client)
         if not own:  # a monitor that was in control sees who has it now
             remarks(console).print(await client.take_control(), style="dim", highlight=False)

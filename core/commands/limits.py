@@ -49,7 +49,7 @@ def changed(before: Limits, changes: dict[str, float], quantum: float) -> Limits
 
 async def show_limits(session: Session, console: Console) -> None:
     """Print the limits that the swarm has. Raises SessionError where it does not run."""
-    async with attached(session, TIMEOUT_S) as client:
+    async with attached(session, TIMEOUT_S, read_only=session.is_remote()) as client:
         console.print(_table(client.snapshot().limits))
 
 

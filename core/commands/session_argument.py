@@ -70,12 +70,12 @@ def named_session(directory: Path) -> Session:
 
 def running_session(directory: Path | None) -> Session:
     """The session that was named, else the newest that runs. Raises SessionError where there is none."""
-    from core.runtime.session import find_session, running_sessions
+    from core.runtime.session import active_sessions, find_session
 
     if directory is not None:
         return named_session(directory)
     session = find_session(None)
-    if (count := len(running_sessions())) > 1:
+    if (count := len(active_sessions())) > 1:
         PlainConsole(stderr=True).print(
             f"using session {session.directory.name}, the newest of {count} sessions that are running", highlight=False
         )
@@ -95,14 +95,16 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
 
     Raises SessionError where there is none.
     """
-    from core.runtime.session import Session, SessionError, running_sessions, sessions_root
+    from core.runtime.session import Session, SessionError, active_sessions, sessions_root
 
     if directory is not None:
         return named_session(directory)
-    running = running_sessions()
+    running = active_sessions()
     kept = sorted((path.parent for path in sessions_root().glob("*/session.toml")), key=lambda path: path.name)
     rest = [session for session in map(Session, reversed(kept)) if session not in running]
     found = rest if ended else running + rest
+    if ended and running and running[0].is_spread():  # it never ends here
+        found = running
     if not found and running:
         name = running[0].directory.name
         raise SessionError(

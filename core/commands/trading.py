@@ -2,37 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import pwd
-import time
 
 from rich.console import Console
 
-from core.client.client import SwarmClient, TradingAnswer
+from core.client.client import TradingAnswer, linked
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import TradingState
 
 CONNECT_TIMEOUT_S = 10.0
+"""Unused; kept for programs that import it."""
 STATE_OF = {"kill": TradingState.HALTED, "reduce": TradingState.REDUCING, "resume": TradingState.ACTIVE}
 
 
 async def change_trading(session: Session, state: TradingState, reason: str, console: Console) -> bool:
     """Change the trading state of a running swarm and print what came of it; False where nobody obeyed.
 
-    Raises SessionError when the session does not run.
+    Raises SessionError if the swarm does not run or cannot be reached.
     """
-    if session.running() is None:
+    if session.running() is None and not session.is_remote():
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
-    client = SwarmClient(session, owns_swarm=False)
-    await client.connect()
-    try:
-        await _linked(client)
+    async with linked(session) as client:
         answer = await client.change_trading(
             state, reason or f"by {_user()}", lambda text: console.print(text, highlight=False)
         )
-    finally:
-        await client.close()
     console.print(f"swarm: {answer.swarm}", highlight=False)
     if answer.unconfirmed and state is not TradingState.ACTIVE:
         names = " and ".join(answer.unconfirmed)
@@ -54,16 +48,6 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
         by_gateways = not answer.unconfirmed and state is not TradingState.ACTIVE
         return by_gateways or answer.swarm.endswith(f" is {state}")
     return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
-
-
-async def _linked(client: SwarmClient) -> None:
-    """Give both links a moment: whoever is there by then is told."""
-    deadline = time.monotonic() + CONNECT_TIMEOUT_S
-    while time.monotonic() < deadline:
-        snapshot = client.snapshot()
-        if snapshot.gateway_connected and snapshot.leader is not None:
-            return
-        await asyncio.sleep(0.02)
 
 
 def _user() -> str:

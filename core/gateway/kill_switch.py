@@ -28,6 +28,7 @@ from core.state.signed_changes import (
 )
 from net.consensus.membership import byzantine_faults
 from net.consensus.payload_batch import payloads_of
+from net.identity import member_id
 from net.messages import Application, Channel, Committed, CommittedEntries, Mode
 from net.wire.codec import decode
 
@@ -112,7 +113,7 @@ class KillSwitch:
         """An operator's change: obeyed at once where it is stricter; a looser one is the swarm's to commit."""
         try:
             change = decode_trading(bytes(unpack(message.body)["change"]))
-            if change.signer != sender:
+            if change.signer != member_id(sender):
                 raise ValueError(f"command refused: operator {sender} sent a command signed by {change.signer}")
             self._take(lambda: self._gate.hear(change))
             waits = "" if self._gate.state is change.state else ", until the swarm has committed this"

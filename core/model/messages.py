@@ -103,6 +103,14 @@ class Control(IntEnum):
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17
     """Body {"change": bytes}: parameters of the user's own strategy that an operator signed."""
+    MEMBER = 50
+    """To a node, gateway or recorder, like the next three (`core.runtime.remote`): {"version", "nonce"}. No body."""
+    STOP = 51
+    """Body {"signature": bytes}: end the process for good. An operator signs the member's key and nonce."""
+    FILES = 52
+    """Body {"part": str}: take a snapshot of that part of the member's records; {"files": {name: bytes}}."""
+    READ = 53
+    """Body {"name", "page", "digests"}: the first page of a snapshot's file, from `page` on, that the asker lacks."""
 
 
 @unique

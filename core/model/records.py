@@ -463,6 +463,8 @@ class SwarmSnapshot:
 
     gateways: tuple[GatewayRow, ...] = ()
     """Empty in recordings of earlier releases."""
+    hosts: dict[str, str] = field(default_factory=dict)
+    """`host:port` of each member by its name, such as `node-1`; empty for a swarm on one machine."""
 
 
 SLOW_MS: Final = 20.0

@@ -35,7 +35,7 @@ from core.tracing.cycle_trace import TraceBuffer
 from core.tracing.sampling import profile_loop, render
 from core.tracing.tracer import CycleTracer
 from net.consensus.replica.core import Replica
-from net.identity import Roster
+from net.identity import Roster, member_id
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
@@ -69,13 +69,14 @@ class ControlClaims:
 
     def claim(self, sender: int, claim: Claim) -> str:
         """Take or give up control; returns what happened, in a sentence. Raises ValueError where it is refused."""
-        if sender not in self._names:
+        name = self._names.get(member_id(sender))
+        if name is None:
             raise ValueError("cannot take control: an observer has read-only access")
         if not claim.held:
             if self.holder is None or self.holder.operator != sender:
-                return f"{self._names[sender]} was not in control"
+                return f"{name} was not in control"
             self.holder = None
-            return f"{self._names[sender]} gave up control"
+            return f"{name} gave up control"
         if claim.claimed_ns > max(self._clock_ns(), self.latest_ns) + int(AHEAD_MAX_S * 1e9):
             raise ValueError(
                 f"cannot take control: the request's timestamp is more than {AHEAD_MAX_S:g} s ahead of this node's "
@@ -86,7 +87,7 @@ class ControlClaims:
                 f"cannot take control of the swarm, because a newer request for control exists: {self._held_by()}"
             )
         self.latest_ns = claim.claimed_ns
-        self.holder = InControl(sender, self._names[sender], claim.label, claim.claimed_ns)
+        self.holder = InControl(sender, name, claim.label, claim.claimed_ns)
         return self._held_by()
 
     def gone(self, sender: int) -> None:
@@ -98,7 +99,7 @@ class ControlClaims:
         """Why `sender` may not ask for `kind`, or None where it may."""
         if kind in FREE_TO_READ:
             return None
-        if sender not in self._names:
+        if member_id(sender) not in self._names:
             return "an observer has read-only access"
         if kind in SIGNED or kind == Control.CLAIM or self.holder is None or self.holder.operator == sender:
             return None

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import ipaddress
-
 from core.runtime.session import GATEWAY_ID, SessionError, gateway_name, is_gateway
 from core.runtime.settings import ConfigError, Settings
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
 from net.transport.fast_path import qh3_trouble
-from net.transport.loopback import host_port
+from net.transport.loopback import host_port, is_loopback
 from net.transport.settings import PeerEvent, TransportSettings
 from net.transport.udp import parse_links
 
@@ -48,7 +46,7 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
         raise SessionError(f"the roster gives {entry.name} no address to listen on")
     listed = host_port(*entry.address)
     if listen is None:
-        if not _is_loopback(entry.address[0]):
+        if not is_loopback(entry.address[0]):
             raise SessionError(
                 f"{entry.name}: the roster lists {listed}, which is not loopback; to accept connections from other "
                 f"machines, add --listen {listed}"
@@ -58,7 +56,7 @@ def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
         wanted = parse_address(listen)
     except IdentityError as error:
         raise SessionError(f"--listen: {error}") from error
-    if not _is_loopback(wanted[0]) and _is_loopback(entry.address[0]):
+    if not is_loopback(wanted[0]) and is_loopback(entry.address[0]):
         raise SessionError(
             f"--listen {listen}: the roster lists {entry.name} at {listed}, which other machines cannot"
             " reach; set its address with `tradetui keys roster` first"
@@ -86,10 +84,3 @@ def refusal(event: PeerEvent, roster: Roster) -> str:
     if event.reason == HandshakeRefusal.NO_PROOF:
         hint = f"; {'perhaps a monitor that' if member is None else 'perhaps it'} was killed or paused"
     return f"link from {whose} refused: {event.reason}{hint}"
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -27,6 +27,7 @@ from core.market.spec import Instruments
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
+from core.runtime.session_use import is_in_use
 from core.runtime.settings import Settings, read_settings, write_settings
 from core.runtime.strategy.files import copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, strategy_sources
@@ -34,7 +35,7 @@ from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry
 from net.storage.files import replace_file
 from net.storage.rotation import append_line, read_lines, rotation_note
-from net.transport.loopback import family_of, loopback
+from net.transport.loopback import family_of, is_loopback, loopback
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
@@ -325,9 +326,20 @@ class Session:
         state = self.read_swarm()
         return state if state is not None and is_alive(state.supervisor_pid, str(self.directory)) else None
 
+    def is_spread(self) -> bool:
+        """Return whether the swarm's members run on several hosts."""
+        try:
+            return any(each.address and not is_loopback(each.address[0]) for each in self.roster())
+        except SessionError:
+            return False
+
+    def is_remote(self) -> bool:
+        """Return whether only the members can tell if the swarm runs, because no supervisor here runs them all."""
+        return self.is_spread() or (is_in_use(self.directory) and self.running() is None)
+
     def must_run(self) -> None:
-        """Raises SessionError unless the supervisor is alive."""
-        if self.running() is None:
+        """Raises SessionError if the swarm is known not to run. A remote one may run: `SwarmLink.must_reach` tells."""
+        if self.running() is None and not self.is_remote():
             state = self.read_swarm()
             last = f" ({state.phase})" if state is not None and state.phase.startswith("failed") else ""
             raise SessionError(
@@ -510,14 +522,21 @@ def running_sessions() -> list[Session]:
     return sorted(alive, key=lambda session: session.directory.name, reverse=True)
 
 
+def active_sessions() -> list[Session]:
+    """Return the sessions under `sessions_root` that run here, then the remote ones; each group newest first."""
+    running = running_sessions()
+    others = (Session(path.parent) for path in sorted(sessions_root().glob("*/session.toml"), reverse=True))
+    return running + [session for session in others if session not in running and session.is_remote()]
+
+
 def find_session(directory: Path | None) -> Session:
-    """The session at `directory`, or the newest running one. Raises SessionError that says what to do."""
+    """Return the session at `directory`, or the first of `active_sessions`. Raises SessionError."""
     if directory is not None:
         session = Session(directory.resolve())
         if not session.settings_file.exists():
             raise SessionError(f"{directory} holds no session (no session.toml)")
         return session
-    running = running_sessions()
+    running = active_sessions()
     if not running:
         last = max((path.parent.name for path in sessions_root().glob("*/session.toml")), default="")
         again = f", or restart the last one with `tradetui attach {last}`" if last else ""

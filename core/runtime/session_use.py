@@ -46,6 +46,15 @@ def exclusive(directory: Path) -> Iterator[bool]:
         yield free
 
 
+def is_in_use(directory: Path) -> bool:
+    """Return whether a process is within `in_use`."""
+    try:
+        with exclusive(directory) as free:
+            return not free
+    except OSError:
+        return False
+
+
 class OtherProcesses:
     """The paths that other Python processes named on their command lines, or had open, when this object was made."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import socket
 from functools import cache
 from typing import Final
@@ -14,6 +15,14 @@ IPV6: Final = "::1"
 def loopback() -> str:
     """Return 127.0.0.1, or ::1 on a machine whose loopback has only IPv6."""
     return IPV6 if not has_address(IPV4) and has_address(IPV6) else IPV4
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether `host` is an address or name that only this machine can reach."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def has_address(host: str) -> bool:

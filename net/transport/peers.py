@@ -265,6 +265,8 @@ class PeerLinks:
 
     def link_up(self, link: Link, peer_id: int) -> None:
         """`link` is proven. It replaces an older one: a peer that was killed and is back proves itself anew."""
+        if peer_id not in self._peers and (seat := self.roster.get(peer_id)) is not None:
+            self._peers[peer_id] = Peer(seat)
         peer = self._peers[peer_id]
         if not link.dials:
             self._unproven -= 1

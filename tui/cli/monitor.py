@@ -153,7 +153,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
-    from core.runtime.session import running_sessions, sessions_root, stop_session
+    from core.runtime.session import active_sessions, sessions_root, stop_session
     from core.strategy.load import check_strategies
     from tui.dialogs.tour import is_first_start
     from tui.keys import own_keys, parse_keys
@@ -164,13 +164,13 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     )
     read_only = getattr(arguments, "read_only", False)
     notice = ""
-    running = None if arguments.session or watched is not None else next(filter(_goes_on, running_sessions()), None)
+    running = None if arguments.session or watched is not None else next(filter(_goes_on, active_sessions()), None)
     if attaching or running is not None:
         session = running or running_session(arguments.session)
         if read_only:  # whoever only looks on, from a served page too, does not start trading
             session.must_run()
         keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
-        started = session.running() is None
+        started = session.running() is None and not session.is_remote()
         if started:
             confirm_trust(session, getattr(arguments, "trust", False), console)
             check_data(session.settings(to_run=True), session.instruments())
@@ -223,6 +223,8 @@ def way_back(session: Session) -> str:
     from core.runtime.session import running_sessions
 
     name, place = session.directory.name, shlex.quote(str(session.directory))
+    if session.is_remote():
+        return f"closing the monitor does not stop {name}; `tradetui status {place}` shows whether it trades"
     if session.running() is None:
         return f"{name} is no longer running; `tradetui attach {place}` starts it again"
     newest = next(iter(running_sessions()), None)
@@ -234,7 +236,7 @@ def way_back(session: Session) -> str:
 def _goes_on(session: Session) -> bool:
     """Whether a swarm that runs is there to stay: one that is being stopped has nothing to show."""
     state = session.read_swarm()
-    return state is not None and not state.phase.startswith("stopping")
+    return session.is_remote() or (state is not None and not state.phase.startswith("stopping"))
 
 
 def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
@@ -264,6 +266,7 @@ async def _show(
     """Run the monitor; True when the swarm is to be stopped, as it is when `watched` has changed. `notice` stands in
     its event log; `leaving` is told how the swarm stands once the screen is closed."""
     from core.client.client import SwarmClient
+    from core.client.place import MissingKeyError
     from core.model.records import Severity, strategy_faults, strategy_warnings
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, sessions_root
@@ -273,7 +276,13 @@ async def _show(
 
     give_way()
     client = SwarmClient(session, owns_swarm=owns_swarm, read_only=read_only)
-    await client.connect()
+    try:
+        await client.connect()
+    except MissingKeyError:
+        if read_only:
+            raise
+        client = SwarmClient(session, owns_swarm=owns_swarm, read_only=True)  # an observer's machine
+        await client.connect()
     if notice:
         client.add_event(Severity.WARNING, notice)
     try:

@@ -69,15 +69,10 @@ def _resolve(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.client import SwarmClient
+    from core.client.client import linked
 
-    session.must_run()
-    client = SwarmClient(session, owns_swarm=False)
-    await client.connect()
-    try:
+    async with linked(session, read_only=session.is_remote() and not (arguments.order or arguments.all)) as client:
         return await resolve_orders(client, arguments, console)
-    finally:
-        await client.close()
 
 
 async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, console: Console) -> int:
