@@ -31,11 +31,12 @@ class Layout:
 
     @property
     def steps_per_lap(self) -> int:
-        return self.steps_total - self.first_trading_row
+        return self.steps_total - self.library_rows - self.history_rows
 
     def row_of(self, step: int) -> int:
         """The row of a global step number, whichever lap it is in."""
-        return self.first_trading_row + step % self.steps_per_lap
+        first = self.library_rows + self.history_rows
+        return first + step % (self.steps_total - first)
 
 
 def layout_of(steps_total: int, steps_min: int = STEPS_LEAST) -> Layout:

@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import lru_cache
+from operator import attrgetter
 from typing import Final
 
 import numpy as np
@@ -79,7 +80,7 @@ class MarketSpec:
 
     @property
     def symbols(self) -> tuple[str, ...]:
-        return tuple(instrument.symbol for instrument in self.instruments)
+        return tuple(map(attrgetter("symbol"), self.instruments))
 
     @property
     def quantum(self) -> float:
@@ -138,6 +139,7 @@ def _divisors_and_factors(units: tuple[float, ...]) -> tuple[NDArray[np.float64]
     return np.array([inverse or 1 for inverse in inverses], np.float64), np.array(factors)
 
 
+@lru_cache(maxsize=64)
 def _inverse(unit: float) -> int | None:
     """How many of a unit make 1, where that is a whole number."""
     # 2640 * 0.0001 is not 0.264, but 2640 / 10000 is: divide where the unit has a whole inverse.

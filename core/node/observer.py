@@ -126,10 +126,11 @@ class ConsensusObserver:
         if self._results is not None:
             self._results.applied(applied)
         self._chart.applied()
-        self.denials.update(veto for veto in applied.vetoes if veto not in (Veto.NONE, Veto.DUPLICATE))
-        for _, part in applied.parts if applied.denied else ():
-            if isinstance(part.payload, DecisionBatch):
-                self.denied.applied(part.payload, part.vetoes)
+        if applied.denied:
+            self.denials.update(veto for veto in filter(None, applied.vetoes) if veto != Veto.DUPLICATE)
+            for _, part in applied.parts:
+                if isinstance(part.payload, DecisionBatch):
+                    self.denied.applied(part.payload, part.vetoes)
         if applied.problem:
             self._event(Severity.WARNING, f"log entry {entry.entry.index} changed nothing: {applied.problem}")
         if applied.accepted and not recovered:

@@ -11,6 +11,9 @@ checkpoint has missed steps, and marks its results as incomplete.
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
+from itertools import compress
+from operator import mul
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +35,8 @@ from net.storage.files import replace_file
 
 STEPS_WAITING_MAX: Final = 256
 """Steps that may wait for an order to end. Beyond that they are valued without it, and the results are incomplete."""
+SETTLED_MAX: Final = 64
+"""Settled steps that are added to the drawdown together: one costs as much as many."""
 CHECKPOINTS_KEPT: Final = 3
 """A node restarts from its last certified checkpoint, which need not be the last one that it took."""
 
@@ -58,6 +63,8 @@ class _Curve(msgspec.Struct):
     """Oldest first. The latest step always stays here."""
     drawdown: Drawdown = Drawdown()
     is_complete: bool = True
+    settled: list[float] = []
+    """Equity at the settled steps that are not in `drawdown` yet."""
 
 
 class _Saved(msgspec.Struct):
@@ -91,17 +98,19 @@ class NodeResults:
         for _, part in applied.parts:
             if isinstance(part.payload, DecisionBatch) and part.vetoes:
                 self._decided(part.payload, part.vetoes)
-            for fill in part.fills:
-                self._filled(fill)
+            if part.fills:
+                self._filled(part.fills)
         self._settle()
 
     def _decided(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
+        masks = batch.cuts
         if any(vetoes):
-            sides = batch.proposals["side"].tolist()
-            self._changes.add_vetoes(veto for veto, side in zip(vetoes, sides, strict=True) if side)
-        for mask, veto in zip(batch.cuts, vetoes, strict=False):
-            if mask and veto != Veto.DUPLICATE:
-                self._changes.add_cuts(cuts_in(mask))
+            self._changes.add_vetoes(filter(None, compress(vetoes, batch.proposals["side"].tolist())))
+            if Veto.DUPLICATE in vetoes:
+                masks = tuple(mask for mask, veto in zip(masks, vetoes, strict=False) if veto != Veto.DUPLICATE)
+        if masks:
+            for mask, times in Counter(filter(None, masks)).items():
+                self._changes.add_cuts(cuts_in(mask), times)
         self._are_changes_complete &= self._state.rules >= RULES_OF_LOGGED_CUTS
         curve = self._curve
         latest = curve.steps[-1].number if curve.steps else -1
@@ -121,11 +130,13 @@ class NodeResults:
         closes: list[int] = self._data.events.closes(row, row + 1)[0].tolist()
         return closes
 
-    def _filled(self, fill: Fill) -> None:
-        steps = self._curve.steps
-        step = next((each for each in reversed(steps) if each.number <= fill.step), steps[0])
-        step.cash -= fill.side * fill.quantity * fill.price + fill.fee
-        step.lots[fill.instrument] = step.lots.get(fill.instrument, 0) + fill.side * fill.quantity
+    def _filled(self, fills: tuple[Fill, ...]) -> None:
+        for fill in fills:
+            for step in reversed(self._curve.steps):
+                if step.number <= fill.step:
+                    break
+            step.cash -= fill.side * fill.quantity * fill.price + fill.fee
+            step.lots[fill.instrument] = step.lots.get(fill.instrument, 0) + fill.side * fill.quantity
 
     def _settle(self) -> None:
         """Move the steps whose orders have all ended into the drawdown."""
@@ -137,13 +148,15 @@ class NodeResults:
                     return
                 curve.is_complete = False
             step = curve.steps.pop(0)
-            curve.drawdown = curve.drawdown.after([_equity(curve.cash, curve.positions, step)])
+            curve.settled.append(float(_equity(curve.cash, curve.positions, step)))
             curve.cash += _book(step, curve.positions)
+            if len(curve.settled) >= SETTLED_MAX:
+                curve.drawdown, curve.settled = curve.drawdown.after(curve.settled), []
 
     def _drawdown(self) -> Drawdown:
         """Return the drawdown of the whole curve, with the fills that are known so far."""
         curve = self._curve
-        cash, positions, equity = curve.cash, list(curve.positions), []
+        cash, positions, equity = curve.cash, list(curve.positions), list(curve.settled)
         for step in curve.steps:
             equity.append(_equity(cash, positions, step))
             cash += _book(step, positions)
@@ -199,7 +212,8 @@ class NodeResults:
 
 
 def _equity(cash: int, positions: list[int], step: _Step) -> int:
-    return cash + sum(lots * close for lots, close in zip(positions, step.closes, strict=True))
+    value: int = sum(map(mul, positions, step.closes))
+    return cash + value
 
 
 def _book(step: _Step, positions: list[int]) -> int:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import functools
 import hashlib
 import struct
-from dataclasses import replace
 from enum import IntEnum
 from typing import Any, Final
 
@@ -250,6 +249,8 @@ def encode_parameters_change(change: ParametersChange) -> bytes:
     return bytes([PayloadKind.PARAMETERS]) + encode_parameters(change)
 
 
+_KIND_OF: Final = {kind.value: kind for kind in PayloadKind}
+
 HOLDS_DECISIONS: Final = frozenset(
     {PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS, PayloadKind.GENERATION_DECISIONS}
 )
@@ -258,8 +259,8 @@ HOLDS_DECISIONS: Final = frozenset(
 def payload_kind(payload: bytes) -> PayloadKind:
     """The kind by its first byte. Raises PayloadError."""
     try:
-        return PayloadKind(payload[0])
-    except (ValueError, IndexError):
+        return _KIND_OF[payload[0]]
+    except (KeyError, IndexError):
         raise PayloadError(f"the log entry has an unknown payload kind {payload[:1]!r}") from None
 
 
@@ -272,18 +273,17 @@ def decode(payload: bytes) -> Payload:
     kind = payload_kind(payload)
     try:
         if kind in (PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS):
-            return _decode_with_bars(payload)
+            return _decode_decisions(payload)
         if kind is PayloadKind.GENERATION_DECISIONS:
             _, generation, deadline_ms = _FOR_GENERATION.unpack_from(payload)
             if generation < 1 or deadline_ms < 1:
                 raise PayloadError("invalid log entry: the gateway generation and the order deadline must be positive")
-            batch = _decode_with_bars(payload[_FOR_GENERATION.size :])
-            return replace(batch, generation=generation, deadline_ms=deadline_ms)
+            return _decode_decisions(payload[_FOR_GENERATION.size :], generation, deadline_ms)
         if kind is PayloadKind.GENERATION_REPORTS:
             _, generation, gateway = _OF_GENERATION.unpack_from(payload)
             if generation < 1:
                 raise PayloadError("invalid log entry: the gateway generation must be positive")
-            return replace(_decode_reports(payload[_OF_GENERATION.size :]), generation=generation, gateway=gateway)
+            return _decode_reports(payload[_OF_GENERATION.size :], generation, gateway)
         if kind is PayloadKind.APPOINTMENT:
             return decode_candidacy(payload[1:])
         if kind is PayloadKind.REPORTS:
@@ -303,15 +303,12 @@ def decode(payload: bytes) -> Payload:
     raise PayloadError("the log entry holds an unsigned toggle change from an older build")
 
 
-def _decode_with_bars(payload: bytes) -> DecisionBatch:
-    if payload[0] != PayloadKind.LIVE_DECISIONS:
-        return _decode_decisions(payload)
-    _, size = _BARS.unpack_from(payload)
-    bars = decode_records(_slice(payload, _BARS.size, size), BAR_LAYOUT)
-    return replace(_decode_decisions(payload[_BARS.size + size :]), bars=bars)
-
-
-def _decode_decisions(payload: bytes) -> DecisionBatch:
+def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0) -> DecisionBatch:
+    bars = None
+    if payload[0] == PayloadKind.LIVE_DECISIONS:
+        _, size = _BARS.unpack_from(payload)
+        bars = decode_records(_slice(payload, _BARS.size, size), BAR_LAYOUT)
+        payload = payload[_BARS.size + size :]
     _, proposer, opinion_count, step, judged_index, size, vetoes_size = _DECISIONS.unpack_from(payload)
     offset = _DECISIONS.size
     proposals = decode_records(_slice(payload, offset, size), PROPOSAL_LAYOUT)
@@ -337,19 +334,21 @@ def _decode_decisions(payload: bytes) -> DecisionBatch:
         offset += 1 + 2 * proposals.size
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
-    return DecisionBatch(step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes, cuts=cuts)
+    return DecisionBatch(
+        step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes, bars, cuts, generation, deadline_ms
+    )
 
 
-def _decode_reports(payload: bytes) -> ReportBatch:
+def _decode_reports(payload: bytes, generation: int = 0, gateway: int = GATEWAY_ID) -> ReportBatch:
     _, size = _REPORTS.unpack_from(payload)
     reports = decode_records(_slice(payload, _REPORTS.size, size), REPORT_LAYOUT)
-    return ReportBatch(reports, _slice(payload, _REPORTS.size + size, _SIGNATURE_BYTES))
+    return ReportBatch(reports, _slice(payload, _REPORTS.size + size, _SIGNATURE_BYTES), generation, gateway)
 
 
 def _slice(payload: bytes, offset: int, size: int) -> bytes:
     part = payload[offset : offset + size]
     if len(part) != size:
-        raise PayloadError("cut short")
+        raise PayloadError("the log entry's payload is cut short")
     return part
 
 
@@ -402,16 +401,29 @@ class Applied:
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:
     """What the payloads of one entry did together."""
-    results = [applied for _, applied in parts]
+    accepted: list[OpenDecision] = []
+    vetoes: list[int] = []
+    closed: list[ClosedTrade] = []
+    strays: list[str] = []
+    reports: list[tuple[Any, ...]] = []
+    problems, denied, stale = [], 0, False
+    for _, each in parts:
+        accepted += each.accepted
+        vetoes += each.vetoes
+        closed += each.closed_trades
+        strays += each.strays
+        reports += each.reports
+        problems += [each.problem] if each.problem else []
+        denied, stale = denied + each.denied, stale or each.stale
     return Applied(
-        payload=results[0].payload if len(results) == 1 else None,
-        accepted=tuple(decision for each in results for decision in each.accepted),
-        denied=sum(each.denied for each in results),
-        vetoes=tuple(veto for each in results for veto in each.vetoes),
-        closed_trades=tuple(trade for each in results for trade in each.closed_trades),
-        strays=tuple(name for each in results for name in each.strays),
-        problem="; ".join(each.problem for each in results if each.problem),
-        stale=any(each.stale for each in results),
+        payload=parts[0][1].payload if len(parts) == 1 else None,
+        accepted=tuple(accepted),
+        denied=denied,
+        vetoes=tuple(vetoes),
+        closed_trades=tuple(closed),
+        strays=tuple(strays),
+        problem="; ".join(problems),
+        stale=stale,
         parts=tuple(parts),
-        reports=tuple(row for each in results for row in each.reports),
+        reports=tuple(reports),
     )

@@ -7,9 +7,10 @@ given marks only. A proposal comes from a leader that may lie, so every field is
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import astuple, dataclass, fields
-from typing import Any, Final, NamedTuple, Protocol
+from operator import mul
+from typing import Any, Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -48,28 +49,23 @@ class MarkedHoldings(Protocol):
     @property
     def instruments(self) -> int: ...
 
-    def holding(self, instrument: int) -> tuple[int, int, int, int]:
-        """Return the mark in ticks, and the lots that are held, being bought and being sold."""
-
-    def gross_exposure(self) -> int:
-        """Return the sum of `worst_exposure`."""
+    def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
+        """Return the marks in ticks, the lots held, being bought and being sold, and the sum of `worst_exposure`."""
 
 
-class _MarkedArrays(NamedTuple):
-    portfolio: Holdings
-    marks: NDArray[np.int64]
+class _MarkedArrays:
+    __slots__ = ("instruments", "marks", "portfolio")
 
-    @property
-    def instruments(self) -> int:
-        return self.portfolio.instruments
+    def __init__(self, portfolio: Holdings, marks: NDArray[np.int64]) -> None:
+        self.portfolio, self.marks, self.instruments = portfolio, marks, len(portfolio.positions)
 
-    def holding(self, instrument: int) -> tuple[int, int, int, int]:
-        portfolio = self.portfolio
-        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
-        return self.marks.item(instrument), portfolio.positions.item(instrument), buying, selling
-
-    def gross_exposure(self) -> int:
-        return total(worst_exposure(self.portfolio, self.marks))
+    def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
+        portfolio, marks = self.portfolio, self.marks.tolist()
+        held, buying, selling = portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
+        gross = sum(map(mul, np.maximum(held + buying, selling - held).tolist(), marks))
+        if gross > _EXPOSURE_MAX:  # only then can the cap of a single position apply
+            gross = total(worst_exposure(portfolio, self.marks))
+        return marks, held.tolist(), buying.tolist(), selling.tolist(), gross
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,60 +204,56 @@ def assess(
     return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
 
 
-def assess_rows(rows: Iterable[ProposalRow], holdings: MarkedHoldings, limits: Limits) -> tuple[list[int], list[bool]]:
+def assess_rows(rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: Limits) -> tuple[list[int], list[bool]]:
     """Return the `Veto` code of each row, and whether it is critical."""
-    vetoes: list[int] = []
-    critical: list[bool] = []
+    vetoes, critical = [_NONE] * len(rows), [False] * len(rows)
     instruments, bps = holdings.instruments, limits.price_band_bps
     short_max = limits.position_notional_max * limits.short_max_bps // 10_000
-    gross = asked = 0
     named: set[int] = set()
-    for _, quantity, price, _, confidence, instrument, side, _ in rows:
-        is_readable = instrument < instruments and 0 <= confidence <= 1  # False for NaN
+    for row, (_, quantity, price, _, confidence, instrument, side, _) in enumerate(rows):
+        is_readable = instrument < instruments and 0.0 <= confidence <= 1.0  # False for NaN
         if not side:
-            is_hold = is_readable and not quantity
-            vetoes.append(_NONE if is_hold else _NOTIONAL_LIMIT)
-            critical.append(not is_hold)
+            if quantity or not is_readable:
+                vetoes[row], critical[row] = _NOTIONAL_LIMIT, True
             continue
         if not named:
-            gross = asked = holdings.gross_exposure()
+            marks, positions, purchases, sales, gross = holdings.holdings()
+            asked = gross
         if instrument >= instruments:
             instrument = 0  # as stored logs were judged: a later order of instrument 0 is a duplicate
-        mark, held, buying, selling = holdings.holding(instrument)
+        mark, held, buying, selling = marks[instrument], positions[instrument], purchases[instrument], sales[instrument]
         is_repeated = instrument in named
         named.add(instrument)
         if (
             not is_readable
-            or abs(side) != 1
+            or side not in (-1, 1)
             or quantity <= 0
             or price <= 0
             or mark <= 0
             or quantity * (price if price > mark else mark) > _VALUE_MAX
         ):
-            vetoes.append(_NOTIONAL_LIMIT)
-            critical.append(True)
+            vetoes[row], critical[row] = _NOTIONAL_LIMIT, True
             continue
         # What only closes frees exposure once filled; until then it is counted at its worst, which is unfilled.
-        longest, shortest = held + buying, held - selling
-        before = max(longest, -shortest)
-        after = max(longest + quantity, -shortest) if side > 0 else max(longest, quantity - shortest)
-        notional, added = quantity * price, (after - before) * mark
+        longest, shortest = held + buying, selling - held
+        before, after = longest if longest > shortest else shortest, quantity + (longest if side > 0 else shortest)
+        notional, added = quantity * price, (after - before) * mark if after > before else 0
         asked += added
-        critical.append(notional > limits.critical_notional or (added > 0 and asked > limits.gross_exposure_soft))
+        critical[row] = notional > limits.critical_notional or (added > 0 and asked > limits.gross_exposure_soft)
+        distance = price - mark if price > mark else mark - price
         if is_repeated:
-            vetoes.append(_DUPLICATE)
-        elif abs(price - mark) > max(mark * bps // 10_000, 2):  # as `price_band`
-            vetoes.append(_PRICE_BAND)
-        elif side < 0 and limits.short_max_bps < 10_000 and (quantity - shortest) * mark > short_max:
-            vetoes.append(_SHORT_SALE)
+            vetoes[row] = _DUPLICATE
+        elif distance > 2 and distance > mark * bps // 10_000:  # as `price_band`
+            vetoes[row] = _PRICE_BAND
+        elif side < 0 and limits.short_max_bps < 10_000 and after * mark > short_max:
+            vetoes[row] = _SHORT_SALE
         elif notional > limits.order_notional_max and not is_reduction(side, quantity, held, buying, selling):
-            vetoes.append(_NOTIONAL_LIMIT)
+            vetoes[row] = _NOTIONAL_LIMIT
         elif added > 0 and after * mark > limits.position_notional_max:
-            vetoes.append(_POSITION_LIMIT)
+            vetoes[row] = _POSITION_LIMIT
         elif added > 0 and gross + added > limits.gross_exposure_max:
-            vetoes.append(_EXPOSURE_LIMIT)
+            vetoes[row] = _EXPOSURE_LIMIT
         else:
-            vetoes.append(_NONE)
             gross += added
     return vetoes, critical
 

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict, deque
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Final
+from itertools import compress
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -76,9 +78,11 @@ STEP_MAX: Final = 1 << 62
 PRICE_MAX: Final = 1 << 40
 """Ticks: nothing that a bar may name is at this price or above."""
 ORDER_TERMS: Final = ("step", "instrument", "side", "quantity", "limit_price")
-"""Columns of a proposal, as the last fields of `OpenDecision` have them."""
+"""Columns of a proposal, in the order of the fields of `OpenDecision`."""
 JUDGED_INDICES_MAX: Final = 64
 """Entries between the state that a proposal was judged on and the proposal itself; one beyond is denied."""
+_DUPLICATE: Final = Veto.DUPLICATE.value
+_CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
 
 
 @former_arguments(
@@ -233,7 +237,9 @@ class SwarmState:
         place = entry.index.to_bytes(8, "big") + bytes([entry.kind])
         self.chain = hashlib.sha256(self.chain + place + entry.payload).digest()
         applied = self._apply_entry(committed, denied)
-        changed = any(isinstance(part.payload, DecisionBatch | ReportBatch | LimitsChange) for _, part in applied.parts)
+        changed = False
+        for _, part in applied.parts:
+            changed |= isinstance(part.payload, _CHANGES_EXPOSURE)
         self.recent.applied(entry.index, exposure_of(self.portfolio, self.marks, self.limits) if changed else None)
         if changed:
             self.results.marked(self.portfolio.equity(self.marks))
@@ -517,19 +523,16 @@ class SwarmState:
         if not self._decisions_are_valid(batch, self.membership, signatures=False):
             return Applied(batch, problem="decisions are not well formed")
         rows = batch.proposals
-        instruments = rows["instrument"].astype(np.int64)
         denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
         vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
-        orders = [at for at, side in enumerate(rows["side"].tolist()) if side and not vetoes[at]]
-        room = max(0, OPEN_DECISIONS_MAX - len(self.open_decisions))
-        for at in orders[room:]:
-            vetoes[at] = Veto.ORDER_RATE.value
-        fresh = np.array(vetoes) != Veto.DUPLICATE.value
+        accepted = self._open(committed, part, digest, batch, vetoes)
+        decided = len(vetoes) - vetoes.count(_DUPLICATE)
+        instruments = rows["instrument"]
         if batch.bars is None:
             self.marks = marked(self.marks, rows)
         else:
             # What the peers contradict, or what was decided before, sets no price.
-            agreed = fresh & (denied_by_peers != Veto.BAR_DIFFERS.value)
+            agreed = (np.array(vetoes) != _DUPLICATE) & (denied_by_peers != Veto.BAR_DIFFERS.value)
             self.marks[instruments[agreed]] = batch.bars["close"][agreed]
             if self.rules >= RULES_OF_STRATEGY_STATE:
                 closes = batch.bars["close"][agreed].tolist()
@@ -537,56 +540,57 @@ class SwarmState:
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
         cycle_before = None if self.live_bars is None else int(self.decided_step.min())
-        self.decided_step[instruments[fresh]] = batch.step
+        fresh = instruments if decided == len(vetoes) else instruments[np.array(vetoes) != _DUPLICATE]
+        self.decided_step.put(fresh, batch.step)
         self.cycles_decided += cycle_before is not None and int(self.decided_step.min()) > cycle_before
-        decided = len(vetoes) - vetoes.count(Veto.DUPLICATE)
-        denied = decided - vetoes.count(Veto.NONE)
+        denied = decided - vetoes.count(0)
         self.decisions_committed += decided
         self.decisions_denied += denied
-        terms = list(zip(*(rows[name].tolist() for name in ORDER_TERMS), strict=True))
-        accepted = tuple(self._open(committed, part, at, digest, terms[at], batch) for at in orders[:room])
         return Applied(batch, accepted, denied, tuple(vetoes))
 
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
-        """A `Veto` by row, in entry `index`: the first reason that applies."""
+        """Return the `Veto` of each row in entry `index`: the first reason that applies."""
         rows = batch.proposals
-        reasons: list[Any] = [self._assess(batch)[0]]
-        if batch.limit_vetoes:
-            reasons.append(np.frombuffer(batch.limit_vetoes, np.uint8))
+        reasons: list[Sequence[int]] = [self._assess(batch)[0].tobytes(), batch.limit_vetoes]
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
-            reasons.append(Veto.STALE_STATE.value)
-        reasons.append(by_peers)
+            reasons.append([Veto.STALE_STATE.value] * rows.size)
+        reasons.append(by_peers.tobytes())
         if self.trading is TradingState.HALTED:
-            reasons.append((rows["side"] != 0) * Veto.HALTED.value)
+            reasons.append(_for_orders(rows, Veto.HALTED))
         elif self.trading is TradingState.REDUCING:
-            reasons.append(((rows["side"] != 0) & ~reduces_only(rows, self.portfolio)) * Veto.REDUCING.value)
+            reasons.append(_for_orders(rows, Veto.REDUCING, ~reduces_only(rows, self.portfolio)))
         if not witnessed:
-            reasons.append(Veto.EXPOSURE_LIMIT.value)
+            reasons.append([Veto.EXPOSURE_LIMIT.value] * rows.size)
         if batch.generation != self.generations.current.number:
-            reasons.append((rows["side"] != 0) * Veto.REPLACED_GATEWAY.value)
+            reasons.append(_for_orders(rows, Veto.REPLACED_GATEWAY))
         if self.generations.in_doubt:
             is_blocked = np.isin(rows["instrument"], list(self.generations.in_doubt.values()))
-            reasons.append(((rows["side"] != 0) & is_blocked) * Veto.IN_DOUBT.value)
-        vetoes = (self.decided_step[rows["instrument"]] >= batch.step) * Veto.DUPLICATE.value
-        for reason in reasons:
-            vetoes = np.where(vetoes, vetoes, reason)
-        return list(vetoes.tolist())
+            reasons.append(_for_orders(rows, Veto.IN_DOUBT, is_blocked))
+        step = batch.step
+        vetoes = [_DUPLICATE if last >= step else 0 for last in self.decided_step.take(rows["instrument"]).tolist()]
+        for reason in filter(any, reasons):
+            vetoes = [first or later for first, later in zip(vetoes, reason, strict=True)]
+        return vetoes
 
     def _open(
-        self,
-        committed: Committed,
-        part: int,
-        position: int,
-        digest: bytes,
-        terms: tuple[int, int, int, int, int],
-        batch: DecisionBatch,
-    ) -> OpenDecision:
-        """`terms`: `ORDER_TERMS`."""
-        name = client_order_id(committed.epoch, committed.entry.index, position, digest)
-        decision = OpenDecision(name, committed, part, position, *terms, batch.generation, batch.deadline_ms)
-        self.portfolio.reserve(name, *terms[1:])
-        self.open_decisions[name] = decision
-        return decision
+        self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, vetoes: list[int]
+    ) -> tuple[OpenDecision, ...]:
+        """Open the orders that have no veto. Those beyond `OPEN_DECISIONS_MAX` get one in `vetoes` instead."""
+        rows, opened = batch.proposals.tolist(), []
+        epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
+        for at in compress(range(len(rows)), batch.proposals["side"].tolist()):
+            if vetoes[at]:
+                continue
+            if len(self.open_decisions) >= OPEN_DECISIONS_MAX:
+                vetoes[at] = Veto.ORDER_RATE.value
+                continue
+            step, lots, price, _, _, instrument, side, _ = rows[at]
+            name = client_order_id(epoch, index, at, digest)
+            self.portfolio.reserve(name, instrument, side, lots, price)
+            decision = OpenDecision(name, committed, part, at, step, instrument, side, lots, price, *sending)
+            self.open_decisions[name] = decision
+            opened.append(decision)
+        return tuple(opened)
 
     def _transfer(self, instrument: int, lots: int, cash: int) -> None:
         if instrument < self.portfolio.instruments:
@@ -603,12 +607,12 @@ class SwarmState:
         if not rows:
             return Applied(batch)
         first = rows[0][0]
-        if any(row[0] != sequence for sequence, row in enumerate(rows, self.last_report + 1)):
+        sequences, _, quantities, prices, _, _, codes = zip(*rows, strict=True)
+        if sequences != tuple(range(self.last_report + 1, self.last_report + 1 + len(rows))):
             return Applied(batch, problem=f"reports {first}… do not follow report {self.last_report}")
-        if any(
-            lots < 0 or (lots and price < 1) or code >= len(REPORT_STATES) for _, _, lots, price, _, _, code in rows
-        ):
+        if min(quantities) < 0 or min(compress(prices, quantities), default=1) < 1 or max(codes) >= len(REPORT_STATES):
             return Applied(batch, problem=f"reports {first}… are malformed")
+        portfolio, turnover = self.portfolio, 0
         closed_trades: list[ClosedTrade] = []
         strays: list[str] = []
         fills: list[Fill] = []
@@ -623,41 +627,36 @@ class SwarmState:
                 continue
             # Earlier rules kept no list of an open order's fills, so a successor may report a booked one again.
             predates_generations = current.number > 0 and decision.generation == 0
-            if predates_generations and self.portfolio.has_booked(decision.instrument, trade_id):
+            if predates_generations and portfolio.has_booked(decision.instrument, trade_id):
                 quantity, rows[at] = 0, (sequence, trade_id, 0, price, 0, order, code)
             if quantity > 0:
-                fills.append(_fill(decision, trade_id, quantity, price, fee))
-                closed = self.portfolio.apply(fills[-1:])
-                self.results.traded(quantity * price, closed)
-                closed_trades += closed
+                fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
+                portfolio.book(fill, closed_trades)
+                fills.append(fill)
+                turnover += quantity * price
             state = REPORT_STATES[code]
             if state in CLOSED_STATES:
-                self.portfolio.release(decision.client_order_id)
-                self.open_decisions.pop(decision.client_order_id, None)
+                portfolio.release(name)
+                del self.open_decisions[name]
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
-                self.generations.close(name)
+                if self.generations.counted or self.generations.in_doubt:
+                    self.generations.close(name)
             elif self.rules >= RULES_OF_GENERATIONS:
                 if trade_id:
                     self.generations.count(name, trade_id, quantity, price)
                 if state is OrderState.UNKNOWN and current.number:
                     self.generations.in_doubt[name] = decision.instrument
+        self.results.traded(turnover, closed_trades)
         self.last_report += len(rows)
         return Applied(
             batch, closed_trades=tuple(closed_trades), strays=tuple(strays), fills=tuple(fills), reports=tuple(rows)
         )
 
 
-def _fill(decision: OpenDecision, trade_id: int, quantity: int, price: int, fee: int) -> Fill:
-    return Fill(
-        client_order_id=decision.client_order_id,
-        trade_id=trade_id,
-        instrument=decision.instrument,
-        side=decision.side,
-        quantity=quantity,
-        price=price,
-        fee=fee,
-        step=decision.step,
-    )
+def _for_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] | bool = True) -> list[int]:
+    """Return `veto` for each row that is an order and to which it `applies`, and 0 for the others."""
+    codes: list[int] = (((rows["side"] != 0) & applies) * veto.value).tolist()
+    return codes
 
 
 def marked(
@@ -668,6 +667,8 @@ def marked(
     if bars is not None:
         marked[bars["instrument"]] = bars["close"]
         return marked
-    priced = proposals["limit_price"] > 0
-    marked[proposals["instrument"][priced]] = proposals["limit_price"][priced]
+    instruments, prices = proposals["instrument"], proposals["limit_price"]
+    if min(prices.tolist(), default=1) < 1:
+        instruments, prices = instruments[prices > 0], prices[prices > 0]
+    marked.put(instruments, prices)
     return marked

@@ -11,9 +11,11 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Iterable
+from operator import mul
 from typing import Any, Final
 
 import msgpack
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -32,6 +34,8 @@ ORDERS_IN_FLIGHT_MAX: Final = 10_000
 
 _INT64_SUM_MAX: Final = 2.0**62
 """Amounts that come to more, signs apart, are summed in Python's integers."""
+_FEW_INSTRUMENTS: Final = 100
+"""Up to this number, Python sums faster than numpy checks for overflow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +80,7 @@ class ClosedTrade:
     closing_trade_id: int
 
 
-@dataclass(slots=True)
-class _Lot:
+class _Lot(msgspec.Struct, gc=False):
     order: str
     step: int
     quantity: int  # positive; the position's sign is kept apart
@@ -85,8 +88,7 @@ class _Lot:
     fee: int
 
 
-@dataclass(slots=True)
-class _Reservation:
+class _Reservation(msgspec.Struct, gc=False):
     instrument: int
     side: int
     quantity: int
@@ -136,7 +138,8 @@ class Portfolio:
         Raises ValueError for an order already reserved or a bad quantity, OverflowError beyond
         `ORDERS_IN_FLIGHT_MAX`.
         """
-        self._refuse_bad(instrument, side, quantity, price)
+        if not (0 <= instrument < len(self._lots) and side in (-1, 1) and quantity > 0 and price > 0):
+            self._refuse_bad(instrument, side, quantity, price)
         if client_order_id in self._reservations:
             raise ValueError(f"portfolio: cannot reserve exposure for order {client_order_id}: it is already reserved")
         if len(self._reservations) >= ORDERS_IN_FLIGHT_MAX:
@@ -170,11 +173,21 @@ class Portfolio:
             self._refuse_bad(fill.instrument, fill.side, fill.quantity, fill.price)
         closed: list[ClosedTrade] = []
         for fill in batch:
-            if self._is_new(fill.instrument, fill.trade_id):
-                self._apply_one(fill, closed)
-            else:
-                self.duplicates_ignored += 1
+            self.book(fill, closed)
         return closed
+
+    def book(self, fill: Fill, closed: list[ClosedTrade]) -> None:
+        """Take one fill that `apply` would accept, without checking it, and append the trades it closes to `closed`."""
+        seen = self._seen[fill.instrument]
+        if fill.trade_id in seen or fill.trade_id <= self._floor[fill.instrument]:
+            self.duplicates_ignored += 1
+            return
+        seen.add(fill.trade_id)
+        if len(seen) > TRADE_IDS_MAX:
+            ordered = sorted(seen)
+            self._floor[fill.instrument] = ordered[TRADE_IDS_MAX // 2]
+            seen.difference_update(ordered[: TRADE_IDS_MAX // 2 + 1])
+        self._apply_one(fill, closed)
 
     def _refuse_bad(self, instrument: int, side: int, quantity: int, price: int) -> None:
         if not 0 <= instrument < self.instruments:
@@ -189,22 +202,15 @@ class Portfolio:
         """Return whether `apply` would ignore this trade as a duplicate."""
         return trade_id <= self._floor[instrument] or trade_id in self._seen[instrument]
 
-    def _is_new(self, instrument: int, trade_id: int) -> bool:
-        if self.has_booked(instrument, trade_id):
-            return False
-        seen = self._seen[instrument]
-        seen.add(trade_id)
-        if len(seen) > TRADE_IDS_MAX:
-            ordered = sorted(seen)
-            self._floor[instrument] = ordered[TRADE_IDS_MAX // 2]
-            seen.difference_update(ordered[: TRADE_IDS_MAX // 2 + 1])
-        return True
-
     def _apply_one(self, fill: Fill, closed: list[ClosedTrade]) -> None:
         i, side, quantity, price, fee = fill.instrument, fill.side, fill.quantity, fill.price, fill.fee
         reservation = self._reservations.get(fill.client_order_id)
         if reservation is not None:
-            self._consume(fill, reservation)
+            used = quantity if quantity < reservation.quantity else reservation.quantity
+            (self.reserved_buy if reservation.side > 0 else self.reserved_sell)[reservation.instrument] -= used
+            reservation.quantity -= used
+            if reservation.quantity == 0:
+                del self._reservations[fill.client_order_id]
         self.cash -= side * quantity * price + fee
         self.fees_paid += fee
         self.fills_applied += 1
@@ -218,14 +224,6 @@ class Portfolio:
             self._open(fill, quantity - closing, fee - closing_fee)
         text = f"{fill.client_order_id}|{fill.trade_id}|{i}|{side}|{quantity}|{price}|{fee}|{fill.step}"
         self._chain = hashlib.sha256(self._chain + text.encode()).digest()
-
-    def _consume(self, fill: Fill, reservation: _Reservation) -> None:
-        used = min(fill.quantity, reservation.quantity)
-        column = self.reserved_buy if reservation.side > 0 else self.reserved_sell
-        column[reservation.instrument] -= used
-        reservation.quantity -= used
-        if reservation.quantity == 0:
-            del self._reservations[fill.client_order_id]
 
     def _open(self, fill: Fill, quantity: int, fee: int) -> None:
         lots = self._lots[fill.instrument]
@@ -254,21 +252,9 @@ class Portfolio:
             value, entry_fee = lot.value * part // lot.quantity, lot.fee * part // lot.quantity
             exit_fee = fee * part // quantity
             profit = side * (part * fill.price - value) - entry_fee - exit_fee
+            terms = lot.step, fill.step, value, part * fill.price, entry_fee + exit_fee, profit
             closed.append(
-                ClosedTrade(
-                    instrument=fill.instrument,
-                    side=side,
-                    quantity=part,
-                    opened_step=lot.step,
-                    closed_step=fill.step,
-                    entry_value=value,
-                    exit_value=part * fill.price,
-                    fees=entry_fee + exit_fee,
-                    profit=profit,
-                    opening_order=lot.order,
-                    closing_order=fill.client_order_id,
-                    closing_trade_id=fill.trade_id,
-                )
+                ClosedTrade(fill.instrument, side, part, *terms, lot.order, fill.client_order_id, fill.trade_id)
             )
             self.realised[fill.instrument] += profit
             self._open_value[fill.instrument] -= value
@@ -317,9 +303,11 @@ class Portfolio:
 
     def equity(self, marks: NDArray[np.int64]) -> int:
         """Cash plus positions at `marks` int64[n] ticks, in quanta, exact."""
-        if float(np.abs(self.positions) @ marks.astype(np.float64)) < _INT64_SUM_MAX:
+        if len(marks) > _FEW_INSTRUMENTS and float(np.abs(self.positions) @ marks.astype(np.float64)) < _INT64_SUM_MAX:
             return self.cash + int(self.positions @ marks)
-        value: int = sum(q * p for q, p in zip(self.positions.tolist(), marks.tolist(), strict=True))
+        if len(marks) != len(self._lots):
+            raise ValueError(f"portfolio: {len(marks)} prices given for {len(self._lots)} instruments")
+        value: int = sum(map(mul, self.positions.tolist(), marks.tolist()))
         return self.cash + value
 
     def state_hash(self) -> bytes:
@@ -420,7 +408,7 @@ class TradingResults:
             self.drawdown, self.drawdown_from = self.equity_high - equity, self.equity_high
 
     def traded(self, value: int, closed: Iterable[ClosedTrade]) -> None:
-        """One fill of so much, and the trades that it closed."""
+        """Count fills worth `value`, and the trades that they closed."""
         self.turnover += value
         for trade in closed:
             self.closed_trades += 1

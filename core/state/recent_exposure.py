@@ -7,7 +7,6 @@ would split. So the leader names the index of that state, and every node keeps t
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
@@ -15,6 +14,7 @@ from numpy.typing import NDArray
 
 from core.state.limits import LIMITS_OF_RELEASE_0_1, Limits, limit_values
 from core.state.portfolio import Portfolio
+from net.frozen import dataclass
 
 KEPT_INDICES: Final = 96
 """Entries back from the newest for which the exposure is known."""

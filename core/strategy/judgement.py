@@ -206,12 +206,12 @@ class PreTradeRisk:
         room: int,
     ) -> list[int]:
         vetoes, adds = [0] * len(orders), {}
-        for row, (_, quantity, _, _, _, instrument, side, _) in enumerate(orders):
-            _, held, buying, selling = books.holding(instrument)
+        held, buying, selling = books.held_lots, books.buying_lots, books.selling_lots
+        for row, (_, quantity, _, _, _, at, side, _) in enumerate(orders):
             if row >= room:
                 vetoes[row] = Veto.ORDER_RATE.value
-            elif not is_reduction(side, quantity, held, buying, selling):
-                adds[row] = instrument, side * quantity
+            elif held[at] * side >= 0 or not is_reduction(side, quantity, held[at], buying[at], selling[at]):
+                adds[row] = at, side * quantity
         if adds:
             loss = 1.0 - books.equity / self._day_equity if self._day_equity > 0 else 1.0
             if loss > self.limits.daily_loss_fraction_max:

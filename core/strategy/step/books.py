@@ -66,10 +66,9 @@ class Books:
     def instruments(self) -> int:
         return len(self.closes)
 
-    def holding(self, instrument: int) -> tuple[int, int, int, int]:
-        """Return the close, and the lots that are held, being bought and being sold."""
-        at = instrument
-        return self.closes[at], self.held_lots[at], self.buying_lots[at], self.selling_lots[at]
+    def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
+        """Return the closes, the lots held, being bought and being sold, and the gross exposure."""
+        return self.closes, self.held_lots, self.buying_lots, self.selling_lots, self.gross_exposure()
 
     def worst_lots(self) -> Iterable[int]:
         """Return the absolute positions if the orders in flight are filled at their worst."""
@@ -144,7 +143,7 @@ def books_at(
         (buying if order.side > 0 else selling)[order.instrument] -= order.quantity
     expected = held
     if any(buying) or any(selling):
-        expected = [lots + bought - sold for lots, bought, sold in zip(held, buying, selling, strict=True)]
+        expected = list(map(sub, map(add, held, buying), selling))
     return Books(
         step,
         closes,

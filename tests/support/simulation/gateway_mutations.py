@@ -138,7 +138,7 @@ MUTATIONS = {
         1,
     ),
     "open orders reserve nothing": Mutation(
-        ((Portfolio.reserve, "self._refuse_bad(", "return\n    self._refuse_bad("),), ("limit exceeded",), 41
+        ((Portfolio.reserve, "if not (0 <=", "return\n    if not (0 <="),), ("limit exceeded",), 41
     ),
     "a successor does not inherit open orders": Mutation(
         ((Term._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
