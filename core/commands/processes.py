@@ -1,4 +1,4 @@
-"""`tradetui node`, `gateway` and `venue`: one process of a session, started by hand."""
+"""`tradetui node`, `gateway`, `venue` and `recorder`: one process of a session, in the foreground."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import Any
 from rich.console import Console
 
 from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.consoles import print_error
+from core.runtime.masking import mask_text
 
 
 def add_process_commands(commands: Any) -> None:
@@ -30,7 +32,11 @@ def add_process_commands(commands: Any) -> None:
     _add_listen_flag(gateway)
     venue = commands.add_parser("venue", help="run a session's embedded venue, the process that matches orders")
     add_session_argument(venue)
-    for process in (node, gateway, venue):
+    recorder = commands.add_parser("recorder", help="run a recorder, the process that records and sends alerts")
+    add_session_argument(recorder)
+    for process in (node, gateway, recorder):
+        process.add_argument("--health", metavar="HOST:PORT", help="serve /healthz and /readyz at this address")
+    for process in (node, gateway, venue, recorder):
         process.set_defaults(run=_run_process)
 
 
@@ -50,6 +56,20 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:
+    from core.launch.process import needs_repair
+    from core.runtime.service.systemd import EXIT_NEEDS_REPAIR, is_service, notify
+
+    try:
+        return _run_foreground(arguments)
+    except Exception as error:
+        if not (is_service() and needs_repair(error)):
+            raise
+        notify(f"STATUS={mask_text(str(error))}")
+        print_error(error, console)
+        return EXIT_NEEDS_REPAIR
+
+
+def _run_foreground(arguments: argparse.Namespace) -> int:
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.process import run_process
     from core.runtime.session import GATEWAY_ID, gateway_name
@@ -58,7 +78,8 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
     session = running_session(arguments.session)
     if name == "gateway":
         name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
-        confirm_live(session.settings(), arguments.live)
+        confirm_live(session.settings(), arguments.live, session=session)
         give_leave(session, session.settings(), arguments.live)
-    run_process(name, session, owned=False, listen=getattr(arguments, "listen", None))
+    listen, health = getattr(arguments, "listen", None), getattr(arguments, "health", None)
+    run_process(name, session, owned=False, listen=listen, health=health)
     return 0

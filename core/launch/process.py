@@ -9,47 +9,105 @@ import asyncio
 import functools
 import signal
 import sys
+import traceback
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import uvloop
 
+from core.gateway.adapters.live_venue import needs_leave, refuse_without_leave
+from core.launch.host import own_address
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
-from core.runtime.session import GATEWAY_ID, Session
+from core.runtime.service.health import HEALTH
+from core.runtime.service.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
+from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session_use import in_use
+from core.runtime.settings import ConfigError
+from net.identity import IdentityError
 
 Ready = Callable[[], None]
 
+PERMIT_CHECK_S = 2.0
+
 
 def run_process(
-    name: str, session: Session, *, owned: bool, listen: str | None = None, recording_mb_max: int | None = None
+    name: str,
+    session: Session,
+    *,
+    owned: bool,
+    listen: str | None = None,
+    recording_mb_max: int | None = None,
+    health: str | None = None,
 ) -> None:
     """Run `venue`, `gateway`, `gateway-K`, `recorder` or `node-K` until SIGTERM (or SIGINT, or, when owned, until
     standard input closes).
 
     `listen` is what the user asked for; see `core.runtime.endpoints.listen_address`, which raises SessionError. A
-    recorder keeps to `recording_mb_max` where it is given, else to the session's.
+    recorder keeps to `recording_mb_max` where it is given, else to the session's. `health` is the address of
+    `/healthz` and `/readyz`.
     """
     write_plain_errors()
     with in_use(session.directory):
-        uvloop.run(_run(name, session, owned, listen, recording_mb_max))
+        uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))
 
 
-async def _run(name: str, session: Session, owned: bool, listen: str | None, recording_mb_max: int | None) -> None:
+async def _run(
+    name: str, session: Session, owned: bool, listen: str | None, recording_mb_max: int | None, health: str | None
+) -> None:
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
     if owned:
         stop_when_closed(loop, stopping.set)
-    await _body(name, listen, owned, recording_mb_max)(session, stopping, _ready)
+        listen = listen or own_address(session, name)
+    watchdog = asyncio.create_task(feed_watchdog())
+    permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
+    try:
+        async with HEALTH.served(health):
+            await _body(name, listen, owned, recording_mb_max)(session, stopping, _ready)
+    finally:
+        watchdog.cancel()
+        permit.cancel()
+    if permit.done():
+        permit.result()
+
+
+async def _stop_without_permit(name: str, session: Session, stopping: asyncio.Event) -> None:
+    """Stop a gateway whose permission for live trading is revoked while it runs, and raise SessionError."""
+    if not name.startswith("gateway") or not needs_leave(settings := session.settings()):
+        return
+    was_confirmed = session.live_file.exists()
+    while not was_confirmed:
+        await asyncio.sleep(PERMIT_CHECK_S)
+        try:
+            await asyncio.to_thread(refuse_without_leave, session, settings)
+        except SessionError:
+            stopping.set()
+            raise
+
+
+def is_damage(error: BaseException) -> bool:
+    """Return whether `error` reports a damaged file."""
+    from core.gateway.storage.rows import JournalDamagedError
+    from net.storage.log import LogDamaged
+
+    return isinstance(error, LogDamaged | JournalDamagedError) or " is damaged" in str(error)
+
+
+def needs_repair(error: BaseException) -> bool:
+    """Return whether a process that ended with `error` would fail in the same way at every restart."""
+    from core.market.errors import MarketDataError
+
+    return is_damage(error) or isinstance(error, ConfigError | IdentityError | SessionError | MarketDataError)
 
 
 def _ready() -> None:
     tune_garbage_collection()
     print("ready", flush=True)
+    notify("READY=1")
 
 
 def _body(
@@ -84,6 +142,9 @@ def run_supervised(name: str, directory: Path, recording_mb_max: int | None = No
         run_process(name, Session(directory), owned=True, recording_mb_max=recording_mb_max)
     except Exception as error:
         print(f"{ENDED_BY.decode()}{in_words(error)}", flush=True)
+        if is_damage(error):
+            traceback.print_exc()
+            sys.exit(EXIT_NEEDS_REPAIR)
         raise
 
 

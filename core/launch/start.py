@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.gateway.adapters.live_venue import give_leave
+from core.launch.host import host_processes
 from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
@@ -82,7 +83,8 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
         transport_settings(settings)  # refuses a library that no process would find
     if session is None:
         session = new_session(settings)
-    give_leave(session, settings, live)
+    if any(name.startswith("gateway") for name in host_processes(session, settings)):
+        give_leave(session, settings, live)
     refuse_taken_ports(session, settings)
     command = module_command("core.launch.processes", str(session.directory), *(["--owned"] if owned else []))
     with (session.folder("log") / "supervisor.log").open("ab") as log:

@@ -20,12 +20,14 @@ from typing import BinaryIO
 
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch.forking import ForkedProcess, Forking
+from core.launch.host import host_processes
 from core.model.records import Severity
 from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
-from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus, gateway_name
+from core.runtime.service.systemd import EXIT_NEEDS_REPAIR
+from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session_use import in_use
 from core.runtime.settings import Settings
 from net.storage.rotation import rotate_logs
@@ -87,6 +89,11 @@ class Child:
         self.failure = ""
         """Why it was given up; empty while it is kept alive."""
 
+    @property
+    def is_damaged(self) -> bool:
+        """Whether it ended because one of its files is damaged."""
+        return self.process is not None and self.process.returncode == EXIT_NEEDS_REPAIR
+
     async def last_word(self) -> None:
         """Wait until what an ended process said has been read."""
         if self.reader is not None:
@@ -112,11 +119,8 @@ class Supervisor:
         """forking: what its processes are forked by; without it each is started by itself."""
         self._session = session
         self._settings = settings
-        nodes = (f"node-{i}" for i in session.wanted_nodes())
-        recorder = ("recorder",) if settings.recording_mb_max else ()
-        venue = () if settings.venue_address else ("venue",)
-        gateways = (gateway_name(GATEWAY_ID + k) for k in range(settings.gateways))
-        self._children = [Child(name) for name in (*venue, *gateways, *nodes, *recorder)]
+        self._children = [Child(name) for name in host_processes(session, settings)]
+        self._is_spread = session.is_spread()
         self._watchers: dict[str, asyncio.Task[None]] = {}
         self._forking = forking
         self._leaving: list[tuple[str, asyncio.Task[None]]] = []
@@ -142,7 +146,7 @@ class Supervisor:
         """Start nodes that are wanted and do not run, one given up before too, and stop those not wanted any more."""
         if not self._ready or self._stopping.is_set():
             return
-        wanted = {f"node-{i}" for i in self._session.wanted_nodes()}
+        wanted = {name for name in host_processes(self._session, self._settings) if name.startswith("node")}
         for child in [child for child in self._children if child.name.startswith("node") and child.name not in wanted]:
             self._children.remove(child)
             end = asyncio.create_task(self._end(child, self._watchers.pop(child.name, None), STOP_GRACE_S))
@@ -154,6 +158,9 @@ class Supervisor:
         for child in [child for child in self._children if child.name in wanted and child.failure]:
             child.failure, child.quick_deaths = "", 0
             self._watch([child])
+        self._say_running()
+
+    def _say_running(self) -> None:
         failures = [child.failure for child in self._children if child.failure and child.name != "recorder"]
         self._say(f"failed: {failures[0]}" if failures else "running")
 
@@ -178,16 +185,19 @@ class Supervisor:
                 times.append((group, time.time()))
             if not self._stopping.is_set():
                 self._ready = True
-                self._say("running")
+                self._say_running()
                 took = ", ".join(f"{name} {at - before:.2f} s" for (_, before), (name, at) in itertools.pairwise(times))
                 self._session.add_event(Severity.INFO, "supervisor", f"started: {took}")
                 self._watch([child for child in self._children if child.name == "recorder"])
-                compiler = asyncio.create_task(self._compile_kernels())  # not before: it takes a core for itself
+                if any(child.name.startswith("node") for child in self._children):
+                    compiler = asyncio.create_task(self._compile_kernels())  # not before: it takes a core for itself
             await self._stopping.wait()
         except Exception as error:
             cause = str(error) if isinstance(error, StartError) else in_words(error)
             self._session.add_event(Severity.ERROR, "supervisor", cause)
             self._failure = f"failed: {cause}"
+            if self._settings.on_alert and "recorder" not in self._watchers:  # Somebody must be told.
+                self._watch([child for child in self._children if child.name == "recorder"])
             raise
         finally:
             self._stopping.set()
@@ -222,7 +232,7 @@ class Supervisor:
 
     async def _all_ready(self, children: list[Child]) -> None:
         """However long that takes on a slow machine. Raises StartError for one that was given up or does nothing."""
-        while late := [child for child in children if not child.ready.is_set()]:
+        while late := [c for c in children if not c.ready.is_set() and not self._is_spared(c, children)]:
             for child in late:
                 if child.failure:
                     raise StartError(child.failure)
@@ -232,6 +242,15 @@ class Supervisor:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PROGRESS_INTERVAL_S):
                     await late[0].ready.wait()
+
+    def _is_spared(self, child: Child, group: list[Child]) -> bool:
+        """Return whether the start continues without `child`, because the other members can trade or send alerts."""
+        if not child.failure:
+            return False
+        if self._is_spread:
+            return any(not other.failure and other.name != "venue" for other in self._children)
+        left = sum(not other.failure for other in group)
+        return child.is_damaged and left > (len(group) // 2 if child.name.startswith("node") else 0)
 
     async def _compile_kernels(self) -> None:
         """Compile what the cache lacks, in a process of its own; nodes trade on numpy until they find it there."""
@@ -268,11 +287,13 @@ class Supervisor:
             is_quick = lived_s < QUICK_DEATH_S and not waits_for_room
             child.quick_deaths = child.quick_deaths + 1 if is_quick else 0
             self._session.add_event(Severity.ERROR, child.name, cause)
-            if child.quick_deaths >= QUICK_DEATHS_MAX:
+            if child.quick_deaths >= QUICK_DEATHS_MAX or (child.is_damaged and not waits_for_room):
                 child.state = "stopped"
-                child.failure = f"{child.name} keeps dying ({cause}); see {self._log_file(child)}"
+                what = "cannot run" if child.is_damaged else "keeps dying"
+                child.failure = f"{child.name} {what} ({cause}); see {self._log_file(child)}"
                 if child.name == "recorder":  # trading does without it
                     self._session.add_event(Severity.ERROR, "supervisor", child.failure)
+                    self._say(self._phase)
                 else:
                     self._say(f"failed: {child.failure}")
                 return
@@ -352,7 +373,7 @@ class Supervisor:
         if "recorder" in by_name:
             await self._until_back(by_name["recorder"], RECORDER_BACK_S)
         gateways = [child for child in self._children if child.name.startswith("gateway")]
-        if not any(child.state == "running" for child in gateways):
+        if gateways and not any(child.state == "running" for child in gateways):
             await self._until_back(gateways[0], GATEWAY_BACK_S)
             if self._ready and gateways[0].state == "running":
                 await asyncio.sleep(APPOINTMENT_S)
@@ -366,8 +387,13 @@ class Supervisor:
         self._say(self._failure or "stopped")
 
     async def _until_back(self, child: Child, timeout_s: float) -> None:
-        """Wait for a process that is being started, unless the whole swarm still was."""
-        if self._ready and child.name in self._watchers and child.state in ("restarting", "starting"):
+        """Wait for a process that is being started, unless the whole swarm still was and nothing failed."""
+        reports_failure = child.name == "recorder" and bool(self._failure)
+        if (
+            (self._ready or reports_failure)
+            and child.name in self._watchers
+            and child.state in ("restarting", "starting")
+        ):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
                     await child.ready.wait()

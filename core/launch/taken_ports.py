@@ -16,6 +16,8 @@ LET_GO_S: Final = 5.0
 
 def refuse_taken_ports(session: Session, settings: Settings) -> None:
     """Raises SessionError that names the port and the way out."""
+    if session.is_spread():  # Most ports are on other hosts; a process here names its own if it is in use.
+        return
     nodes, roster = session.wanted_nodes(), session.roster()
     entries = [entry for entry in map(roster.get, (*nodes, *session.gateways())) if entry is not None]
     addresses = [(entry.name, *entry.address) for entry in entries if entry.address is not None]

@@ -13,6 +13,9 @@ from typing import Any, Final, NoReturn
 
 import psutil
 
+EXIT_STOPPED: Final = 79
+"""Exit code of a process that an operator stopped with `tradetui stop`; a service manager must not restart it."""
+
 
 def essential(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
     """Run `work` as a task whose failure ends the process with code 1; its traceback goes to standard error."""

@@ -9,6 +9,7 @@ import asyncio
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any, Final
 
 from aioquic.h3.connection import H3_ALPN, H3Connection
@@ -21,7 +22,6 @@ HTTP3_ALPN: Final = H3_ALPN[0]
 HEAD_BYTES_MAX: Final = 8_192
 READ_TIMEOUT_S: Final = 5.0
 CONNECTIONS_MAX: Final = 16
-_REASON: Final = {200: "OK", 400: "Bad Request", 401: "Unauthorized", 404: "Not Found", 405: "Method Not Allowed"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +102,7 @@ def origin_form(target: str) -> str:
 
 
 class PlainHttpServer:
-    """HTTP/1.1 without encryption, one request a connection: for Prometheus, which scrapes no HTTP/3. Loopback only."""
+    """HTTP/1.1 without encryption, one request a connection: for Prometheus and health checks."""
 
     def __init__(self, answer: Answerer) -> None:
         self._answer = answer
@@ -111,9 +111,9 @@ class PlainHttpServer:
         """Requests whose client was slow, gone, sent too much, or was one too many."""
         self._server: asyncio.Server | None = None
 
-    async def start(self, port: int) -> int:
-        """Listen on loopback; gives the port. Raises OSError where it is taken."""
-        self._server = await asyncio.start_server(self._serve, loopback(), port, limit=HEAD_BYTES_MAX)
+    async def start(self, port: int, host: str | None = None) -> int:
+        """Listen on `host`, by default loopback, and return the port. Raises OSError if it is in use."""
+        self._server = await asyncio.start_server(self._serve, host or loopback(), port, limit=HEAD_BYTES_MAX)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
 
@@ -144,7 +144,7 @@ class PlainHttpServer:
 def _response(answer: HttpAnswer) -> bytes:
     more = "".join(f"{name}: {value}\r\n" for name, value in answer.headers)
     head = (
-        f"HTTP/1.1 {answer.status} {_REASON.get(answer.status, 'Error')}\r\nContent-Type: {answer.content_type}\r\n"
+        f"HTTP/1.1 {answer.status} {HTTPStatus(answer.status).phrase}\r\nContent-Type: {answer.content_type}\r\n"
         f"Content-Length: {len(answer.body)}\r\n{more}Connection: close\r\n\r\n"
     )
     return head.encode() + answer.body

@@ -20,6 +20,9 @@ from core.commands.processes import add_process_commands
 from core.commands.report import add_report_command
 from core.commands.sessions import add_sessions_command
 from core.commands.sweep import add_sweep_command
+from core.commands.unattended.permit import add_permit_command
+from core.commands.unattended.service import add_service_command
+from core.commands.unattended.start import add_start_command
 from core.commands.watch import add_watch_command
 from core.runtime.consoles import ResultsConsole, print_error, show_every_character
 from core.runtime.disk_trouble import explained
@@ -41,13 +44,25 @@ DESCRIPTION = (
 )
 GROUPS: Final = {
     "trade and watch": (
-        *("run", "attach", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
+        *("run", "start", "attach", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
         *("kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
         *("backtest", "experiment", "report", "compare", "sweep", "verify", "pnl", "risk", "mine", "sim", "bench"),
     ),
-    "set up": ("new", "doctor", "node", "gateway", "venue", "exchange", "keys", "completion"),
+    "set up": (
+        "new",
+        "doctor",
+        "node",
+        "gateway",
+        "venue",
+        "recorder",
+        "service",
+        "permit",
+        "exchange",
+        "keys",
+        "completion",
+    ),
 }
 """Commands by heading, in the order of `--help` and docs/commands.md."""
 
@@ -85,6 +100,9 @@ def build_parser() -> argparse.ArgumentParser:
     add_limits_command(commands)
     add_members_command(commands)
     add_process_commands(commands)
+    add_start_command(commands)
+    add_service_command(commands)
+    add_permit_command(commands)
     add_keys_command(commands)
     add_sessions_command(commands)
     add_exchange_command(commands)

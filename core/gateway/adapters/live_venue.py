@@ -3,6 +3,7 @@
 A session trades with its own embedded venue unless `venue_address` names another. If that is not on loopback, it must
 be an exchange's sandbox, as prices are recorded ones, and the swarm starts only with `--live` and after a person has
 typed the address. The permission is a file that the gateway checks before it connects; stopping the swarm deletes it.
+A signed permit (`core.gateway.adapters.live_permit`) can take its place.
 API keys come from environment variables, which only the gateway process gets, or from a file that only its owner can
 read.
 """
@@ -19,6 +20,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from core.gateway.adapters.ccxt.order_ids import ways_of
+from core.gateway.adapters.live_permit import has_permit
 from core.protocols.credentials import Credentials, CredentialsError, load_credentials
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
@@ -136,8 +138,10 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
     return f"orders priced from {prices} can only be sent to that exchange, not to {mask_url(address.text)}"
 
 
-def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | None = None) -> None:
-    """Have a person type where real orders will go. Returns at once where none leave this machine.
+def confirm_live(
+    settings: Settings, live: bool, ask: Callable[[str], str] | None = None, session: Session | None = None
+) -> None:
+    """Have a person type where real orders will go, unless none leave this machine or `session` holds a permit.
 
     Raises ConfigError where they may not go, without `live`, without a terminal, or where something else was typed.
     """
@@ -146,6 +150,13 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
     if reason := why_kept_here(settings):
         raise ConfigError(reason)
     where = settings.venue_address
+    if session is not None and not live:
+        if has_permit(session, settings):
+            return
+        raise ConfigError(
+            f"orders would go to {mask_url(where)}, and this host has no valid permit for that; get one with "
+            "`tradetui permit`, or add --live to confirm a single start in a terminal"
+        )
     if not live:
         raise ConfigError(
             f"orders would go to {mask_url(where)}, which is not on this machine; add --live to allow live trading"
@@ -165,7 +176,7 @@ def confirm_live(settings: Settings, live: bool, ask: Callable[[str], str] | Non
 def give_leave(session: Session, settings: Settings, live: bool) -> None:
     """Replace any earlier permission with one for this venue. Raises SessionError if one is needed without `live`."""
     take_leave_away(session)
-    if not needs_leave(settings):
+    if not needs_leave(settings) or (not live and has_permit(session, settings)):
         return
     if not live:
         raise SessionError(
@@ -189,7 +200,8 @@ def refuse_without_leave(session: Session, settings: Settings) -> None:
     if reason := why_kept_here(settings):
         raise SessionError(reason)
     given = session.live_file.read_text(encoding="utf-8") if session.live_file.exists() else ""
-    if given != settings.venue_address:
+    if given != settings.venue_address and not has_permit(session, settings):
         raise SessionError(
-            f"no permission to send orders to {mask_url(settings.venue_address)}: start the session with --live"
+            f"no permission to send orders to {mask_url(settings.venue_address)}: start the session with --live, "
+            "or get a permit with `tradetui permit`"
         )

@@ -1,0 +1,1 @@
+"""Commands for running without a person at the terminal."""

@@ -1,0 +1,90 @@
+"""`tradetui permit`: an operator's lasting permission for live trading."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+
+from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.runtime.consoles import remarks
+from core.runtime.masking import mask_url
+from core.runtime.settings import ConfigError, Settings
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
+
+
+def add_permit_command(commands: Any) -> None:
+    permit = commands.add_parser(
+        "permit", help="allow live trading until revoked, so that a gateway can start without a person"
+    )
+    add_session_argument(permit, NEWEST)
+    permit.add_argument(
+        "--revoke", action="store_true", help="delete this host's permits; a gateway that relies on them stops"
+    )
+    permit.set_defaults(run=_permit)
+
+
+def add_permit_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--permit` to a command that starts a gateway without a terminal."""
+    parser.add_argument(
+        "--permit",
+        metavar="FILE",
+        help="store the permission for live trading that `tradetui permit` printed; - reads standard input",
+    )
+
+
+def take_permit(session: Session, settings: Settings, source: str | None) -> None:
+    """Store the permit given with `--permit`, if any. Raises SessionError, ConfigError or OSError."""
+    from core.gateway.adapters.live_permit import PERMIT_BYTES_MAX, store_permit
+
+    if source is None:
+        return
+    if source == "-":
+        data = sys.stdin.buffer.read(PERMIT_BYTES_MAX)
+    else:
+        with Path(source).open("rb") as file:
+            data = file.read(PERMIT_BYTES_MAX)
+    store_permit(session, settings, data.decode("utf-8-sig", errors="replace"))
+
+
+def _permit(arguments: argparse.Namespace, console: Console) -> int:
+    from core.client.place import LocalPlace
+    from core.gateway.adapters.live_permit import permit_files, sign_permit, store_permit
+    from core.gateway.adapters.live_venue import confirm_live, needs_leave
+
+    session = newest_session(arguments.session, console)
+    if arguments.revoke:
+        files = permit_files(session)
+        for file in files:
+            file.unlink()
+        console.print(f"deleted {len(files)} permit(s) on this host; repeat this on each gateway's host")
+        return 0
+    settings = session.settings(to_run=True)
+    if not needs_leave(settings):
+        raise ConfigError("this session's venue is on the gateway's own machine, so it needs no permit")
+    place = LocalPlace(session, read_only=False)
+    operator, _ = place.open()
+    place.close()
+    confirm_live(settings, True, _ask)
+    permit = sign_permit(session, settings, operator)
+    store_permit(session, settings, permit)
+    console.file.write(permit + "\n")
+    text = (
+        f"orders to {mask_url(settings.venue_address)} are permitted until you run `tradetui permit --revoke`; for a"
+        " gateway on another host, pass the printed line to `tradetui start --permit` or `tradetui service --permit`"
+    )
+    remarks(console).print(text, highlight=False, markup=False)
+    return 0
+
+
+def _ask(question: str) -> str:
+    """Prompt on standard error, because standard output may be piped to another host."""
+    if not sys.stdin.isatty():
+        raise ConfigError("`tradetui permit` needs a terminal, where you type the address that orders go to")
+    print(question, end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline()

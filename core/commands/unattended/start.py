@@ -1,0 +1,84 @@
+"""`tradetui start`: runs this host's processes of a session in the background, without a terminal."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+
+from core.commands.attach import add_trust_flag
+from core.commands.processes import add_live_flag
+from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.unattended.permit import add_permit_flag, take_permit
+
+if TYPE_CHECKING:
+    from core.launch.start import StartedSwarm
+    from core.runtime.session import Session
+    from core.runtime.settings import Settings
+
+POLL_S = 0.1
+
+
+def add_start_command(commands: Any) -> None:
+    start = commands.add_parser("start", help="start this host's processes of a session in the background")
+    add_session_argument(start, NEWEST)
+    start.add_argument("--restart", action="store_true", help="stop the processes first if they are running")
+    add_permit_flag(start)
+    add_live_flag(start)
+    add_trust_flag(start)
+    start.set_defaults(run=_start)
+
+
+def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, tuple[str, ...]]:
+    """Check that the session may run unattended, and return its settings and this host's processes."""
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.host import host_processes
+    from core.runtime.session import SessionError
+
+    settings = session.settings(to_run=True)
+    processes = host_processes(session, settings)
+    if not processes:
+        raise SessionError(f"there is nothing to run: {session.directory} has no key of a node, gateway or recorder")
+    take_permit(session, settings, arguments.permit)
+    if any(name.startswith("gateway") for name in processes):
+        confirm_live(settings, getattr(arguments, "live", False), session=session)
+    return settings, processes
+
+
+def _start(arguments: argparse.Namespace, console: Console) -> int:
+    import asyncio
+
+    from core.commands.trust import confirm_trust
+    from core.launch.start import start_swarm
+    from core.runtime.session import stop_session
+
+    session = newest_session(arguments.session, console)
+    if session.running() is not None and not arguments.restart:
+        take_permit(session, session.settings(), arguments.permit)
+        console.print(f"{session.directory.name}: already running; --restart restarts it", markup=False)
+        return 0
+    confirm_trust(session, getattr(arguments, "trust", False), console)
+    settings, processes = prepare(session, arguments)
+    asyncio.run(stop_session(session))
+    phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
+    outcome = phase if phase.startswith("failed") else f"started {', '.join(processes)}"
+    console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
+    return 1 if phase.startswith("failed") else 0
+
+
+def _wait_until_up(swarm: StartedSwarm) -> str:
+    """Return the supervisor's phase once each process runs or was given up. Raises SessionError if it ends."""
+    from core.launch.start import why_it_stopped
+    from core.runtime.session import SessionError
+
+    while swarm.supervisor.poll() is None:
+        state = swarm.session.running()
+        if state is not None and state.ready and all(each.state in ("running", "stopped") for each in state.processes):
+            lost = [each.name for each in state.processes if each.state == "stopped"]
+            if lost and not state.phase.startswith("failed"):
+                return f"failed: {', '.join(lost)} could not start; see {swarm.session.directory / 'log'}"
+            return state.phase
+        time.sleep(POLL_S)
+    raise SessionError(f"the session did not start: {why_it_stopped(swarm.session).removeprefix('failed: ')}")

@@ -1,0 +1,74 @@
+"""A lasting permission for live trading: an operator's signature over the swarm and the venue's address.
+
+Unlike the confirmation of `--live`, a permit survives stops and reboots. It counts while its file is in the session of
+the gateway's host and its signer is an operator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from pathlib import Path
+from typing import Final
+
+from core.runtime.masking import mask_url
+from core.runtime.private_file import write_private
+from core.runtime.session import Session, SessionError
+from core.runtime.settings import Settings
+from net.bounded import KIB, parse_json, read_text
+from net.identity import Identity, Roster, verify_signature
+
+PERMIT_BYTES_MAX: Final = 8 * KIB
+_FILE_PREFIX: Final = "live-permit-"
+
+
+def sign_permit(session: Session, settings: Settings, operator: Identity) -> str:
+    """Return a permit as one line of JSON. It holds no secret."""
+    signature = operator.sign(_statement(session, settings))
+    venue = mask_url(settings.venue_address)
+    return json.dumps({"venue": venue, "operator": operator.public_key.hex(), "signature": signature.hex()})
+
+
+def store_permit(session: Session, settings: Settings, text: str) -> None:
+    """Keep a permit on this host, one per operator. Raises SessionError if it is not valid here."""
+    signer = _signer(session, settings, text)
+    # Readable by all, because `sudo tradetui service` stores it for the session's owner.
+    write_private(session.directory / f"{_FILE_PREFIX}{signer}.json", text.strip() + "\n", 0o644)
+
+
+def has_permit(session: Session, settings: Settings) -> bool:
+    """Return whether this host holds a valid permit for the venue of `settings`."""
+    for path in permit_files(session):
+        with contextlib.suppress(SessionError, OSError, ValueError):
+            _signer(session, settings, read_text(path, PERMIT_BYTES_MAX))
+            return True
+    return False
+
+
+def permit_files(session: Session) -> list[Path]:
+    return sorted(session.directory.glob(f"{_FILE_PREFIX}*.json"))
+
+
+def _statement(session: Session, settings: Settings) -> bytes:
+    """The key of the swarm's first operator identifies the swarm on every host."""
+    swarm = [entry.public_key.hex() for entry in Roster.load(session.roster_file).of_role("operator")[:1]]
+    return json.dumps(["tradetui live permit", swarm, settings.gateway_protocol, settings.venue_address]).encode()
+
+
+def _signer(session: Session, settings: Settings, text: str) -> int:
+    """Return the roster id of the operator who signed. Raises SessionError."""
+    try:
+        values = parse_json(text)
+        key, signature = bytes.fromhex(values["operator"]), bytes.fromhex(values["signature"])
+    except (ValueError, KeyError, TypeError):
+        raise SessionError("the permit is empty or damaged; pass the line that `tradetui permit` prints") from None
+    operators = session.roster().of_role("operator")
+    signer = next((entry for entry in operators if entry.public_key == key and not entry.expired()), None)
+    if signer is None:
+        raise SessionError("the permit was not signed by a current operator of this swarm; run `tradetui permit` again")
+    if not verify_signature(key, _statement(session, settings), signature):
+        raise SessionError(
+            f"the permit is for another swarm or venue than {mask_url(settings.venue_address)}; run `tradetui permit`"
+            " with the same venue_address as on this host"
+        )
+    return signer.id

@@ -1,0 +1,25 @@
+"""Which processes of a swarm belong on this host."""
+
+from __future__ import annotations
+
+from core.runtime.session import GATEWAY_ID, Session, gateway_name
+from core.runtime.settings import Settings
+from net.transport.loopback import host_port
+
+
+def host_processes(session: Session, settings: Settings) -> tuple[str, ...]:
+    """Return the names of the processes to run here, in the order in which they start."""
+    gateways = [gateway_name(GATEWAY_ID + k) for k in range(settings.gateways)]
+    members = [*gateways, *(f"node-{i}" for i in session.wanted_nodes())]
+    records = bool(settings.recording_mb_max)
+    if session.is_spread():
+        members = [name for name in members if session.key_file(name).exists()]
+        records = records and any((session.directory / "keys").glob("observer-*.key"))
+    venue = ["venue"] if "gateway" in members and not settings.venue_address else []
+    return (*venue, *members, *(["recorder"] if records else []))
+
+
+def own_address(session: Session, name: str) -> str | None:
+    """Return the roster's address of a process of a spread swarm, as the value of `--listen`."""
+    entry = next((entry for entry in session.roster() if entry.name == name), None) if session.is_spread() else None
+    return host_port(*entry.address) if entry is not None and entry.address is not None else None
