@@ -88,11 +88,8 @@ class Child:
         self.is_stopping = False
         self.failure = ""
         """Why it was given up; empty while it is kept alive."""
-
-    @property
-    def is_damaged(self) -> bool:
-        """Whether it ended because one of its files is damaged."""
-        return self.process is not None and self.process.returncode == EXIT_NEEDS_REPAIR
+        self.is_damaged = False
+        """Whether it last ended because one of its files is damaged."""
 
     async def last_word(self) -> None:
         """Wait until what an ended process said has been read."""
@@ -310,6 +307,7 @@ class Supervisor:
             return f"cannot be started: {explained(error)}"
         assert child.process is not None
         code = await child.process.wait()
+        child.is_damaged = code == EXIT_NEEDS_REPAIR
         await child.last_word()
         cause = f"killed by {signal.Signals(-code).name}" if code < 0 else f"ended with code {code}"
         words = child.cause or last_line(self._log_file(child), child.log_from)
