@@ -13,8 +13,10 @@ $(if $(wildcard $(READY)),$(shell $(BIN)/python -I -c '$(RUNS_THIS)' 2>/dev/null
 BASELINE := tests/baseline.json
 BASELINE_RUN = $(BIN)/tradetui run --cycles 320 --toggles optimised --session
 SCRATCH := .compare
+# These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
+COMPUTING := tests/unit/kernels tests/unit/core/analysis tests/property tests/simulation
 
-.PHONY: run test check lint kernels compare baseline bench docs screenshots prove lock clean
+.PHONY: run test check check-waiting check-computing lint kernels compare baseline bench docs screenshots prove lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
@@ -23,12 +25,21 @@ run: $(READY)
 test: $(TESTS_READY)
 	$(BIN)/pytest -q -n logical -m "not (slow or swarm or prove)"
 
-# All that CI runs. Kernels are compiled beside mypy, once for all tests. Swarms run one at a time: each needs every core.
+# All that CI runs. Kernels are compiled beside mypy, once for all tests.
 check: $(TESTS_READY)
 	$(MAKE) --jobs=2 lint kernels
 	$(MAKE) compare
-	$(BIN)/pytest -q -n logical -m "not (swarm or prove)"
+	$(MAKE) --jobs=2 check-waiting check-computing
+
+# Swarms run one at a time, because each needs every core at some moments.
+check-waiting:
 	$(BIN)/pytest -q -m "swarm and not prove"
+	$(BIN)/pytest -q -n logical --dist worksteal -m "not (swarm or prove)" $(addprefix --ignore=,$(COMPUTING))
+
+# Their output is printed at the end, so that it does not mix with that of the other tests.
+check-computing:
+	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q -m "not (swarm or prove)" --timeout=900 $(COMPUTING) 2>&1); \
+		status=$$?; echo "$$output"; exit $$status
 
 kernels: $(READY)
 	$(BIN)/tradetui doctor --warm

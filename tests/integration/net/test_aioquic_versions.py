@@ -23,10 +23,12 @@ TESTS = (
 )
 ALIKE = {"1.9.1"}
 """Its code is that of 1.9.2."""
+*BETWEEN, NEWEST = [version for version in SUPPORTED_AIOQUIC if version not in {aioquic.__version__, *ALIKE}]
+"""CI runs the pinned version and the newest one, which is what pip installs; `make prove` runs the rest."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", sorted(set(SUPPORTED_AIOQUIC) - {aioquic.__version__} - ALIKE))
+@pytest.mark.parametrize("version", [NEWEST, *(pytest.param(each, marks=pytest.mark.prove) for each in BETWEEN)])
 def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Path) -> None:
     install = (sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", str(tmp_path))
     packages = (f"aioquic=={version}", "pylsqpack>=1.1.1,<2")

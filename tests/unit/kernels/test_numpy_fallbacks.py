@@ -43,7 +43,7 @@ def in_numpy(call, *arguments):
 
 
 rows = st.tuples(st.integers(1, 40), st.integers(1, 40), st.integers(0, 45), st.integers(0, 2**32 - 1))
-plain = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+plain = settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 
 
 @pytest.mark.slow
