@@ -27,6 +27,7 @@ from core.client.link import (
 )
 from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
+from core.client.remote.stop import stop_members
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
 from core.model.records import Fault, Severity
 from core.model.resolution import OrderInDoubt, Resolution
@@ -96,10 +97,13 @@ class SwarmClient(SwarmLink):
         self._claim: Claim | None = None
 
     async def stop_swarm(self) -> None:
-        """Ask the supervisor to stop everything and wait until it is gone."""
-        if self.session is None:
-            raise SessionError("a swarm can only be stopped on its own machine: run `tradetui stop` there")
-        await stop_session(self.session)
+        """Stop every process and wait until they have ended. Raises SessionError if some may still run."""
+        if self.session is not None and not self.is_remote:
+            await stop_session(self.session)
+        elif self.read_only:
+            raise SessionError(READ_ONLY)
+        elif left := await stop_members(self, lambda line: None):
+            raise SessionError(f"{', '.join(left)} may still be running; stop them on their hosts")
 
     # Control
 

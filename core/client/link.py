@@ -24,6 +24,7 @@ from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
 from core.runtime.endpoints import monitor_transport_settings, peer_name
 from core.runtime.push_schedule import PUSH_INTERVAL_S
+from core.runtime.remote.service import MemberService, stop_this_process
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
@@ -37,6 +38,9 @@ REPLY_TIMEOUT_S = 60.0
 
 REACH_S = 4.0
 """How long a command waits for a member's link before it gives that member up."""
+
+STOPPING_S = 60.0
+"""How long a recorder that was told to stop waits for the other members to end."""
 
 REPEATABLE: Final = frozenset({Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS})
 """Repeating these changes nothing more, so they are repeated if an answer was lost."""
@@ -130,6 +134,7 @@ class LinkOptions(TypedDict, total=False):
     push_interval_s: float
     read_only: bool
     order_changes: OrderChanges | None
+    past_cycles: bool
 
 
 class SwarmLink:
@@ -146,10 +151,12 @@ class SwarmLink:
         push_interval_s: float = PUSH_INTERVAL_S,
         read_only: bool = False,
         order_changes: OrderChanges | None = None,
+        past_cycles: bool = True,
     ) -> None:
         """`owns_swarm`: this command started the swarm, so leaving asks whether it goes on. Nodes push news each
         `push_interval_s`. `read_only` refuses whatever would change the swarm; with an observer's key the nodes do.
-        `order_changes` gets every order that is heard of, also those that a snapshot has no room for.
+        `order_changes` gets every order that is heard of, also those that a snapshot has no room for. Without
+        `past_cycles`, nodes send no cycle records at all, which a short command would only wait for.
         """
         self._place: SwarmPlace = (
             session if isinstance(session, RemotePlace) else LocalPlace(session, read_only=read_only)
@@ -157,7 +164,7 @@ class SwarmLink:
         self.session = None if isinstance(session, RemotePlace) else session
         self.read_only = read_only or self._place.read_only
         self.owns_swarm = owns_swarm and self.session is not None
-        self.may_stop = self.session is not None and not self.read_only
+        self.may_stop = not self._place.is_remote and not self.read_only
         self._push_interval_s = push_interval_s
         stale_after_s = max(STALE_AFTER_S, 2.5 * push_interval_s)
         self._news = SwarmNews(keep_cycles, order_changes=order_changes, stale_after_s=stale_after_s)
@@ -167,6 +174,10 @@ class SwarmLink:
         self._link_toggles: LinkToggles | None = None
         self._first_peers: frozenset[int] = frozenset()
         self._ready = False
+        self._wanted = {} if past_cycles else {"from_cycle": 2**62}
+        self._service: MemberService | None = None
+        self._is_stopping = False
+        self._left: set[int] = set()
         self._refusals: dict[int, str] = {}
         self._connecting_s = 0.0
         self._identity: Identity | None = None
@@ -231,6 +242,31 @@ class SwarmLink:
     def is_linked(self, peer: int) -> bool:
         return peer in self._news.connected
 
+    def has_left(self, peer: int) -> bool:
+        """Return whether a member closed its link because its process is ending."""
+        return peer in self._left and not self.is_linked(peer)
+
+    def serve_as_recorder(self) -> None:
+        """Take the requests of commands on other hosts. Call it right after `connect`."""
+        assert self.session is not None
+        assert self._endpoint is not None
+        self._service = MemberService(self.session.directory, self._endpoint, lambda: self._spawn(self._stop_last()))
+        for peer in self._news.connected:
+            if peer < GATEWAY_ID:
+                self._service.register(peer)
+
+    async def _stop_last(self) -> None:
+        """End this process after all nodes and gateways. If some keep running, so does the recorder with its alerts."""
+        self._is_stopping, self._news.phase = True, "stopping"
+        deadline = time.monotonic() + STOPPING_S
+        while self._news.connected and time.monotonic() < deadline:
+            await asyncio.sleep(0.05)
+        if self._news.connected:
+            self._is_stopping = False
+            self.add_event(Severity.WARNING, "the recorder keeps running, because not all members were stopped")
+        else:
+            stop_this_process()
+
     async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float) -> dict[str, Any]:
         """Return a member's response. Raises SessionError if there is none, or the member refuses the request."""
         return obeyed(await self._ask(peer, kind, values, timeout_s))
@@ -247,12 +283,12 @@ class SwarmLink:
         return self._endpoint.roster
 
     def members(self) -> list[RosterEntry]:
-        """Return the nodes, gateways and recorders that should be running, by id."""
+        """Return the nodes and gateways that should be running, by id."""
         nodes = {node.node for node in self.snapshot().nodes if node.reachable} | self._news.members()
         return [
             each
             for each in sorted(self.roster, key=lambda each: each.id)
-            if (each.id in (nodes or self._first_peers) if each.role == "node" else each.address is not None)
+            if (each.id in (nodes or self._first_peers) if each.role == "node" else each.role == "gateway")
         ]
 
     def _listen_host(self, roster: Roster, peers: Mapping[int, Address | None]) -> str:
@@ -282,6 +318,8 @@ class SwarmLink:
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        if self._service is not None:
+            await self._service.close()
         if self._endpoint is not None:
             await self._endpoint.close()
         self._place.close()
@@ -396,13 +434,16 @@ class SwarmLink:
             self._greet(event.peer)
         elif event.kind is PeerEventKind.DISCONNECTED:
             self._news.connected.discard(event.peer)
+            (self._left.add if event.reason == "the peer is leaving" else self._left.discard)(event.peer)
             self._questions.link_lost(event.peer)
         elif is_refusal(event):
             self._refusals[event.peer] = event.reason
 
     def _greet(self, peer: int) -> None:
-        wanted = {**self._news.wanted_of(peer), "interval_s": self._push_interval_s}
+        wanted = {**self._news.wanted_of(peer), **self._wanted, "interval_s": self._push_interval_s}
         self._send(peer, application(Channel.TELEMETRY, Telemetry.SUBSCRIBE, wanted))
+        if peer < GATEWAY_ID and self._service is not None:
+            self._service.register(peer)
         if peer < GATEWAY_ID and self._news.settings is None:
             self._spawn(self._ask_for_session(peer))
 
@@ -425,7 +466,7 @@ class SwarmLink:
                 )
 
     def _on_message(self, sender: int, message: Message) -> None:
-        if not isinstance(message, Application):
+        if not isinstance(message, Application) or (self._service is not None and self._service.take(sender, message)):
             return
         if message.channel is Channel.CONTROL and message.kind == Control.REPLY:
             self._questions.answered(message)
@@ -452,7 +493,8 @@ class SwarmLink:
                     self._news.add_events([EventRow(time.time_ns(), Severity.ERROR, "monitor", failure)])
             else:
                 failure = ""
-                self._news.phase, self._ready, self._news.faults = told.phase, told.ready, told.faults
+                self._news.phase = "stopping" if self._is_stopping else told.phase
+                self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
 
@@ -469,6 +511,11 @@ class SwarmLink:
     def has_heard_all(self) -> bool:
         """Everybody who was dialled at the start has told something: what they tell from then on arrives here."""
         return self._news.has_heard(self._first_peers)
+
+    @property
+    def has_heard_linked(self) -> bool:
+        """Every member that is connected has reported its state."""
+        return self._news.has_heard(self._news.connected)
 
     @property
     def cycles(self) -> deque[CycleRecord]:

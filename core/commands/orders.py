@@ -10,8 +10,10 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.remote.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session, running_session
 from core.runtime.output_file import add_json_flag, write_json
+from core.runtime.plain_text import plain
 from net.former_names import forward
 
 _TRADING: Final = {
@@ -37,24 +39,32 @@ def add_order_commands(commands: Any) -> None:
     )
     add_session_argument(proof, NEWEST)
     add_json_flag(proof)
+    add_local_flag(proof)
     proof.set_defaults(run=_verify)
     pnl = commands.add_parser("pnl", help="show the profit, drawdown, turnover, hit rate and slippage of a session")
     add_session_argument(pnl, NEWEST)
+    add_local_flag(pnl)
     pnl.set_defaults(run=_show_performance)
 
 
 def _show_performance(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.pnl import show_performance
+    from core.commands.pnl import show_performance, trading_parts
 
-    show_performance(newest_session(arguments.session, console), console)
+    session = newest_session(arguments.session, console)
+    with gathered(session, trading_parts(session), console, local=arguments.local) as found:
+        found.warn(console)
+        show_performance(found.session, console, found.last_step)
     return 0
 
 
 def _verify(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.verify import verify
+    from core.runtime.remote.records import Part
 
     session = newest_session(arguments.session, console)
-    verdict = verify(session)
+    with gathered(session, (Part.VENUE, Part.LOG, Part.JOURNAL), console, local=arguments.local) as records:
+        verdict = verify(records.session)
+    verdict.unchecked[:0] = map(plain, records.missing)
     table = Table("", "", show_header=False, show_edge=False)
     for name, count in verdict.counts.items():
         table.add_row(name, f"{count:,}")

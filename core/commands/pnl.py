@@ -12,18 +12,33 @@ from core.gateway.release import GatewayJournalError
 from core.model.market_time import market_time, step_time_ns
 from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.consoles import remarks
+from core.runtime.remote.records import Part
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_data
 from core.venue.journal import JournalError
+from core.venue.process import journal_path
 
 
-def show_performance(session: Session, console: Console) -> None:
-    """Print the session's profit and loss. Raises SessionError if its record of trades is missing or damaged."""
+def trading_parts(session: Session) -> tuple[Part, ...]:
+    """Return the parts of the members' records from which profit and loss are computed."""
     settings = session.settings()
+    trades = (Part.LOG, Part.JOURNAL) if settings.venue_address else (Part.VENUE,)
+    return (*trades, Part.PRICES) if settings.market else trades
+
+
+def show_performance(session: Session, console: Console, last_step: int | None = None) -> None:
+    """Print the session's profit and loss up to `last_step`, by default the last one in its recording.
+
+    Raises SessionError if its record of trades is missing or damaged.
+    """
+    settings = session.settings()
+    if not settings.venue_address and session.is_spread() and not journal_path(session.directory / "venue").exists():
+        raise SessionError("the trades are recorded on the gateway's host, and its records could not be fetched")
     data = market_data(session, settings, with_steps=True)
     spec = data.spec
     try:
-        last_step, unknown = last_recorded_step(session), "the recording holds no cycle"
+        unknown = "the recording holds no cycle"
+        last_step = last_recorded_step(session) if last_step is None else last_step
     except RecordingError as error:
         last_step, unknown = -1, str(error)
     try:

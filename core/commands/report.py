@@ -9,6 +9,7 @@ from typing import Any
 from rich.console import Console
 
 from core.commands.compare import toggles_of
+from core.commands.remote.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.consoles import remarks
@@ -25,6 +26,7 @@ def add_report_command(commands: Any) -> None:
     report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file with plots")
     report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
     add_json_flag(report)
+    add_local_flag(report)
     report.add_argument(
         "--toggles",
         metavar="TOGGLES",
@@ -43,6 +45,7 @@ def add_report_command(commands: Any) -> None:
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.client.recording import RecordingError
+    from core.commands.pnl import trading_parts
     from core.market.errors import MarketDataError
     from core.report.document import document_of
     from core.report.evidence import read_evidence
@@ -50,18 +53,17 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.plots import PlotLibraryError, draw
     from core.report.profit import equity_curve
     from core.report.report import make_report, to_dict
+    from core.runtime.remote.records import Part
     from core.runtime.session import SessionError
 
     session = newest_session(arguments.session, console, ended=True)
-    evidence = read_evidence(session, toggles_of(arguments.toggles))
-    try:
-        earned = equity_curve(session)
-    except (
-        SessionError,
-        MarketDataError,
-        RecordingError,
-    ):  # another's venue keeps its books, and data may have been moved
-        earned = None
+    with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
+        found.warn(console)
+        evidence = read_evidence(found.session, toggles_of(arguments.toggles))
+        try:
+            earned = equity_curve(found.session)
+        except (SessionError, MarketDataError, RecordingError):  # the trades or the market data are not here
+            earned = None
     report = make_report(evidence, parse_days(arguments.days), earned)
     document = document_of(report)
     if arguments.md is not None:

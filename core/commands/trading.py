@@ -23,7 +23,7 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     """
     if session.running() is None and not session.is_remote():
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
-    async with linked(session) as client:
+    async with linked(session, past_cycles=False) as client:
         answer = await client.change_trading(
             state, reason or f"by {_user()}", lambda text: console.print(text, highlight=False)
         )

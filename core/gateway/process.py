@@ -33,6 +33,7 @@ from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
 from core.runtime.push_schedule import LAST_WORD_S
+from core.runtime.remote.service import MemberService
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
@@ -82,6 +83,7 @@ class GatewayProcess:
             self._on_peer,
             tickets=folder / "tickets",
         )
+        self._service = MemberService(session.directory, self._endpoint)
         self._toggles = GatewayToggles(self._endpoint, LinkToggles.of(first_toggles), folder / "toggles")
         self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step), name)
         self._switch = KillSwitch(
@@ -166,6 +168,7 @@ class GatewayProcess:
         await self._office.close(self._drain_s)
         await self._feed.close()
         await self._traces.close()
+        await self._service.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._endpoint.close()
 
@@ -178,6 +181,7 @@ class GatewayProcess:
             self._tell_venue(peer)
         elif event.kind is PeerEventKind.DISCONNECTED and peer >= OPERATOR_ID:
             self._feed.unsubscribe(peer)
+            self._service.disconnected(peer)
         elif event.kind is PeerEventKind.DISCONNECTED:
             self._toggles.forget(peer)
 
@@ -213,6 +217,8 @@ class GatewayProcess:
 
     def _on_control(self, sender: int, message: Application) -> None:
         term = self._office.term
+        if self._service.take(sender, message):
+            return
         if message.kind == Control.TRADING:
             self._switch.on_operator(sender, message)
         elif message.kind == Control.TRACE:

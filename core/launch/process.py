@@ -17,6 +17,7 @@ import uvloop
 
 from core.gateway.adapters.live_venue import needs_leave, refuse_without_leave
 from core.launch.host import own_address
+from core.launch.stopping import stoppable
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
@@ -66,7 +67,7 @@ async def _run(
     watchdog = asyncio.create_task(feed_watchdog())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
-        async with HEALTH.served(health):
+        async with stoppable(name, session, stopping, owned=owned), HEALTH.served(health):
             await _body(name, listen, owned, recording_mb_max)(session, stopping, _ready)
     finally:
         watchdog.cancel()

@@ -111,6 +111,8 @@ class Control(IntEnum):
     """Body {"part": str}: take a snapshot of that part of the member's records; {"files": {name: bytes}}."""
     READ = 53
     """Body {"name", "page", "digests"}: the first page of a snapshot's file, from `page` on, that the asker lacks."""
+    RELAY = 54
+    """To a node. Body {"to", "kind", "values"}: pass one of the four on to a recorder. Body {}: the sender is one."""
 
 
 @unique

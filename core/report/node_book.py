@@ -66,7 +66,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
     """
     settings, roster = session.settings(), session.roster()
     state = genesis_state(settings, market_spec(session, settings), roster)
-    identity = Identity.load_or_create(session.key_file(f"node-{node}"), node)
+    identity = Identity.generate(node)  # nothing that the replay signs is sent, and the node's key stays on its host
     with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
         records = log.read_all()
         replica = Replica.recover(

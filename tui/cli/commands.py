@@ -17,6 +17,7 @@ from core.commands.orders import add_order_commands
 from core.commands.otlp import add_otlp_command
 from core.commands.parameters import add_parameters_command
 from core.commands.processes import add_process_commands
+from core.commands.remote.status import add_status_command
 from core.commands.report import add_report_command
 from core.commands.sessions import add_sessions_command
 from core.commands.sweep import add_sweep_command
@@ -44,7 +45,7 @@ DESCRIPTION = (
 )
 GROUPS: Final = {
     "trade and watch": (
-        *("run", "start", "attach", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
+        *("run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
         *("kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
@@ -88,6 +89,7 @@ def build_parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
     add_run_command(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
+    add_status_command(commands)
     add_stop_command(commands)
     add_backtest_command(commands)
     add_bench_command(commands)

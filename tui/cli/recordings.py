@@ -7,6 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from core.commands.remote.gather import add_local_flag, gathered
 from core.commands.session_argument import (
     FINISHED,
     add_session_argument,
@@ -70,11 +71,18 @@ def add_export_command(commands: Commands) -> None:
     export.add_argument(
         "directory", type=Path, metavar="DIR", help="directory for the Parquet files; created if missing"
     )
+    add_local_flag(export)
     export.set_defaults(run=_export)
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.export import export_recording, recording_to_open
+    from core.runtime.remote.records import Part
+    from core.runtime.session import Session
 
-    export_recording(recording_to_open(arguments.session, console), arguments.directory, console)
+    file = recording_to_open(arguments.session, console)
+    session, parts = Session(file.parent.resolve()), (Part.LOG, Part.JOURNAL, Part.RECORDING)
+    with gathered(session, parts, console, local=arguments.local or file == arguments.session) as found:
+        found.warn(console)
+        export_recording(file if found.session is session else found.session.directory, arguments.directory, console)
     return 0

@@ -61,18 +61,18 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
 
 def add_stop_command(commands: Commands) -> None:
     """Add `tradetui stop`."""
-    stop = commands.add_parser("stop", help="stop a running swarm")
+    stop = commands.add_parser("stop", help="stop a running swarm, on all its hosts")
     add_session_argument(stop)
+    stop.add_argument(
+        "--local", action="store_true", help="for a swarm on several hosts: stop only what `start` runs on this host"
+    )
     stop.set_defaults(run=_stop)
 
 
 def _stop(arguments: argparse.Namespace, console: Console) -> int:
-    from core.runtime.session import stop_session
+    from core.commands.remote.stop import stop
 
-    session = running_session(arguments.session)
-    stopped = asyncio.run(stop_session(session))
-    console.print(f"{session.directory.name}: {'stopped' if stopped else 'was not running'}", highlight=False)
-    return 0
+    return 0 if asyncio.run(stop(running_session(arguments.session), console, local=arguments.local)) else 1
 
 
 def add_limits_command(commands: Commands) -> None:

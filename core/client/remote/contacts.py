@@ -1,0 +1,95 @@
+"""Finds out which members respond, and sends them requests: directly, or through a node if they are recorders."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import msgspec
+
+from core.client.link import REACH_S, SwarmLink
+from core.model.messages import Control
+from core.runtime.plain_text import without_controls
+from core.runtime.session import SessionError
+from net.bounded import shorten
+from net.identity import RosterEntry
+from net.transport.loopback import host_port
+
+RESPONSE_S: Final = 3.0
+EARLIER_RELEASE: Final = "it is connected but did not take the request; it may run an earlier release"
+
+
+class _Greeting(msgspec.Struct):
+    version: str
+    nonce: bytes
+    host: str
+    recorders: list[int]
+
+
+@dataclass(frozen=True, slots=True)
+class Contact:
+    """A node, gateway or recorder, and the way to it."""
+
+    link: SwarmLink
+    entry: RosterEntry
+    host: str = ""
+    via: int | None = None
+    """The node that relays requests to a recorder."""
+    version: str = ""
+    nonce: bytes = b""
+    recorders: tuple[int, ...] = ()
+    """The links of recorders to this node."""
+    problem: str = ""
+    """Why the member takes no requests; empty if it does."""
+
+    @classmethod
+    def of(cls, link: SwarmLink, entry: RosterEntry, *, responds: bool) -> Contact:
+        """Return the contact for a member that has not been asked anything yet."""
+        host = host_port(*entry.address) if entry.address else ""
+        return cls(link, entry, host, problem="" if responds else "it did not respond")
+
+    @property
+    def role(self) -> str:
+        return self.entry.role if self.entry.role in ("node", "gateway") else "recorder"
+
+    async def ask(self, kind: Control, values: dict[str, Any], timeout_s: float = RESPONSE_S) -> dict[str, Any]:
+        """Return the member's response. Raises SessionError if there is none, or it is a refusal."""
+        if self.via is None:
+            return await self.link.ask(self.entry.id, kind, values, timeout_s)
+        relayed = {"to": self.entry.id, "kind": kind, "values": values}
+        return await self.link.ask(self.via, Control.RELAY, relayed, timeout_s)
+
+
+async def contact_members(link: SwarmLink) -> list[Contact]:
+    """Return every node, gateway and recorder of a connected link's swarm, in this order."""
+    deadline = time.monotonic() + REACH_S
+    while not link.epochs() and time.monotonic() < deadline:  # the first node to report names the others
+        await asyncio.sleep(0.02)
+    contacts = await asyncio.gather(*(_dial(link, entry) for entry in link.members()))
+    recorders = {
+        each.name: Contact(link, each, problem="no node that responded is connected to it")
+        for each in link.roster
+        if each.name.startswith("recorder")
+    }
+    leader = link.snapshot().leader
+    for node in sorted(contacts, key=lambda each: each.entry.id != leader):  # a follower replaces the busy leader
+        for entry in filter(None, map(link.roster.get, node.recorders)):
+            recorders[entry.name] = Contact(link, entry, via=node.entry.id)
+    return [*contacts, *await asyncio.gather(*(_greet(recorders[name]) for name in sorted(recorders)))]
+
+
+async def _dial(link: SwarmLink, entry: RosterEntry) -> Contact:
+    return await _greet(Contact.of(link, entry, responds=await link.reach(entry.id)))
+
+
+async def _greet(contact: Contact) -> Contact:
+    if contact.problem:
+        return contact
+    try:
+        told = msgspec.convert(await contact.ask(Control.MEMBER, {}), _Greeting)
+    except (SessionError, msgspec.ValidationError):
+        return replace(contact, problem=EARLIER_RELEASE)
+    host, version = (shorten(without_controls(text), 64) for text in (contact.host or told.host, told.version))
+    return replace(contact, host=host, version=version, nonce=told.nonce, recorders=tuple(told.recorders))

@@ -1,0 +1,54 @@
+"""Stops the members of a swarm over the network, in the order in which a supervisor would."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Final
+
+from core.client.link import SwarmLink
+from core.client.remote.contacts import Contact, contact_members
+from core.model.messages import Control
+from core.runtime.remote.service import stop_order
+from core.runtime.session import SessionError
+
+STOP_S: Final = 60.0
+"""How long a member may take to end; a gateway waits for its orders in flight."""
+
+
+async def stop_members(link: SwarmLink, say: Callable[[str], None]) -> list[str]:
+    """Stop every member, report each to `say`, and return the names of those that may still run.
+
+    Recorders get the order first, so that they raise no alerts, and end by themselves once the others have. Nodes end
+    before gateways, so that no decision is left without a gateway. The first gateway to end stops an embedded venue, so
+    that is the active one.
+    """
+    contacts = await contact_members(link)
+    standby = {each.id for each in link.snapshot().gateways if each.state == "standby"}
+    left = []
+    for role, is_standby in (("recorder", False), ("node", False), ("gateway", False), ("gateway", True)):
+        stage = [each for each in contacts if each.role == role and (each.entry.id in standby) == is_standby]
+        for contact, problem in zip(stage, await asyncio.gather(*map(_stop, stage)), strict=True):
+            done = "stops after the other members" if role == "recorder" else "stopped"
+            say(f"{contact.entry.name}: {f'not stopped: {problem}' if problem else done}")
+            left += [contact.entry.name] if problem else []
+    return left
+
+
+async def _stop(contact: Contact) -> str:
+    """Return why the member did not stop, or an empty string."""
+    if contact.problem:
+        return contact.problem
+    link, entry = contact.link, contact.entry
+    try:
+        await contact.ask(Control.STOP, {"signature": link.identity.sign(stop_order(entry.public_key, contact.nonce))})
+    except SessionError as error:
+        # A supervisor ends all members of its host when one of them gets the order.
+        return "" if link.has_left(entry.id) else str(error)
+    deadline = time.monotonic() + STOP_S
+    while contact.via is None and link.is_linked(entry.id):
+        if time.monotonic() > deadline:
+            return f"it accepted the order, but still runs after {STOP_S:g} s"
+        await asyncio.sleep(0.02)
+    return ""

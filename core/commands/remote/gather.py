@@ -1,0 +1,149 @@
+"""Gathers the records of a swarm on several hosts into one session folder, for `verify`, `pnl`, `report` and `export`.
+
+Downloads are cached in `fetched/` of the session. The gathered folder consists of links: to the files of the members
+that responded, and otherwise to this host's own files. So a cached file of an earlier run is never taken for current.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import fcntl
+import os
+import tempfile
+import time
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rich.console import Console
+from rich.text import Text
+
+from core.runtime.consoles import remarks
+from core.runtime.plain_text import plain
+from net.bounded import size_text
+
+if TYPE_CHECKING:
+    from core.client.link import SwarmLink
+    from core.client.remote.download import Download
+    from core.runtime.remote.records import Part
+    from core.runtime.session import Session
+
+CACHE_FOLDER: Final = "fetched"
+RECORDING: Final = "recording.duckdb"
+PAST_CYCLES_S: Final = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class Gathered:
+    """A session's records, as far as they could be had."""
+
+    session: Session
+    missing: tuple[str, ...] = ()
+    """One sentence for each member whose records are not included."""
+    last_step: int | None = None
+    """The last market step that the nodes have traded; None if they were not asked."""
+
+    def warn(self, console: Console) -> None:
+        for text in self.missing:
+            remarks(console).print(Text(plain(f"not included: {text}"), "yellow"))
+
+
+def add_local_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--local` to a command that reads a session's records."""
+    parser.add_argument(
+        "--local", action="store_true", help="for a swarm on several hosts: read only this host's files, and ask nobody"
+    )
+
+
+@contextlib.contextmanager
+def gathered(session: Session, parts: Collection[Part], console: Console, *, local: bool = False) -> Iterator[Gathered]:
+    """Yield the session itself if it is on one machine, or else with these parts of its members' records.
+
+    Raises SessionError if no member can be asked and this host has no records of its own.
+    """
+    from core.client.link import UnreachableError
+    from core.client.place import MissingKeyError
+    from core.runtime.session import Session
+    from core.runtime.session_use import in_use
+
+    if local or not session.is_spread():
+        yield Gathered(session)
+        return
+    cache = session.folder(CACHE_FOLDER)
+    with (cache / "lock").open("w", encoding="utf-8") as lock, tempfile.TemporaryDirectory(dir=cache) as scratch:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            remarks(console).print(f"waiting for another command that uses {cache}", style="dim", highlight=False)
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        try:
+            found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
+        except (MissingKeyError, UnreachableError) as error:
+            if not any(_own_records(session)):
+                raise
+            found = _without_members(session, error)
+        # `verify` allows for orders in flight in a session that is in use.
+        with contextlib.nullcontext() if found.session is session else in_use(found.session.directory):
+            yield found
+
+
+def _own_records(session: Session) -> Iterator[Path]:
+    for pattern in ("node-*/log", "gateway*/orders.sqlite", RECORDING):
+        yield from session.directory.glob(pattern)
+
+
+def _without_members(session: Session, error: Exception) -> Gathered:
+    from net.transport.loopback import is_loopback
+
+    members = [each for each in session.roster() if each.role in ("node", "gateway") and each.address]
+    afar = [each for each in members if each.address and not is_loopback(each.address[0])]
+    here = {path.parent.name for path in _own_records(session)}
+    names = ", ".join(each.name for each in afar or members if each.name not in here)
+    return Gathered(session, (f"the records of {names}: {error}",) if names else ())
+
+
+async def _gather(session: Session, view: Session, parts: Collection[Part], console: Console) -> Gathered:
+    from core.client.client import linked
+    from core.client.recorder import CYCLES_KEPT, complete_recording
+    from core.client.remote.contacts import contact_members
+    from core.client.remote.download import download
+    from core.runtime.remote.records import Part
+
+    def announce(size_bytes: int) -> None:
+        remarks(console).print(f"fetching up to {size_text(size_bytes)} from the members", style="dim", highlight=False)
+
+    wants_cycles = Part.RECORDING in parts
+    async with linked(session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT) as link:
+        contacts = await contact_members(link)
+        results = link.snapshot().results
+        downloads = await download(contacts, parts, session.folder(f"{CACHE_FOLDER}/members"), announce)
+        _link_files(session, view.directory, downloads)
+        missing = [f"the records of {each.contact.entry.name}: {each.problem}" for each in downloads if each.problem]
+        if wants_cycles and not (view.directory / RECORDING).exists():
+            await _receive_past_cycles(link)
+            complete_recording(view, link.snapshot(), session.settings().recording_mb_max or 1_000)
+            missing.append(f"a recorder's recording; the {len(link.cycles):,} cycles that the nodes keep were used")
+    return Gathered(view, tuple(missing), results.step if results is not None and results.step >= 0 else None)
+
+
+async def _receive_past_cycles(link: SwarmLink) -> None:
+    newest, deadline = link.snapshot().cycles_total, time.monotonic() + PAST_CYCLES_S
+    while time.monotonic() < deadline and not (link.cycles and link.cycles[-1].cycle >= newest):
+        await asyncio.sleep(0.05)
+
+
+def _link_files(session: Session, view: Path, downloads: list[Download]) -> None:
+    # machine.json describes this host, not those that trade.
+    sources = {
+        path.name: path for path in session.directory.iterdir() if path.name not in (CACHE_FOLDER, "machine.json")
+    }
+    for each in downloads:
+        if not each.problem:
+            sources |= {top: each.folder / top for top in {name.partition("/")[0] for name in each.sizes}}
+    view.mkdir()
+    for name, source in sources.items():
+        # DuckDB and `export` look for other files next to the recording's real path.
+        (os.link if name.startswith(RECORDING) and source.is_file() else os.symlink)(source, view / name)

@@ -1,0 +1,101 @@
+"""`tradetui status`: one line per member, and an exit code that tells whether the swarm is trading."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import time
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
+
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.masking import mask_values
+from core.runtime.output_file import output_file, write_json
+from core.runtime.plain_text import plain
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
+
+EXIT_CODES: Final = {"trading": 0, "not trading": 1, "unknown": 3}
+"""2 is the code of every command for bad arguments or a missing key."""
+REPORTS_S: Final = 2.0
+_STYLES: Final = {"trading": "bold green", "not trading": "bold red", "unknown": "bold yellow"}
+
+
+def add_status_command(commands: Any) -> None:
+    """Add the sub-command to an argparse sub-parser collection."""
+    status = commands.add_parser(
+        "status", help="show each member's state; exit code 0 if the swarm is trading, 1 if not, 3 if that is unknown"
+    )
+    add_session_argument(status)
+    status.add_argument(
+        "--json",
+        type=output_file,
+        nargs="?",
+        const=True,
+        metavar="FILE",
+        help="print JSON instead of the table; with FILE, print the table and write the JSON to that file",
+    )
+    status.set_defaults(run=_status)
+
+
+def _status(arguments: argparse.Namespace, console: Console) -> int:
+    document = asyncio.run(read_status(running_session(arguments.session)))
+    if arguments.json is True:
+        console.file.write(json.dumps(mask_values(document), indent=1) + "\n")
+        return EXIT_CODES[document["state"]]
+    table = Table("member", "role", "host", "state", "lag", "version", "detail", box=None, pad_edge=False)
+    for column in table.columns[:-1]:
+        column.no_wrap = True
+    for each in document["members"]:
+        lag = "-" if each["lag_entries"] is None else f"{each['lag_entries']:,}"
+        cells = (each["name"], each["role"], each["host"] or "-", each["state"], lag, each["version"], each["detail"])
+        table.add_row(*(Text(plain(cell)) for cell in cells), style="yellow" if each["state"] == "unknown" else "")
+    if document["members"]:
+        console.print(table)
+    console.print(Text(plain(f"{document['state']}: {document['reason']}"), _STYLES[document["state"]]))
+    if arguments.json is not None:
+        write_json(arguments.json, document)
+    return EXIT_CODES[document["state"]]
+
+
+async def read_status(session: Session) -> dict[str, Any]:
+    """Ask every member, and return the JSON document. Raises SessionError if this host has no key for that."""
+    from core.client.link import SwarmLink, UnreachableError
+    from core.client.remote.contacts import Contact, contact_members
+    from core.client.remote.status import UNKNOWN, SwarmState, member_status, swarm_state
+
+    document = {
+        "session": session.directory.name,
+        "state": SwarmState.NOT_TRADING,
+        "reason": "the swarm is not running",
+    }
+    document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": []}
+    if session.running() is None and not session.is_remote():
+        return document
+    link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
+    await link.connect()
+    try:
+        await link.must_reach()
+        contacts = await contact_members(link)
+        deadline = time.monotonic() + REPORTS_S
+        while not link.has_heard_linked and time.monotonic() < deadline:
+            await asyncio.sleep(0.02)
+        snapshot = link.snapshot()
+        state, reason = swarm_state(snapshot)
+    except UnreachableError as error:
+        contacts = [Contact.of(link, entry, responds=False) for entry in link.members()]
+        snapshot, state, reason = link.snapshot(), SwarmState.UNKNOWN, str(error)
+    finally:
+        await link.close()
+    if any(node.reachable for node in snapshot.nodes):
+        document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
+    elif snapshot.gateway_connected:
+        document["trading"] = snapshot.trading
+    members = [asdict(member_status(each, snapshot)) for each in contacts]
+    return document | {"state": state, "reason": reason, "members": members}

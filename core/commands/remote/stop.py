@@ -1,0 +1,50 @@
+"""`tradetui stop`: ends a supervisor on this machine, or every member of a swarm on several hosts."""
+
+from __future__ import annotations
+
+from rich.console import Console
+from rich.text import Text
+
+from core.client.client import linked
+from core.client.place import MissingKeyError
+from core.client.remote.stop import stop_members
+from core.runtime.consoles import print_error
+from core.runtime.plain_text import plain
+from core.runtime.session import Session, SessionError, stop_session
+
+
+async def stop(session: Session, console: Console, *, local: bool = False) -> bool:
+    """Stop the swarm, or with `local` only this host's processes. Return whether they are all known to have stopped.
+
+    Raises SessionError if the swarm cannot be reached.
+    """
+    name = session.directory.name
+    if not session.is_remote():
+        console.print(f"{name}: {'stopped' if await stop_session(session) else 'was not running'}", highlight=False)
+        return True
+    if not local:
+        try:
+            return await _stop_everywhere(session, console)
+        except MissingKeyError:
+            if session.running() is None:
+                raise
+    if not await stop_session(session):
+        raise SessionError(
+            f"`tradetui start` runs no process of session {name} on this host; stop services with `systemctl stop`, "
+            "and foreground processes with SIGTERM"
+        )
+    console.print(f"{name}: stopped on this host only; the other hosts keep running", highlight=False)
+    return True
+
+
+async def _stop_everywhere(session: Session, console: Console) -> bool:
+    async with linked(session, past_cycles=False) as client:
+        left = await stop_members(client, lambda line: console.print(Text(plain(line))))
+    await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
+    if left:
+        print_error(
+            f"{', '.join(left)} may still be running; repeat this command, or stop them on their hosts", console
+        )
+    else:
+        console.print(f"{session.directory.name}: stopped", highlight=False)
+    return not left
