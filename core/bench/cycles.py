@@ -41,6 +41,7 @@ from core.runtime.settings import load_settings
 from core.strategy.patterns import PATTERNS
 
 WARM_UP_CYCLES: Final = 5
+BLOCK_CYCLES_MIN: Final = 4
 SILENCE_MAX_S: Final = 120.0
 POLL_S: Final = 0.05
 SEED: Final = 1
@@ -113,23 +114,25 @@ class Side:
             await asyncio.sleep(POLL_S)
         return time.monotonic() - began_s
 
-    async def records_after(self, cycle: int) -> list[CycleRecord]:
-        """Return the records of the cycles after `cycle`, waiting for the first of them."""
+    async def block(self, cycles: int) -> list[CycleRecord]:
+        """Trade `cycles` more cycles and return their records. Raises SessionError if the last does not arrive."""
+        before = self.cycles
+        await self.trade(cycles)
         # A follower may report that all cycles are committed before the leader sends their records.
         deadline_s = time.monotonic() + SILENCE_MAX_S
-        while not (records := [record for record in self.client.cycles if record.cycle > cycle]):
+        while not self.client.cycles or self.client.cycles[-1].cycle < self.cycles:
             if time.monotonic() > deadline_s:
-                raise SessionError("the swarm reported no cycle during a measurement interval of the benchmark")
+                raise SessionError(f"the benchmark stopped: the leader did not report cycle {self.cycles}")
             await asyncio.sleep(POLL_S)
-        return records
+        return [record for record in self.client.cycles if record.cycle > before]
 
     async def measure(self, cycles: int) -> None:
         """Trade a block, and keep its figures."""
-        before, before_s = self.cycles, self.used_s()
-        await self.trade(cycles)
+        before_s = self.used_s()
+        records = await self.block(cycles)
         used_ms = {name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in self.used_s().items()}
-        records = await self.records_after(before)
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
+        found["period_ms"] = _period_ms(records)
         # Times compare only where both sides did the same work.
         work = {
             "orders": fmean(each.orders_sent for each in records),
@@ -141,6 +144,12 @@ class Side:
     def term(self) -> int:
         """It grows with each change of the leader."""
         return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
+
+
+def _period_ms(records: Sequence[CycleRecord]) -> float:
+    """Return the mean time per cycle, including the time between cycles."""
+    first, last = records[0], records[-1]
+    return ((last.started_ns - first.started_ns) / 1e6 + last.wall_ms) / (last.cycle - first.cycle + 1)
 
 
 def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
@@ -222,9 +231,10 @@ async def settings_of_case(case: Case, folder: Path, settings: dict[str, Any]) -
     return values
 
 
-async def _measure(
+async def measure_case(
     case: Case, against: Against | None, rounds: int, seconds: float, load: int, settings: dict[str, Any], step: Step
 ) -> list[Row]:
+    """Measure one case, in turns with `against` if given. Raises SessionError if a swarm does not trade."""
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         values = await settings_of_case(case, Path(folder), settings)
         async with contextlib.AsyncExitStack() as stack:
@@ -234,9 +244,10 @@ async def _measure(
                 sides.append(await stack.enter_async_context(theirs))
             stack.enter_context(busy(load))
             terms = [side.term() for side in sides]
-            probe = max(2, round(WARM_UP_CYCLES / len(sides)))
-            slowest_s = max([await side.trade(probe) for side in sides]) / probe
-            block = max(2, round(seconds / slowest_s))
+            block = WARM_UP_CYCLES
+            for _ in range(2):  # the second estimate comes from a whole block, which also warms the swarms up
+                slowest_ms = max([_period_ms(await side.block(block)) for side in sides])
+                block = max(BLOCK_CYCLES_MIN, round(seconds * 1e3 / slowest_ms))
             for turn in range(rounds):
                 for side in sides[:: 1 if turn % 2 else -1]:
                     await side.measure(block)
@@ -283,7 +294,7 @@ async def bench_cycles(
     with Progress(console=remarks(console), transient=True) as progress:
         for case in cases:
             step = partial(progress.advance, progress.add_task(case.name, total=rounds))
-            rows += await _measure(case, against, rounds, seconds, load, settings, step)
+            rows += await measure_case(case, against, rounds, seconds, load, settings, step)
     console.print(table_of(f"{os.cpu_count()} cores", rows))
     if json_file is not None:
         write_rows(json_file, settings | {"load": load}, rows)

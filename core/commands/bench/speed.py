@@ -1,19 +1,32 @@
-"""`tradetui bench calls`."""
+"""`tradetui bench calls`, `against` and `latency`."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
 import shutil
+import sys
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 
+from core.commands.bench.rounds import check_rounds
+from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
 
-INSTALLATION = "its virtual environment, or the `tradetui` or `python` program in that environment"
+if TYPE_CHECKING:
+    from core.bench.rows import Row
+    from core.venue.process import Venue
+
+CASES: Final = ("20", "500", "links", "warm", "cold")
+BLOCK_S_MAX: Final = 10
+"""A client keeps the records of a limited number of cycles."""
+BARS_MAX: Final = 300
+"""The exchange keeps the times of a limited number of orders."""
+INSTALLATION: Final = "its virtual environment, or the `tradetui` or `python` program in that environment"
 
 
 def python_of(installation: str) -> str:
@@ -28,11 +41,68 @@ def python_of(installation: str) -> str:
     for candidate in candidates:
         if path.exists() and shutil.which(candidate):
             return str(candidate)
-    raise ConfigError(f"{installation} is not an installation of tradetui: give {INSTALLATION}")
+    raise ConfigError(f"no Python environment found at {installation}: give a virtual environment, or a program in it")
 
 
 def add_speed_benches(subjects: Any) -> None:
-    """Add `tradetui bench calls`."""
+    """Add `tradetui bench calls`, `against` and `latency`."""
+    _add_calls(subjects)
+    _add_against(subjects)
+    _add_latency(subjects)
+
+
+def _add_name(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--name", default="other installation", help="name of the other installation in the results")
+
+
+def _add_against(subjects: Any) -> None:
+    against = subjects.add_parser(
+        "against", help="compare cycles per second, CPU time and start-up time with another installation of tradetui"
+    )
+    against.add_argument("installation", metavar="PATH", help=f"the other installation: {INSTALLATION}")
+    against.add_argument(
+        "--cases",
+        nargs="+",
+        choices=CASES,
+        default=list(CASES[:-1]),
+        help="what to measure: cycles with `20` or `500` instruments, or over `links` with 4 ms of injected delay; "
+        "start-up with the compiled kernels cached (`warm`) or not (`cold`)",
+    )
+    against.add_argument(
+        "--rounds", type=int, default=12, metavar="N", help="number of blocks of cycles for each installation"
+    )
+    against.add_argument(
+        "--seconds", type=float, default=1.5, metavar="S", help="length of the slower installation's blocks, in seconds"
+    )
+    _add_name(against)
+    add_json_flag(against)
+    against.set_defaults(run=_against)
+
+
+def _add_latency(subjects: Any) -> None:
+    latency = subjects.add_parser(
+        "latency",
+        help="measure the time from the close of a bar to the first order at a local exchange, compared with a plain "
+        "ccxt.pro loop and other clients",
+    )
+    latency.add_argument("--against", metavar="PATH", help=f"also measure another installation: {INSTALLATION}")
+    _add_name(latency)
+    latency.add_argument(
+        "--nautilus", metavar="PATH", help="also measure NautilusTrader 1.231, installed in this virtual environment"
+    )
+    latency.add_argument(
+        "--rounds",
+        type=int,
+        default=6,
+        metavar="N",
+        help="number of blocks for each client; 6 or more give confidence intervals",
+    )
+    latency.add_argument("--bars", type=int, default=20, metavar="N", help="number of one-second bars in each block")
+    add_json_flag(latency)
+    latency.set_defaults(run=_latency)
+
+
+def _add_calls(subjects: Any) -> None:
     calls = subjects.add_parser(
         "calls", help="count Python calls and CPU time per cycle in each process, with all optimisations on"
     )
@@ -51,10 +121,12 @@ def add_speed_benches(subjects: Any) -> None:
 def _calls(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.rows import write_rows
     from core.bench.speed.calls import count_calls, print_costs, rows_of
+    from core.bench.speed.installation import Installation
 
     if min(arguments.instruments) < 1 or arguments.cycles < 2 or arguments.top < 0:
         raise ConfigError("--instruments must be at least 1, --cycles at least 2, and --top at least 0")
     python = None if arguments.of is None else python_of(arguments.of)
+    Installation(python=python).compile_kernels()
     rows = []
     for instruments in arguments.instruments:
         costs, orders = asyncio.run(count_calls(python, instruments, arguments.cycles, {"toggles": "optimised"}))
@@ -63,3 +135,76 @@ def _calls(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.json is not None:
         write_rows(arguments.json, {"cycles": arguments.cycles}, rows)
     return 0
+
+
+def _against(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.speed.against import against_rows
+    from core.bench.speed.installation import Installation
+
+    check_rounds(arguments.rounds)
+    if not 0 < arguments.seconds <= BLOCK_S_MAX:
+        raise ConfigError(f"--seconds {arguments.seconds:g}: must be above 0 and at most {BLOCK_S_MAX}")
+    other = Installation(arguments.name, python_of(arguments.installation))
+    cases = list(dict.fromkeys(arguments.cases))
+    results = against_rows(cases, other, arguments.rounds, arguments.seconds)
+    rows: list[Row] = []
+    try:
+        for number, case in enumerate(cases, 1):
+            remarks(console).print(f"measuring case {case} ({number} of {len(cases)})", style="dim")
+            rows += next(results)
+    finally:
+        title = f"This installation against {other.name} (ratio above 1: this one is faster)"
+        _publish(title, rows, {"rounds": arguments.rounds, "seconds": arguments.seconds}, arguments.json, console)
+    return 0
+
+
+def _latency(arguments: argparse.Namespace, console: Console) -> int:
+    import uvloop
+
+    from core.bench.latency.measure import measure_block, rows_of, script_client, swarm_client
+    from core.bench.speed.installation import Installation
+
+    if arguments.rounds < 1 or not 1 <= arguments.bars <= BARS_MAX:
+        raise ConfigError(f"--rounds must be at least 1, and --bars must be 1 to {BARS_MAX}")
+    installations = [Installation()]
+    if arguments.against is not None:
+        installations.append(Installation(arguments.name, python_of(arguments.against)))
+    clients = [swarm_client(installation) for installation in installations]
+    if find_spec("ccxt") is None:
+        remarks(console).print("ccxt.pro is not measured: install tradetui's extra `ccxt`", style="yellow")
+    else:
+        clients.append(script_client("ccxt.pro loop", sys.executable, "ccxt_client.py"))
+    if arguments.nautilus is not None:
+        python = python_of(arguments.nautilus)
+        clients.append(script_client("NautilusTrader", python, "nautilus_client.py", ed25519=True))
+    for installation in installations:
+        installation.compile_kernels()
+    try:
+        for turn in range(arguments.rounds):
+            for client in clients[:: -1 if turn % 2 else 1]:
+                remarks(console).print(f"round {turn + 1} of {arguments.rounds}: {client.name}", style="dim")
+                uvloop.run(measure_block(client, arguments.bars, _open_exchange))
+    finally:
+        title = "From the close of a bar to the first order at the exchange (ratio above 1: this tradetui is faster)"
+        _publish(title, rows_of(clients), {"rounds": arguments.rounds, "bars": arguments.bars}, arguments.json, console)
+    return 0
+
+
+def _open_exchange(folder: Path, ed25519: bool) -> Venue:
+    from core.commands.exchange import add_exchange_command, open_exchange
+    from core.market.load import load_market
+
+    parser = argparse.ArgumentParser()
+    add_exchange_command(parser.add_subparsers())
+    arguments = parser.parse_args(["exchange", "--bar", "1s", "--fees-in", "quote", *["--ed25519"] * ed25519])
+    return open_exchange(load_market(arguments.data), arguments, folder)
+
+
+def _publish(title: str, rows: list[Row], settings: dict[str, Any], json_file: Path | None, console: Console) -> None:
+    """Print and write the rows measured so far, so that a late failure does not lose them."""
+    from core.bench.rows import table_of, write_rows
+
+    if rows:
+        console.print(table_of(title, rows))
+        if json_file is not None:
+            write_rows(json_file, settings, rows)

@@ -145,7 +145,11 @@ class RestServer:
                 rejects.UNSUPPORTED, f"This operation is not supported: {request.method} {request.path[:100]}", 404
             )
         if self._api.is_public(method):
-            return self._api.public(method, params, now_ms)
+            result = self._api.public(method, params, now_ms)
+            if method == "exchangeInfo":
+                # Binance lists this limit only in the WebSocket API, and strict REST clients reject it.
+                result["rateLimits"] = [row for row in result["rateLimits"] if row["rateLimitType"] != "CONNECTIONS"]
+            return result
         key = request.headers.get("x-mbx-apikey", "")
         owner = self._api.owner(key, params, now_ms, lambda secret: _is_signed(secret, sent, params))
         return self._api.signed(method, params, owner, now_ms)

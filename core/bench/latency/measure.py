@@ -1,0 +1,190 @@
+"""Times trading clients at a local exchange with one-second bars.
+
+Every client waits for the closed bars of all symbols, then holds the symbol that rose most in that bar. The exchange
+notes when it begins to handle each order; a bar's latency is the time from its close to the first of them. This
+includes the exchange's own time to publish the bars. Each block starts a new exchange and one client, because a client
+that only waited for its turn would still read every bar at the same instant as the one that is measured.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from statistics import median
+from typing import Final
+
+import numpy as np
+
+from core.bench.rows import ROUNDS_MIN, Row, median_interval
+from core.bench.speed.installation import Installation
+from core.protocols.credentials import load_credentials
+from core.runtime.module_command import KEY_VARIABLES
+from core.runtime.session import SessionError
+from core.venue.process import TRADER, Venue
+from net.transport.loopback import host_port
+
+BAR_NS: Final = 1_000_000_000
+WARM_UP_BARS: Final = 2
+"""Bars from a client's first order on that do not count."""
+FIRST_ORDER_TIMEOUT_S: Final = 90.0
+STOP_TIMEOUT_S: Final = 20.0
+
+_HERE: Final = Path(__file__).parent
+
+
+@dataclass(frozen=True, slots=True)
+class Block:
+    """What a client needs to know about the exchange of one block."""
+
+    address: str
+    symbols: Sequence[str]
+    keys_file: Path
+    folder: Path
+
+
+@dataclass(slots=True)
+class Client:
+    """A program that trades at the exchange, and its latencies in each block."""
+
+    name: str
+    command: Callable[[Block], list[str]]
+    ed25519: bool = False
+    """Whether the client needs an Ed25519 API key instead of a shared secret."""
+    blocks_ms: list[list[float]] = field(default_factory=list)
+
+
+def swarm_client(installation: Installation) -> Client:
+    """Return the client that runs a swarm of four nodes with all toggles on."""
+
+    def command(block: Block) -> list[str]:
+        flags = {
+            "cycles": 1_000_000,
+            "session": block.folder / "session",
+            "toggles": "optimised",
+            "strategy": _HERE / "rotation.py",
+            "market": f"binance:{','.join(block.symbols)}",
+            "market-address": f"http://{block.address}",
+            "venue-address": f"ws://{block.address}",
+            "venue-keys": block.keys_file,
+        }
+        return installation.command("tui.entry", "run", *(f"--{name}={value}" for name, value in flags.items()))
+
+    return Client(installation.name, command)
+
+
+def script_client(name: str, python: str, script: str, *, ed25519: bool = False) -> Client:
+    """Return the client that runs a script of this folder, which reads the exchange's details from a JSON file."""
+
+    def command(block: Block) -> list[str]:
+        keys = load_credentials(block.keys_file)
+        details = {"address": block.address, "symbols": block.symbols, "api_key": keys.api_key, "secret": keys.secret}
+        path = block.folder / "exchange.json"
+        path.write_text(json.dumps(details), encoding="utf-8")
+        return [python, "-P", str(_HERE / script), str(path)]
+
+    return Client(name, command, ed25519)
+
+
+def first_orders_ms(arrivals_ns: Iterable[int], bars: range) -> list[float]:
+    """Return the latency of each bar that has an order. `arrivals_ns` and `bars` count from the Unix epoch."""
+    first: dict[int, int] = {}
+    for arrival_ns in sorted(arrivals_ns):
+        first.setdefault(*divmod(arrival_ns, BAR_NS))
+    return [first[bar] / 1e6 for bar in bars if bar in first]
+
+
+def _arrivals_ns(venue: Venue) -> list[int]:
+    to_unix_ns = time.time_ns() - time.perf_counter_ns()
+    return [began_ns + to_unix_ns for _, began_ns, _ in venue.api.times.after(TRADER, 0)]
+
+
+async def _sleep_until_middle_of(bar: int) -> None:
+    await asyncio.sleep(bar + 0.5 - time.time())
+
+
+def _client_environment() -> dict[str, str]:
+    """Return the environment without proxies and API keys, which have no use at an exchange on loopback."""
+    return {k: v for k, v in os.environ.items() if k not in KEY_VARIABLES and not k.lower().endswith("_proxy")}
+
+
+async def measure_block(client: Client, bars: int, open_venue: Callable[[Path, bool], Venue]) -> None:
+    """Run `client` at a new exchange for `bars` bars, and keep its latencies. Raises SessionError if it fails."""
+    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as name:
+        folder = Path(name)
+        venue = open_venue(folder / "exchange", client.ed25519)
+        address = host_port(venue.settings.host, await venue.start())
+        try:
+            block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder)
+            with (folder / "output").open("wb") as output:
+                process = await asyncio.create_subprocess_exec(
+                    *client.command(block),
+                    stdin=asyncio.subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=output,
+                    env=_client_environment(),
+                )
+            try:
+                latencies_ms = await _watch(venue, process, bars)
+                exited = process.returncode is not None
+            finally:
+                await _stop(process)
+        finally:
+            await venue.stop()
+        if exited or not latencies_ms:
+            last = (folder / "output").read_text(encoding="utf-8", errors="replace").strip()[-600:]
+            what = "exited too early" if exited else "sent no orders"
+            raise SessionError(f"the client {client.name} {what}; the end of its output: {last or '(none)'}")
+    client.blocks_ms.append(latencies_ms)
+
+
+async def _watch(venue: Venue, process: asyncio.subprocess.Process, bars: int) -> list[float]:
+    deadline_s = time.monotonic() + FIRST_ORDER_TIMEOUT_S
+    while not (arrivals_ns := _arrivals_ns(venue)):
+        if process.returncode is not None or time.monotonic() > deadline_s:
+            return []
+        await _sleep_until_middle_of(int(time.time() + 0.6))
+    first = min(arrivals_ns) // BAR_NS + WARM_UP_BARS
+    await _sleep_until_middle_of(first + bars - 1)
+    return first_orders_ms(_arrivals_ns(venue), range(first, first + bars))
+
+
+async def _stop(process: asyncio.subprocess.Process) -> None:
+    if process.returncode is None:
+        process.terminate()
+    try:
+        await asyncio.wait_for(process.wait(), STOP_TIMEOUT_S)
+    except TimeoutError:
+        process.kill()
+        await process.wait()
+
+
+def rows_of(clients: Sequence[Client]) -> list[Row]:
+    """Compare the first client with each other one, over the rounds that all of them completed.
+
+    p50 and p99 are taken over all bars. The ratio is the median ratio of the blocks' medians.
+    """
+    rounds = min(len(client.blocks_ms) for client in clients)
+    if not rounds:
+        return []
+    figures = []
+    for client in clients:
+        every_ms = np.concatenate(client.blocks_ms[:rounds])
+        p99_ms = np.percentile(every_ms, 99, method="higher")
+        figures.append({"p50": float(np.median(every_ms)), "p99": float(p99_ms), "bars": float(len(every_ms))})
+    units = {"p50": "ms", "p99": "ms", "bars": "count"}
+    if len(clients) == 1:
+        return [Row(f"latency.{name}", unit, figures[0][name]) for name, unit in units.items()]
+    rows = []
+    for other, theirs in zip(clients[1:], figures[1:], strict=True):
+        ratios = [median(b) / median(a) for a, b in zip(clients[0].blocks_ms, other.blocks_ms[:rounds], strict=False)]
+        interval = median_interval(ratios) if rounds >= ROUNDS_MIN else ()
+        for name, unit in units.items():
+            ratio = (median(ratios), *interval) if name == "p50" else ()
+            rows.append(Row(f"latency.{name}", unit, figures[0][name], other.name, theirs[name], *ratio))
+    return rows
