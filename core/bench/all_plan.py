@@ -47,6 +47,8 @@ QUICK = Plan(block_cycles=3, warm_up_cycles=2, replicates_min=6, replicates_max=
 FULL = Plan(replicates_max=80)
 SLOW = Plan(block_cycles=1, warm_up_cycles=1, replicates_min=6, replicates_max=12)
 """Where a cycle of the baseline may take a second."""
+ALONE = Plan(block_cycles=2, warm_up_cycles=1, replicates_min=6, replicates_max=12)
+"""The short form of the nine comparisons with all other toggles off, whose cycles take a third of a second."""
 SLOW_FULL = Plan(block_cycles=4, replicates_max=20)
 
 
@@ -60,7 +62,7 @@ def tasks_of(short: bool) -> tuple[Task, ...]:
         Task("all 3 ms", (_all("all.3ms", spans=True),), venue, plan=plan, seconds_max=2 * seconds),
         Task("all 0 ms", (_all("all.0ms", spans=True),), plan=plan, seconds_max=2 * seconds),
         Task(f"all, links {link}", (_all(f"all.link{link}", spans=True),), {"link": f"delay={link}"}, plan=slow),
-        Task("toggles from all off", _from_baseline(), venue, plan=plan, seconds_max=seconds),
+        Task("toggles from all off", _from_baseline(), venue, plan=ALONE if short else plan, seconds_max=seconds),
         Task("toggles from all on", _from_optimised(), venue, plan=plan, seconds_max=seconds),
     ]
     scaling = [

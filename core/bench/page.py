@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from types import MappingProxyType
 
 from core.bench.all_plan import VENUE_LATENCY_MS, tasks_of
 from core.bench.rows import Row
@@ -58,6 +60,13 @@ _BASELINES = {
     "async confirmation off": "asynchronous confirmation off",
     "dtw kernel batch": "SIMD batch",
 }
+_SWARMS = {r"instruments(\d+)": "{} instruments", r"link(\d+)ms": "link delay {} ms"}
+_SWARM_FIGURES = {
+    "cycles_per_s": "throughput",
+    "cpu_ms": "CPU time of all processes",
+    "orders": "orders",
+    "leader_changes": "leader changes",
+}
 
 SECTIONS = (
     Section(
@@ -82,6 +91,44 @@ SECTIONS = (
         "Each row compares one optimisation on and off, with all others on. The injected venue latency is "
         f"{VENUE_LATENCY_MS:g} ms.",
         _toggle_titles(r"toggle\.\w\.others_on"),
+    ),
+    Section(
+        "Each optimisation under its own condition",
+        "`tradetui bench toggles` compares each optimisation on and off under "
+        "[the condition that it is designed for](measuring.md#toggles-under-their-conditions).",
+        {r"([a-z]): (.*)": "`{}`: {}"},
+    ),
+    Section(
+        "Against another installation",
+        "`tradetui bench against PATH` runs one swarm of each installation, with the same Python, all optimisations on "
+        "and every vote synced to disk. They trade the same market steps in alternating blocks. Throughput counts all "
+        "cycles and the time between them. A cold start has no compiled kernels in its cache.",
+        {
+            **{
+                rf"against\.{swarm}\.{figure}": f"{title}, {condition}"
+                for swarm, condition in _SWARMS.items()
+                for figure, title in _SWARM_FIGURES.items()
+            },
+            r"against\.start\.(\w+)\.first_cycle": "{} start, until the end of the first cycle",
+            r"against\.start\.(\w+)\.command": "{} start, all of `tradetui run --cycles 1`",
+        },
+    ),
+    Section(
+        "From a closed bar to the order",
+        "`tradetui bench latency` times each client at a local exchange with 20 symbols, from the close of a "
+        "one-second bar to the first order. All clients run [the same strategy](measuring.md#order-latency), in "
+        "alternating blocks. The p99 of 100 bars or fewer is the slowest bar.",
+        {r"latency\.p(\d+)": "p{}", r"latency\.bars": "bars with an order"},
+    ),
+    Section(
+        "Python calls",
+        "`tradetui bench calls` counts the calls in every process of a swarm with all optimisations on. Timers add "
+        "more calls to a slow cycle, and counting slows it; the net count excludes them.",
+        {
+            r"calls\.instruments(\d+)\.all": "all processes, {} instruments",
+            r"calls\.instruments(\d+)\.all\.net": "all processes, net of timers, {} instruments",
+            r"calls\.instruments(\d+)\.([\w-]+)": "{1}, {0} instruments",
+        },
     ),
     Section(
         "Larger swarms, larger markets and slower links",
@@ -127,8 +174,11 @@ def is_loss(row: Row) -> bool:
     return row.ratio_hi is not None and row.ratio_hi < 1.0
 
 
-def sections_of(rows: Sequence[Row]) -> list[str]:
-    """Return the Markdown of each section that has rows. Every row appears exactly once."""
+def sections_of(rows: Sequence[Row], added: Mapping[str, str] = MappingProxyType({})) -> list[str]:
+    """Return the Markdown of each section that has rows. Every row appears exactly once.
+
+    added: the time at which each separately measured row was taken, keyed by its name.
+    """
     sections = []
     for section in (*SECTIONS, _OTHER):
         titled = [(section.title_of(row.name), row) for row in rows]
@@ -136,7 +186,13 @@ def sections_of(rows: Sequence[Row]) -> list[str]:
         if lines := [_line(title, row) for title, row in titled if title is not None]:
             head = "| case | unit | measured | baseline | baseline value | speed-up | 95 % interval | result | cycles |"
             table = "\n".join((head, "|---|---|--:|---|--:|--:|--:|---|--:|", *lines))
-            sections.append(f"## {section.heading}\n\n{section.text}\n\n{table}")
+            times = Counter(added[row.name] for title, row in titled if title is not None and row.name in added)
+            notes = [
+                f"{'These rows' if count == len(lines) else f'{count} of these rows'} come from a separate run on "
+                f"{taken[:10]} at {taken[11:16]}."
+                for taken, count in sorted(times.items())
+            ]
+            sections.append("\n\n".join((f"## {section.heading}", section.text, table, *notes)))
     return sections
 
 

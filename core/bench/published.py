@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +13,7 @@ from core.bench.page import is_gain, is_loss, sections_of
 from core.bench.rows import Row
 from core.model.toggles import FIELD_OF_KEY
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
+from net.storage.files import replace_file
 
 BEGIN = "<!-- bench: written by `tradetui bench table --readme`, do not edit -->"
 END = "<!-- /bench -->"
@@ -18,6 +22,7 @@ HEADLINE = "all.cycles_per_s.3ms"
 BATCHING = "toggle.b.others_on"
 """Factors multiply, so batching is most of the headline if its ratio exceeds the headline's square root."""
 FILE_BYTES_MAX = 4 * MIB
+_SAME_MACHINE = ("processor", "cores", "python")
 
 _METHOD = """\
 The benchmarks are measured as follows:
@@ -38,18 +43,54 @@ class PublishError(ValueError):
     """The results file or the README cannot be used; the message says which and why."""
 
 
-def read_document(path: Path) -> dict[str, Any]:
-    """Read the JSON that `bench all` wrote. Raises PublishError."""
+@contextmanager
+def _reading(path: Path, writer: str) -> Iterator[None]:
+    """Turn every failure to read or use the results in `path` into a PublishError."""
     try:
-        document = parse_json(read_bytes(path, FILE_BYTES_MAX, "benchmark results"), path)
-        to_markdown(document)  # fails for every field that is missing or of the wrong type
+        yield
     except LimitError as error:
         raise PublishError(str(error)) from None
     except OSError as error:
         raise PublishError(f"{path}: {error.strerror}") from None
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise PublishError(f"{path} was not written by `tradetui bench all`: {shorten(error, 200)}") from None
+        raise PublishError(f"{path} was not written by {writer}: {shorten(error, 200)}") from None
+
+
+def _parse(path: Path) -> Any:
+    return parse_json(read_bytes(path, FILE_BYTES_MAX, "benchmark results"), path)
+
+
+def read_document(path: Path) -> dict[str, Any]:
+    """Read the JSON that `bench all` wrote. Raises PublishError."""
+    with _reading(path, "`tradetui bench all`"):
+        document = _parse(path)
+        to_markdown(document)  # fails for every field that is missing or of the wrong type
     return dict(document)
+
+
+def add_results(path: Path, parts: Sequence[Path]) -> None:
+    """Add the rows of other benchmarks' JSON files to the results in `path`, replacing rows of the same name.
+
+    Raises PublishError, and then leaves the file unchanged.
+    """
+    document = read_document(path)
+    for part_path in parts:
+        with _reading(part_path, "`tradetui bench ... --json`"):
+            part = _parse(part_path)
+            fresh = [asdict(Row(**row)) for row in part["rows"]]
+            differences = [key for key in _SAME_MACHINE if part["machine"][key] != document["machine"][key]]
+            names = dict.fromkeys((row["name"] for row in fresh), part["settings"]["taken"])
+            kept = document["rows"]
+            place = next((at for at, row in enumerate(kept) if row["name"] in names), len(kept))
+            document["rows"] = [*kept[:place], *fresh, *(row for row in kept[place:] if row["name"] not in names)]
+            document["settings"]["added"] = document["settings"].get("added", {}) | names
+            to_markdown(document)
+        if differences:
+            raise PublishError(
+                f"{part_path} and {path} were measured on different machines ({', '.join(differences)}); one page "
+                "describes one machine, so run `tradetui bench all` on this one first"
+            )
+    replace_file(path, json.dumps(document, indent=1).encode() + b"\n")
 
 
 def to_markdown(document: Mapping[str, Any]) -> str:
@@ -65,7 +106,7 @@ def to_markdown(document: Mapping[str, Any]) -> str:
         f"## Machine\n\n{_conditions(document)}",
         *([f"Not measured: {', '.join(missing)}."] if missing else []),
         f"## Method\n\n{_METHOD}",
-        *sections_of([Row(**row) for row in document["rows"]]),
+        *sections_of([Row(**row) for row in document["rows"]], document["settings"].get("added", {})),
     ]
     return "\n\n".join(parts) + "\n"
 

@@ -140,7 +140,6 @@ def rows_of(instruments: int, costs: list[Cost], orders: float) -> list[Row]:
         Row(f"{name}.all", "calls per cycle", sum(calls.values())),
         Row(f"{name}.all.net", "calls per cycle", sum(sum(cost.per_cycle(python=True).values()) for cost in costs)),
         *(Row(f"{name}.{process}", "calls per cycle", count) for process, count in calls.items()),
-        *(Row(f"{name}.{cost.name}.cpu_ms", "ms per cycle", cost.cpu_ms) for cost in costs),
         Row(f"{name}.orders", "orders per cycle", orders),
     ]
 

@@ -52,6 +52,14 @@ def add_bench_all(subjects: Any) -> None:
         metavar="FILE",
         help="also write the headline benchmark figures into this README file, between its `bench` comment markers",
     )
+    table.add_argument(
+        "--add",
+        nargs="+",
+        type=Path,
+        default=[],
+        metavar="PART",
+        help="first add the rows of these JSON files of other benchmarks to FILE, replacing rows of the same name",
+    )
     table.set_defaults(run=_table)
     toggles = subjects.add_parser(
         "toggles", help="measure each toggle under the condition that it is designed for, such as a slow link or venue"
@@ -99,9 +107,11 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _table(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.published import PublishError, read_document, to_markdown, write_readme
+    from core.bench.published import PublishError, add_results, read_document, to_markdown, write_readme
 
     try:
+        if arguments.add:
+            add_results(arguments.json, arguments.add)
         document = read_document(arguments.json)
         if arguments.readme is not None:
             write_readme(arguments.readme, document)
