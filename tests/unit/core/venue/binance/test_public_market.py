@@ -214,6 +214,11 @@ def test_a_history_that_lags_knows_nothing_of_the_last_moment() -> None:
     assert mine() == 1
 
 
+def test_rest_lists_only_the_kinds_of_rate_limits_that_binance_lists_there() -> None:
+    kinds = {row["rateLimitType"] for row in Market().ask("GET", "exchangeInfo")["rateLimits"]}
+    assert kinds == {"REQUEST_WEIGHT", "ORDERS", "RAW_REQUESTS"}
+
+
 def test_filters_and_status_are_told_and_kept() -> None:
     market = Market()
     (row,) = market.ask("GET", "exchangeInfo", 'symbols=["BNBUSDT"]')["symbols"]

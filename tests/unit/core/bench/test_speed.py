@@ -1,0 +1,114 @@
+"""Counting calls, timing orders, finding another installation, and adding such results to the benchmark page."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
+from core.bench.published import PublishError, add_results, read_document, to_markdown
+from core.bench.rows import Row
+from core.bench.speed.calls import Cost, counting_environment, read_calls
+from core.commands.bench.speed import python_of
+from core.runtime.settings import ConfigError
+from tests.support.paths import REPOSITORY
+
+WORKER = """
+import sys, threading
+def counted(): pass
+def work():
+    for _ in range(7): counted()
+print(flush=True)
+for _ in sys.stdin:
+    work()
+    thread = threading.Thread(target=work); thread.start(); thread.join()
+    print(flush=True)
+"""
+
+
+def test_calls_are_counted_in_every_thread_from_the_first_request_on(tmp_path: Path) -> None:
+    pipe = subprocess.PIPE
+    command = [sys.executable, "-c", WORKER]
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, bufsize=0, env=counting_environment(tmp_path)) as worker:
+        worker.stdout.readline()
+        assert not asyncio.run(read_calls(worker.pid, tmp_path))
+        worker.stdin.write(b"\n")
+        worker.stdout.readline()
+        assert asyncio.run(read_calls(worker.pid, tmp_path))["<string>", "counted"] == 14
+
+
+def test_the_net_count_excludes_what_timers_do_in_the_same_time() -> None:
+    calls = Counter({("a.py", "cycle"): 100, ("a.py", "timer"): 60, ("", "len"): 30})
+    cost = Cost("leader", 10, 0.05, calls, Counter({("a.py", "timer"): 20}), rests=3.0)
+    assert (cost.python_calls, cost.cpu_ms) == (16.0, 5.0)
+    assert cost.per_cycle(python=True) == {("a.py", "cycle"): 10.0, ("a.py", "timer"): 0.0}
+    assert cost.per_cycle(python=False) == {("", "len"): 3.0}
+
+
+def test_a_bar_is_timed_by_its_first_order_and_left_out_without_one() -> None:
+    arrivals_ns = [bar * BAR_NS + ms * 1_000_000 for bar, ms in ((9, 1), (10, 8), (10, 5), (12, 7), (13, 1))]
+    assert first_orders_ms(arrivals_ns, range(10, 13)) == [5.0, 7.0]
+
+
+def test_latencies_are_compared_over_the_rounds_that_all_clients_completed() -> None:
+    ours = Client("ours", list, blocks_ms=[[4.0, 5.0, 9.0]] * 6 + [[100.0]])
+    theirs = Client("theirs", list, blocks_ms=[[10.0, 10.0]] * 6)
+    assert rows_of([ours, theirs]) == [
+        Row("latency.p50", "ms", 5.0, "theirs", 10.0, 2.0, 2.0, 2.0),
+        Row("latency.p99", "ms", 9.0, "theirs", 10.0),
+        Row("latency.bars", "count", 18.0, "theirs", 12.0),
+    ]
+
+
+def test_an_installation_is_found_by_its_folder_or_a_program_in_it(tmp_path: Path) -> None:
+    programs = tmp_path / ".venv" / "bin"
+    programs.mkdir(parents=True)
+    (programs / "python").symlink_to(sys.executable)
+    (programs / "tradetui").touch()
+    (tmp_path / "linked").symlink_to(programs / "tradetui")
+    for given in (tmp_path, programs.parent, programs / "python", programs / "tradetui", tmp_path / "linked"):
+        assert python_of(str(given)) == str(programs / "python")
+    with pytest.raises(ConfigError, match="no Python environment found at"):
+        python_of(str(programs / "missing"))
+
+
+def write_part(folder: Path, rows: list[dict[str, object]], **machine: object) -> tuple[Path, Path]:
+    """Return a copy of the published results, and a part with `rows` from the same machine."""
+    results, part = Path(shutil.copy(REPOSITORY / "docs" / "bench.json", folder)), folder / "part.json"
+    settings = {"taken": "2030-01-02T03:04:05+0000"}
+    part.write_text(
+        json.dumps({"machine": read_document(results)["machine"] | machine, "settings": settings, "rows": rows})
+    )
+    return results, part
+
+
+def test_added_rows_replace_their_namesakes_and_the_page_dates_them(tmp_path: Path) -> None:
+    names = ("toggle.b", "against.link4ms.cpu_ms", "latency.p99", "calls.instruments20.node-1", "o: cycle, slow links")
+    results, part = write_part(tmp_path, [{"name": name, "unit": "ms", "ours": 777.0} for name in names])
+    others = [row for row in read_document(results)["rows"] if row["name"] not in names]
+    for _ in range(2):
+        add_results(results, [part])
+    document = read_document(results)
+    assert [row for row in document["rows"] if row["name"] not in names] == others
+    page = to_markdown(document)
+    assert page.count("| 777 |") == page.count("from a separate run on 2030-01-02 at 03:04") == len(names)
+    assert "## Other results" not in page
+
+
+@pytest.mark.parametrize(
+    ("rows", "machine", "message"),
+    [([], {"cores": 999}, r"different machines \(cores\)"), ([{"name": "x"}], {}, "was not written by")],
+)
+def test_a_part_that_does_not_fit_changes_nothing(tmp_path: Path, rows: list, machine: dict, message: str) -> None:
+    results, part = write_part(tmp_path, rows, **machine)
+    before = results.read_bytes()
+    with pytest.raises(PublishError, match=message):
+        add_results(results, [part])
+    assert results.read_bytes() == before
