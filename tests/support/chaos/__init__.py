@@ -1,0 +1,1 @@
+"""Chaos on real processes: `python -m tests.support.chaos --help`, and docs/chaos.md."""

@@ -1,0 +1,220 @@
+"""One chaos run: set up a swarm, apply a seed's schedule, let the swarm settle, and judge it."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import psutil
+
+from core.client.client import SwarmClient
+from core.report.orders.sources import FINAL_STATES, complete_reports, order_sources
+from tests.support.chaos import judge
+from tests.support.chaos.faults import POLL_S, Faults, until
+from tests.support.chaos.schedule import Fault, schedule
+from tests.support.hosts import market
+from tests.support.hosts.host import CommandError
+from tests.support.hosts.swarm import HostedSwarm, session_of
+
+SETTINGS = {
+    "checkpoint_interval_entries": 128,  # so that logs are cut, and late members need a checkpoint
+    "kill_after_link_loss_s": 12,  # so that the longest outages halt trading
+}
+FILLS_MIN_S = 200 / 180
+LIMITS = judge.Limits(100 * market.ORDER_MAX, 100 * market.POSITION_MAX, 100 * market.GROSS_MAX, market.PRICE_CENTS_MIN)
+
+
+@dataclass(frozen=True)
+class Plan:
+    seed: int
+    mode: str
+    length_s: float = 180.0
+    gap_s: float = 7.5
+
+    def command(self) -> str:
+        flags = f"--seeds {self.seed} --modes {self.mode} --seconds {self.length_s:g} --gap {self.gap_s:g}"
+        return f"python -m tests.support.chaos {flags}"
+
+
+@dataclass
+class Outcome:
+    counts: Counter[str] = field(default_factory=Counter)
+    """Orders, fills, and orders that were doubled, lost or beyond the limits."""
+    faults: Counter[str] = field(default_factory=Counter)
+    halts: Counter[str] = field(default_factory=Counter)
+    pause_s: float = 0.0
+    instrument_pause_s: float = 0.0
+    processor_s: float = 0.0
+    problems: list[str] = field(default_factory=list)
+    """Why the run failed; empty if it passed."""
+
+
+class _GaveUpError(Exception):
+    """The swarm did not reach a state in time."""
+
+
+@asynccontextmanager
+async def _within(timeout_s: float, what: str) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(timeout_s):
+            yield
+    except TimeoutError:
+        raise _GaveUpError(f"waited {timeout_s:g} s in vain for {what}") from None
+
+
+async def run(plan: Plan, folder: Path) -> Outcome:
+    """Run in a sandbox. `folder` receives a timeline, each host's log and, after a failure, each host's disk."""
+    return await Run(plan, folder).run()
+
+
+class Run:
+    def __init__(self, plan: Plan, folder: Path) -> None:
+        self._plan, self._folder = plan, folder
+        self._outcome = Outcome()
+        self._timeline: list[tuple[float, str]] = []
+        self._spans: list[judge.Span] = []
+        """When the swarm could have traded."""
+        self._start_s = time.time()
+        self._swarm = HostedSwarm(folder, lambda host, code: self._faults.on_exit(host, code))
+
+    async def run(self) -> Outcome:
+        swarm, outcome = self._swarm, self._outcome
+        await swarm.found(SETTINGS | {"toggles": f"optimised,m={self._plan.mode}"})
+        self._monitor = SwarmClient(session_of(swarm.operator), owns_swarm=False, push_interval_s=1.0, keep_cycles=8)
+        self._faults = faults = Faults(swarm, self._monitor, self._note)
+        await self._monitor.connect()
+        books = None
+        try:
+            await self._trade()
+            books = await self._close_books()
+        except* (_GaveUpError, CommandError) as errors:
+            outcome.problems += map(str, errors.exceptions)
+        outcome.faults, outcome.halts = faults.applied, faults.halts
+        outcome.problems += faults.crashes
+        self._judge(books)
+        outcome.processor_s = sum(sum(each.cpu_times()[:4]) for each in psutil.process_iter())
+        lines = (f"{at_s - self._start_s:7.2f} {text}\n" for at_s, text in sorted(self._timeline))
+        (self._folder / "timeline.txt").write_text(f"0 is {self._start_s:.3f}\n{''.join(lines)}", encoding="utf-8")
+        if outcome.problems:
+            with suppress(shutil.Error):  # the processes still run, and may remove files
+                shutil.copytree(swarm.operator.home.parent, self._folder / "disks")
+        return outcome
+
+    def _note(self, text: str) -> None:
+        self._timeline.append((time.time(), text))
+
+    def _orders(self) -> list[judge.Order]:
+        return judge.read_orders(self._swarm.exchange.record())
+
+    async def _until_all_trade(self) -> None:
+        since_s = time.time()
+        while len({order.instrument for order in self._orders() if order.time_s > since_s}) < len(market.SYMBOLS):
+            await asyncio.sleep(0.5)
+
+    async def _trade(self) -> None:
+        plan, faults = self._plan, self._faults
+        async with asyncio.TaskGroup() as tasks:
+            helpers = [tasks.create_task(self._keep_timeline())]
+            async with _within(150, "the first orders"):
+                await self._until_all_trade()
+            self._start_s = time.time()
+            helpers += map(tasks.create_task, (self._keep_spans(), faults.replace_hosts(), faults.resume_after_halts()))
+            planned = schedule(plan.seed, plan.mode, plan.length_s, plan.gap_s)
+            applying = [tasks.create_task(self._apply(fault)) for fault in planned]
+            await asyncio.sleep(plan.length_s)
+            faults.is_over = True
+            async with _within(90, "the operator's repairs"):
+                await asyncio.gather(*applying)
+                await until(lambda: faults.is_repaired)
+            async with _within(45, "orders in every instrument after the last fault"):
+                await self._until_all_trade()
+            for task in helpers:
+                task.cancel()
+
+    async def _apply(self, fault: Fault) -> None:
+        await asyncio.sleep(fault.start_s)
+        await self._faults.apply(fault)
+
+    async def _keep_spans(self) -> None:
+        while True:
+            await until(self._faults.could_trade)
+            self._note("the swarm could trade")
+            start_s = time.time()
+            self._spans.append((start_s, start_s))
+            while self._faults.could_trade():
+                self._spans[-1] = (start_s, time.time())
+                await asyncio.sleep(POLL_S)
+            self._note("the swarm cannot trade")
+
+    async def _keep_timeline(self) -> None:
+        """Copy what the monitor shows: events, and changes of state."""
+        seen, before = set(), ""
+        while True:
+            snapshot = self._monitor.snapshot()
+            for event in snapshot.events:
+                if event not in seen:
+                    seen.add(event)
+                    self._note(f"    {event.source}: {event.text}")
+            nodes = (f"{each.node} {each.activity if each.reachable else 'away'}" for each in snapshot.nodes)
+            gateways = (f"{each.name} {each.state}" for each in snapshot.gateways)
+            state = "; ".join((*nodes, *gateways, f"venue {snapshot.venue}", f"{snapshot.orders_in_doubt} in doubt"))
+            if before != (before := state):
+                self._note(f"  monitor: {state}")
+            await asyncio.sleep(0.5)
+
+    async def _close_books(self) -> judge.Books:
+        """Halt trading, and read what the swarm has booked."""
+        await self._swarm.operator.tradetui("kill")
+        await asyncio.sleep(2)  # until the monitor's next news
+
+        def is_settled() -> bool:
+            snapshot = self._monitor.snapshot()
+            return snapshot.results is not None and not snapshot.results.orders_open and not snapshot.orders_in_doubt
+
+        async with _within(45, "the results of all orders"):
+            await until(is_settled)
+        held = {row.instrument: round(row.quantity) for row in self._monitor.snapshot().positions}
+        try:
+            await self._swarm.operator.tradetui("verify")
+        except CommandError as error:
+            self._outcome.problems.append(str(error))
+        filled, closed = Counter[str](), set()
+        with order_sources(self._swarm.gather(Path("/run/gathered"))) as sources:
+            for report in complete_reports(sources):
+                filled[report.name] += report.lots
+                closed.update([report.name] if report.state in FINAL_STATES else [])
+        return judge.Books({name: filled[name] for name in closed}, [held.get(each, 0) for each in market.SYMBOLS])
+
+    def _judge(self, books: judge.Books | None) -> None:
+        outcome, orders = self._outcome, self._orders()
+        for order in orders:
+            text = f"      order {order.name[:8]} {market.SYMBOLS[order.instrument]} {order.side * order.lots:+}"
+            self._timeline.append((order.time_s, text))
+        found = {
+            "doubled": judge.doubled(orders, books or judge.Books({}, [])),
+            "lost": judge.lost(orders, books) if books else [],
+            "beyond limits": judge.beyond_limits(orders, LIMITS),
+        }
+        outcome.counts.update(orders=len(orders), fills=sum(len(order.fills) for order in orders))
+        for what, cases in found.items():
+            outcome.counts[what] = len(cases)
+            outcome.problems += [f"{what}: {case}" for case in cases[:5]]
+        if outcome.counts["fills"] < FILLS_MIN_S * self._plan.length_s:
+            outcome.problems.append(f"only {outcome.counts['fills']} fills")
+
+        at_s, outcome.pause_s = judge.longest_pause([order.time_s for order in orders], self._spans)
+        if outcome.pause_s > judge.PAUSE_MAX_S:
+            outcome.problems.append(f"no order for {outcome.pause_s:.1f} s from {at_s - self._start_s:.1f} s on")
+        for instrument, symbol in enumerate(market.SYMBOLS):
+            times_s = [order.time_s for order in orders if order.instrument == instrument]
+            at_s, pause_s = judge.longest_pause(times_s, self._spans)
+            pause_s -= market.ROUND_S  # the strategy's own interval is no pause
+            outcome.instrument_pause_s = max(outcome.instrument_pause_s, pause_s)
+            if pause_s > judge.INSTRUMENT_PAUSE_MAX_S:
+                outcome.problems.append(f"{symbol} paused for {pause_s:.1f} s from {at_s - self._start_s:.1f} s on")

@@ -1,0 +1,89 @@
+"""An exchange on a host of its own, and the settings of a cheap swarm that trades there without a break."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from datetime import date, timedelta
+from pathlib import Path
+
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import Network
+
+PORT = 9000
+SYMBOLS = [f"S{k:02}" for k in range(10)]
+STEPS_S = 2
+ROUND_STEPS = 5
+ROUND_S = ROUND_STEPS / STEPS_S
+"""The time between two orders of one instrument."""
+PRICE_CENTS_MIN = 9_999
+ORDER_MAX, POSITION_MAX, GROSS_MAX = 25_000, 10_000, 101_000
+STRATEGY = f"""
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class InTurn(Strategy):
+    def signals(self, market):
+        turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
+        return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.0095)
+"""
+"""Reverses two positions per step, each from 95 % of its limit, so a trade repeated under a new id breaks the limit."""
+# The latency keeps orders in flight for a part of each step, where faults can catch them.
+FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 100ms --orders 50000/10s --weights 6000000/1m"
+
+
+def _prices() -> str:
+    """Return prices that hardly move, so that orders fill although the exchange does not follow the swarm's step."""
+    source = random.Random(1)
+    rows = [",".join(["date", *SYMBOLS])]
+    for day in range(3_000):
+        closes = (f"{(PRICE_CENTS_MIN + source.randrange(3)) / 100:.2f}" for _ in SYMBOLS)
+        rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *closes]))
+    return "\n".join(rows) + "\n"
+
+
+class Exchange:
+    """`tradetui exchange`, which accepts a client order id again once its order is closed, as Binance does."""
+
+    def __init__(self, network: Network, logs: Path) -> None:
+        self._network = network
+        self.host = Host(network, "exchange", logs)
+        self.host.environment["TMPDIR"] = str(self.host.home)
+        self._keys = self.host.home / "tradetui" / "exchange-key.json"
+
+    async def start(self) -> None:
+        (self.host.home / "flat.csv").write_text(_prices(), encoding="utf-8")
+        self._network.expose(self.host.name, PORT)
+        self.host.start("exchange", "--data", "flat.csv", "--port", PORT, *FLAGS.split())
+        async with asyncio.timeout(120):
+            while not self._keys.exists():
+                await asyncio.sleep(0.05)
+
+    def connect(self, host: Host) -> None:
+        """Let a host reach the exchange on its own loopback."""
+        self._network.forward(host.name, PORT, self.host.name)
+
+    def credentials(self) -> str:
+        """Return the content of a gateway's `venue_keys` file."""
+        return self._keys.read_text(encoding="utf-8")
+
+    def settings(self, folder: Path) -> dict[str, object]:
+        """Write the prices and the strategy to `folder`, and return a swarm's settings."""
+        (folder / "flat.csv").write_text(_prices(), encoding="utf-8")
+        (folder / "in_turn.py").write_text(STRATEGY, encoding="utf-8")
+        return {
+            "data": str(folder / "flat.csv"),
+            "strategy": str(folder / "in_turn.py"),
+            "lot_sizes": "1",
+            "pace": f"{STEPS_S}/s",
+            "venue_address": f"ws://127.0.0.1:{PORT}",
+            "order_notional_max": ORDER_MAX,
+            "position_notional_max": POSITION_MAX,
+            "gross_exposure_max": GROSS_MAX,
+        }
+
+    def record(self) -> bytes:
+        """Return the exchange's journal."""
+        (journal,) = self.host.home.glob("tradetui-exchange-*/venue.journal")
+        return journal.read_bytes()
