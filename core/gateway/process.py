@@ -124,6 +124,7 @@ class GatewayProcess:
                 node, told.epoch, Mode(told.mode), told.membership, told.rules
             ),
             is_alone=lambda: has_standby and not any(map(self._endpoint.connected, members.membership.nodes)),
+            has_standby=lambda: has_standby,
         )
         venue = VenueTimes(session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file))
         self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
@@ -314,15 +315,15 @@ class GatewayProcess:
 
 
 def _gateway_settings(settings: Settings, folder: Path) -> GatewaySettings:
+    # An outside venue counts connections. Binance allows one per second; a Logon or ccxt's start costs more.
+    outside_backoff_ms = 3_000.0 if settings.gateway_protocol == "binance" else 10_000.0
     return GatewaySettings(
         folder,
         synchronous="FULL" if settings.durability == "strict" else "NORMAL",
         in_flight_max=settings.orders_in_flight,
         answer_timeout_ms=settings.answer_timeout_ms,
         reconcile_interval_s=settings.reconcile_interval_s,
-        # An outside venue is asked less often: it counts requests, and is further away.
-        backoff_max_ms=10_000.0 if settings.venue_address else 1_000.0,
-        heartbeat_ms=5_000.0 if settings.venue_address else 1_000.0,
+        backoff_max_ms=outside_backoff_ms if settings.venue_address else 1_000.0,
     )
 
 

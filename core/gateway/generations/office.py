@@ -15,9 +15,10 @@ from core.gateway.generations.term import Term, TermParts
 from core.gateway.in_force import GatewayMembers
 from core.gateway.journal import OrderJournal
 from core.gateway.kill_switch import KillSwitch
-from core.model.messages import OrderKind
+from core.model.messages import OrderKind, application
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
+from core.runtime.disk_trouble import is_full
 from core.runtime.process_care import end_process, essential
 from core.runtime.session import GATEWAY_ID
 from core.state.generations import encode_candidacy
@@ -29,6 +30,9 @@ DRAIN_S: Final = 2.0
 """How long the gateway waits for the orders on the wire when it ends a term without having been replaced."""
 ALONE_CHECKS: Final = 6
 """An active gateway that reaches no node in so many checks leaves the venue, which may allow only one connection."""
+CLOCK_JUMP_S: Final = 0.5
+"""A larger step of this machine's clock ends the term. A connector compares its clock with the venue's only when it
+connects; until then, every order would expire unsent or be refused."""
 
 
 class Office:
@@ -44,6 +48,7 @@ class Office:
         make_connector: Callable[[], Connector],
         on_members: Callable[[int, Handover], None],
         is_alone: Callable[[], bool],
+        has_standby: Callable[[], bool] = lambda: False,
     ) -> None:
         """`on_members` receives the members that a node has confirmed with its handover. `is_alone` returns whether
         no node is reachable while the session has another gateway.
@@ -52,6 +57,9 @@ class Office:
         """
         self._parts, self._members, self._switch = parts, members, switch
         self._make_connector, self._on_members, self._is_alone = make_connector, on_members, is_alone
+        self._has_standby = has_standby
+        self._was_full = False
+        self._clock_offset_s = _clock_offset_s()
         self._candidate = Candidate(gateway_id, parts.sign, os.urandom)
         self._handovers: dict[int, tuple[bytes, bytes]] = {}
         self._ending: asyncio.Task[None] | None = None
@@ -103,7 +111,7 @@ class Office:
 
     def _offer(self) -> None:
         members = self._members.membership
-        if self._is_waiting() and (candidacy := self._candidate.offer(members)) is not None:
+        if self._is_waiting() and not self._was_full and (candidacy := self._candidate.offer(members)) is not None:
             message = Application(Channel.ORDER, OrderKind.CANDIDACY, 0, 0, 0, b"", encode_candidacy(candidacy))
             for node in members.nodes:
                 self._parts.wire.send(node, message)
@@ -195,7 +203,36 @@ class Office:
             if self.term is not None and alone >= ALONE_CHECKS:
                 self._parts.feed.event(Severity.WARNING, "no node is reachable; this gateway is now a standby")
                 self._end(DRAIN_S)
+            self._check_disk()
+            self._check_clock()
             if self._is_waiting() and self._candidate.is_overdue(self._members.membership, time.monotonic()):
                 self._resign()
             # A halt that no quorum could commit at the time binds other gateways only once it is in the log.
             self._switch.remind(*self._members.membership.nodes)
+
+    def _check_disk(self) -> None:
+        """Leave the job to the other gateway while this one cannot journal orders."""
+        folder, was_full = self._parts.settings.directory, self._was_full
+        self._was_full = self._has_standby() and is_full(folder)
+        if self._was_full and not was_full:
+            text = f"the disk that holds {folder} is full; this gateway is a standby until you free some space"
+            self._parts.feed.event(Severity.ERROR, text)
+        if self._was_full and self.term is not None:
+            self._end(0.0)
+            body = {"state": VenueState.UNKNOWN.value, "generation": 0}
+            for node in self._members.membership.nodes:
+                self._parts.wire.send(node, application(Channel.ORDER, OrderKind.VENUE, body))
+        elif was_full and not self._was_full:
+            self._offer()
+
+    def _check_clock(self) -> None:
+        before_s, self._clock_offset_s = self._clock_offset_s, _clock_offset_s()
+        jump_s = self._clock_offset_s - before_s
+        if abs(jump_s) > CLOCK_JUMP_S and self.term is not None and self.term.generation:
+            text = f"this machine's clock jumped by {jump_s:+,.1f} s; the gateway connects to the venue again"
+            self._parts.feed.event(Severity.WARNING, text)
+            self._end(DRAIN_S)
+
+
+def _clock_offset_s() -> float:
+    return time.time_ns() / 1e9 - time.monotonic()

@@ -12,8 +12,12 @@ from core.state.generations import Candidacy, Generation
 
 ABSENT_S: Final = 1.0
 """How long the active gateway may be unreachable before a standby replaces it. A link that flaps returns sooner."""
-CUT_OFF_S: Final = 3.0
+CUT_OFF_S: Final = 2.0
 """How long the active gateway may be without its venue before a standby tries."""
+TURN_S: Final = 5.0
+TURNS_MAX: Final = 4
+"""While no gateway reaches the venue, they take so many turns of `TURN_S`: the venue may return for only one of them,
+and a broken standby must not keep the job. More turns would postpone the halt of `kill_after_link_loss_s` for ever."""
 
 
 class Appointer:
@@ -27,8 +31,7 @@ class Appointer:
         self._trouble: tuple[int, float] | None = None
         """The generation that is not trading, and since when."""
         self._cut_off: int | None = None
-        """The first generation that lost the venue since it was last reached. If its successor cannot reach the venue
-        either, further takeovers would only postpone the halt of `kill_after_link_loss_s`."""
+        """The first generation that lost the venue since it was last reached."""
 
     @property
     def has_offers(self) -> bool:
@@ -75,9 +78,10 @@ class Appointer:
         if self._serving.get(current.gateway, (-1,))[0] == current.number:
             if venue is not VenueState.DOWN:  # still connecting or reconciling, which would take a standby as long
                 return False
-            if self._cut_off not in (None, current.number):
-                return False
-            self._cut_off = current.number
+            if self._cut_off is None:
+                self._cut_off = current.number
+            if turns := current.number - self._cut_off:
+                return turns < TURNS_MAX and waited_s >= TURN_S
         return True
 
     def reaches_gateway(self, current: Generation, now_s: float) -> bool:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
 
-from core.gateway.process import GatewayProcess
+from core.gateway.adapters.binance.connection import MISSED_HEARTBEATS_MAX
+from core.gateway.generations import office
+from core.gateway.process import GatewayProcess, _gateway_settings
 from core.model.messages import Control, OrderKind, application, unpack
 from core.runtime.session import OPERATOR_ID, create_session
 from core.runtime.settings import load_settings
@@ -74,3 +77,48 @@ def test_the_nodes_hear_of_a_term_before_its_venue_is_connected(
         await body._office.close(0.0)
 
     asyncio.run(work())
+
+
+def test_a_gateway_with_a_full_disk_leaves_the_job_to_the_other_until_it_has_room(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work() -> None:
+        body, sent = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session")), []
+        monkeypatch.setattr(body._endpoint, "send", lambda node, message: sent.append(message))
+        monkeypatch.setattr(office, "is_full", lambda folder: True)
+        body._office._check_disk()
+        assert body._office.term is not None, "the only gateway stays"
+
+        monkeypatch.setattr(body._office, "_has_standby", lambda: True)
+        for node in range(4):
+            body._office._candidate.hear(node, 1, b"", wanted=True)
+        body._office._check_disk()
+        await body._office._ending
+        assert [unpack(each.body) for each in sent] == [{"state": "unknown", "generation": 0}] * 4
+
+        monkeypatch.setattr(office, "is_full", lambda folder: False)
+        body._office._check_disk()
+        assert [each.kind for each in sent[4:]] == [OrderKind.CANDIDACY] * 4
+        await body._office.close(0.0)
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(("jump_s", "ends"), [(0, False), (3, True), (-3_600, True)])
+def test_a_jump_of_the_clock_ends_the_term(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jump_s: int, ends: bool
+) -> None:
+    async def work() -> None:
+        body, time_ns = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session")), time.time_ns
+        body._office.term.generation = 1
+        monkeypatch.setattr(time, "time_ns", lambda: time_ns() + jump_s * 10**9)
+        body._office._check_clock()
+        assert (body._office.term is None) is ends
+        await body._office.close(0.0)
+
+    asyncio.run(work())
+
+
+def test_an_outside_binance_that_falls_silent_or_returns_is_noticed_within_seconds(tmp_path: Path) -> None:
+    chosen = _gateway_settings(load_settings(venue_address="ws://127.0.0.1:9000"), tmp_path)
+    assert (MISSED_HEARTBEATS_MAX * chosen.heartbeat_ms, chosen.backoff_max_ms) == (3_000, 3_000)

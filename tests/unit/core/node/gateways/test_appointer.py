@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from core.model.records import VenueState
-from core.node.gateways.appointer import ABSENT_S, CUT_OFF_S, Appointer
+from core.node.gateways.appointer import ABSENT_S, CUT_OFF_S, TURN_S, TURNS_MAX, Appointer
 from core.runtime.session import GATEWAY_ID
 from core.state.generations import Candidacy, Generation
 from tests.support.state.generations import STANDBY_ID
 
-FIRST, SECOND = Generation(1, GATEWAY_ID, b"1"), Generation(2, STANDBY_ID, b"2")
+FIRST = Generation(1, GATEWAY_ID, b"1")
 OFFER = Candidacy(STANDBY_ID, b"2", 1, b"")
 
 
@@ -55,11 +55,14 @@ def test_a_gateway_that_is_slow_to_connect_is_replaced_only_if_the_attempt_fails
     assert appointer.wants_standby(FIRST, 10 * CUT_OFF_S)
 
 
-def test_only_one_standby_tries_a_venue_that_is_down(appointer: Appointer) -> None:
+def test_the_gateways_take_a_few_turns_at_a_venue_that_is_down(appointer: Appointer) -> None:
     appointer.serves(GATEWAY_ID, 1, VenueState.DOWN)
     assert [appointer.wants_standby(FIRST, now_s) for now_s in (0, ABSENT_S, CUT_OFF_S)] == [False, False, True]
-    appointer.serves(STANDBY_ID, 2, VenueState.DOWN)
-    assert [appointer.wants_standby(SECOND, now_s) for now_s in (10, 100)] == [False, False]
+    for turn in range(1, TURNS_MAX + 1):
+        current = Generation(1 + turn, (GATEWAY_ID, STANDBY_ID)[turn % 2], b"2")
+        appointer.serves(current.gateway, current.number, VenueState.DOWN)
+        wanted = [appointer.wants_standby(current, 100 * turn + waited_s) for waited_s in (0, CUT_OFF_S, TURN_S)]
+        assert wanted == [False, False, turn < TURNS_MAX]
 
 
 def test_the_venue_state_of_a_replaced_generation_does_not_count(appointer: Appointer) -> None:
