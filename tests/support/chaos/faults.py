@@ -79,7 +79,7 @@ class Faults:
             members[role].append("erased" if successor is host else host.name)
             if role == "node" and successor is not None and successor.process is not None:
                 members[role].append(successor.name)  # it may be a voter already
-            unfit.update([host.name] if host.process is None else [])
+            unfit.update([] if host.is_ready() else [host.name])
         return can_trade(members["node"], members["gateway"], unfit, self._cuts)
 
     def on_exit(self, host: Host, code: int) -> None:

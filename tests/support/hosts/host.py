@@ -99,6 +99,8 @@ class Host:
         self.process: Process | None = None
         """The service's process, while it runs."""
         self._service: asyncio.Task[None] | None = None
+        self._starting_at: int | None = None
+        """Where the output of a process that is still starting begins in the log."""
 
     def __repr__(self) -> str:
         return self.name
@@ -123,6 +125,7 @@ class Host:
             code = 0
             while code != EXIT_DAMAGED:
                 self._note(f"starting tradetui {' '.join(map(str, arguments))}")
+                self._starting_at = self.log.stat().st_size
                 self.process = Process(self, arguments, [Path(os.devnull), self.log, self.log])
                 try:
                     code = await self.process.wait()
@@ -133,6 +136,13 @@ class Host:
                 await asyncio.sleep(RESTART_S)
 
         self._service = asyncio.create_task(supervise())
+
+    def is_ready(self) -> bool:
+        """Return whether the service runs and has finished starting."""
+        if self._starting_at is not None and b"ready\n" in self.log.read_bytes()[self._starting_at :]:
+            self._starting_at = None
+            self._note("the service is ready")
+        return self.process is not None and self._starting_at is None
 
     def signal(self, number: int) -> None:
         """Send a signal to the service's process, if it runs."""

@@ -1,0 +1,1 @@
+"""Swarms whose members run on hosts of their own, in network namespaces."""
