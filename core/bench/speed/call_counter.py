@@ -1,6 +1,6 @@
 """Counts a process's function calls on request. `tradetui bench calls` installs this file as `sitecustomize`.
 
-It also runs in other installations, so it uses only the standard library. On SIGUSR2 the process starts counting, if it
+It also runs in other installations, so it uses only the standard library. On SIGURG the process starts counting, if it
 has not yet, and writes its totals to `PID.json` in this file's folder. Forked processes inherit the signal handler.
 """
 
@@ -39,7 +39,7 @@ def _report(*_: object) -> None:
 
 
 if __name__ == "sitecustomize":
-    signal.signal(signal.SIGUSR2, _report)
+    signal.signal(signal.SIGURG, _report)
     # From Python 3.12, one profiler covers all threads. Before, each thread has to start its own.
     if sys.version_info < (3, 12):
         threading.setprofile(_count_this_thread)

@@ -73,7 +73,7 @@ async def read_calls(pid: int, folder: Path) -> Calls:
     """Return the calls that a process has made since it was first asked. Raises SessionError if it does not respond."""
     path = folder / f"{pid}.json"
     path.unlink(missing_ok=True)
-    os.kill(pid, signal.SIGUSR2)
+    os.kill(pid, signal.SIGURG)
     try:
         async with asyncio.timeout(REPORT_TIMEOUT_S):
             while not path.exists():
