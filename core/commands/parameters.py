@@ -48,7 +48,7 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
     from core.client.client import attached
     from core.model.records import own_parameters
 
-    async with attached(session, TIMEOUT_S) as client:
+    async with attached(session, TIMEOUT_S, read_only=not changes and session.is_remote()) as client:
         known = own_parameters(client.snapshot().nodes)
         if changes:
             console.print(await client.change_parameters(checked(changes, known)), highlight=False)

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import pwd
+import time
 
 from rich.console import Console
 
-from core.client.client import TradingAnswer, linked
+from core.client.client import SwarmClient, TradingAnswer, linked
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import TradingState
 
 CONNECT_TIMEOUT_S = 10.0
-"""Unused; kept for programs that import it."""
 STATE_OF = {"kill": TradingState.HALTED, "reduce": TradingState.REDUCING, "resume": TradingState.ACTIVE}
 
 
@@ -24,6 +25,8 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     if session.running() is None and not session.is_remote():
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
     async with linked(session, past_cycles=False) as client:
+        if state is TradingState.ACTIVE:  # a stricter state waits for nobody
+            await _hear_swarm(client)
         answer = await client.change_trading(
             state, reason or f"by {_user()}", lambda text: console.print(text, highlight=False)
         )
@@ -48,6 +51,16 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
         by_gateways = not answer.unconfirmed and state is not TradingState.ACTIVE
         return by_gateways or answer.swarm.endswith(f" is {state}")
     return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
+
+
+async def _hear_swarm(client: SwarmClient) -> None:
+    """Wait for the leader and the gateway: a looser state must be dated after every change that they have applied."""
+    deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    while time.monotonic() < deadline:
+        snapshot = client.snapshot()
+        if snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked:
+            return
+        await asyncio.sleep(0.02)
 
 
 def _user() -> str:

@@ -13,7 +13,7 @@ from core.runtime.session import gateway_name, is_gateway
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
 from tui.widgets.panel import Part, Row, fold
-from tui.widgets.swarm import last_index, log_bar
+from tui.widgets.swarm import host_of, last_index, log_bar
 from tui.widgets.trading import event_rows
 
 EVENTS_SHOWN = 40
@@ -72,12 +72,13 @@ def _is_about(event: EventRow, node: int) -> bool:
 
 
 def _doing(status: NodeStatus, uses: str, view: View) -> Row:
+    at = f" at {host}" if (host := host_of(status.node, view.snapshot)) else ""
     if not status.reachable:
-        return (Part("The node is unreachable; this is its last report.", "error"),)
+        return (Part(f"The node{at} is unreachable; this is its last report.", "error"),)
     parts = [Part(plain(status.activity) or "starting", "strong")]
     if view.snapshot.leader == status.node:
         parts.append(Part(" and runs the trading cycle", "muted"))
-    parts.append(Part(f"   process {status.pid}{uses}, step {status.step:,}, lap {status.lap}", "muted"))
+    parts.append(Part(f"   process {status.pid}{at}{uses}, step {status.step:,}, lap {status.lap}", "muted"))
     if status.market is not None:
         parts.append(Part(f", prices {age(status.market.age_ms / 1e3)} old", "muted"))
     if status.durability == "none":

@@ -68,7 +68,7 @@ class NodesPanel(TablePanel):
         )
 
     def listed(self, view: View) -> int:
-        return len(view.snapshot.nodes)
+        return len(view.snapshot.nodes) + (len(_gateway_rows(view.snapshot)) + 1) // 2
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
         """Where the stylesheet says `auto`: two rows a node under the heading."""
@@ -88,19 +88,45 @@ class NodesPanel(TablePanel):
             head("msg/s", " msg/s"),
         ]  # fmt: skip
         heads.append(head("elections", " elections") if wide else Part(""))
-        out: list[Row] = [(*heads, Part(" log", "muted"))]
-        last = last_index(snapshot)
-        both = height >= 2 * len(snapshot.nodes) + 1
+        heads.append(Part(_host_cell("host", snapshot), "muted"))
+        bar_from = _bar_from(wide, snapshot)
+        out: list[Row] = [(*heads, Part(" log" if width - bar_from >= 6 or not snapshot.hosts else "", "muted"))]
+        last, gateways = last_index(snapshot), _gateway_rows(snapshot)
+        both = height >= 2 * len(snapshot.nodes) + 1 + len(gateways)
         for node in self.table.show(snapshot.nodes, 1, height - 1, lambda node: 1 + both):
             out.append(_node_row(node, view, width, wide))
             if both:
-                out.append(_match_row(node, snapshot, last, width, _bar_from(wide)))
-        return out
+                out.append(_match_row(node, snapshot, last, width, bar_from))
+        return out + gateways[: max(0, height - len(out))]
 
 
-def _bar_from(wide: bool) -> int:
-    """The cell where the pictures of the logs begin."""
-    return 69 if wide else 59
+def host_of(node: int, snapshot: SwarmSnapshot) -> str:
+    """Return a node's address; an empty string if the swarm runs on one machine."""
+    return plain(snapshot.hosts.get(f"node-{node}", ""))
+
+
+def _host_cell(text: str, snapshot: SwarmSnapshot) -> str:
+    width = max((len(host_of(node.node, snapshot)) for node in snapshot.nodes), default=0)
+    return f" {text:<{width}}" if width else ""
+
+
+def _gateway_rows(snapshot: SwarmSnapshot) -> list[Row]:
+    """Return a row for each gateway of a swarm on several hosts."""
+    return [
+        (
+            Part("× " if each.state == "away" else "  ", "error"),
+            Part(f"{plain(each.name)} "),
+            Part(plain(each.state), {"active": "accent", "away": "error"}.get(each.state, "plain")),
+            Part(f" at {plain(snapshot.hosts[each.name])}", "muted"),
+        )
+        for each in snapshot.gateways
+        if each.name in snapshot.hosts
+    ]
+
+
+def _bar_from(wide: bool, snapshot: SwarmSnapshot) -> int:
+    """Return the cell where the pictures of the logs begin."""
+    return (69 if wide else 59) + len(_host_cell("", snapshot))
 
 
 def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
@@ -112,7 +138,8 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
     head: list[Part] = [Part(f"{mark} ", style), Part(f"{node.node} ", "strong" if leads else "plain")]
     replica = node.replica
     if replica is None:
-        return (*head, Part(plain(node.activity) or "starting", "muted"))
+        at = f" at {host}" if (host := host_of(node.node, snapshot)) else ""
+        return (*head, Part((plain(node.activity) or "starting") + at, "muted"))
     lag = f"{node.lag_entries:,}" if node.lag_entries is not None else "–"
     messages = view.message_rates.get(node.node)
     head += [
@@ -123,7 +150,8 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
     ]
     if wide:
         head.append(Part(f" {replica.elections:>9}", "muted"))
-    room = width - _bar_from(wide)
+    head.append(Part(_host_cell(host_of(node.node, snapshot), snapshot), "muted"))
+    room = width - _bar_from(wide, snapshot)
     if room >= 6:
         last = max(replica.last_index, node.leader_log.last_index if node.leader_log is not None else 0)
         head += [Part(" "), *log_bar(replica.commit_index, replica.last_index, last, room)]

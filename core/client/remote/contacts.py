@@ -65,9 +65,12 @@ class Contact:
 async def contact_members(link: SwarmLink) -> list[Contact]:
     """Return every node, gateway and recorder of a connected link's swarm, in this order."""
     deadline = time.monotonic() + REACH_S
-    while not link.epochs() and time.monotonic() < deadline:  # the first node to report names the others
+    while not link.epochs() and time.monotonic() < deadline:
         await asyncio.sleep(0.02)
-    contacts = await asyncio.gather(*(_dial(link, entry) for entry in link.members()))
+    known: dict[int, Contact] = {}
+    while new := [entry for entry in link.members() if entry.id not in known]:  # a later report may name more
+        known |= {each.entry.id: each for each in await asyncio.gather(*(_dial(link, entry) for entry in new))}
+    contacts = [known[entry.id] for entry in link.members()]
     recorders = {
         each.name: Contact(link, each, problem="no node that responded is connected to it")
         for each in link.roster

@@ -1,0 +1,51 @@
+"""Whether a swarm is trading, is not, or cannot be judged from what this machine sees."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from core.client.remote.status import SwarmState, swarm_state
+from core.model.records import PeerLink, SwarmSnapshot, VenueState
+from tests.support.sessions.node_reports import SESSION
+
+ALL = (0, 1, 2, 3)
+
+
+def swarm(seen=ALL, linked=ALL, activity="leading", **changes) -> SwarmSnapshot:
+    """Node 0 leads. `seen` respond to this machine, and `linked` reach each other."""
+    snapshot = SESSION.snapshot()
+    nodes = tuple(
+        replace(
+            node,
+            reachable=node.node in seen,
+            activity=activity,
+            replica=replace(node.replica, leader=0, voters=ALL),
+            links=tuple(PeerLink(to, {to, node.node} <= set(linked), 1.0, False, 0, "") for to in ALL),
+        )
+        for node in snapshot.nodes
+    )
+    return replace(snapshot, nodes=nodes, leader=0 if 0 in seen else None, **changes)
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "state", "reason"),
+    [
+        (swarm(), SwarmState.TRADING, "node 0 leads"),
+        (swarm(seen=(0,)), SwarmState.TRADING, "node 0 leads"),
+        (swarm(trading="reducing"), SwarmState.TRADING, "reduce positions"),
+        (swarm(seen=(), trading="halted", trading_reason="by ann"), SwarmState.NOT_TRADING, "halted: by ann"),
+        (swarm(venue=VenueState.DOWN), SwarmState.NOT_TRADING, "the venue is down"),
+        (swarm(activity="paused: the gateway is unreachable"), SwarmState.NOT_TRADING, "gateway is unreachable"),
+        (swarm(seen=(0, 1), linked=(0, 1)), SwarmState.NOT_TRADING, "no quorum: 3 of 4"),
+        (swarm(seen=(1, 2, 3), linked=(1, 2, 3)), SwarmState.NOT_TRADING, "electing"),
+        (swarm(seen=(1, 2, 3)), SwarmState.UNKNOWN, "node 0, did not respond"),
+        (swarm(seen=(0,), linked=(1, 2, 3)), SwarmState.UNKNOWN, "only 1 of 4"),
+        (swarm(seen=()), SwarmState.UNKNOWN, "no node responded"),
+    ],
+)
+def test_the_state_of_the_swarm(snapshot: SwarmSnapshot, state: SwarmState, reason: str) -> None:
+    found = swarm_state(snapshot)
+    assert found[0] is state
+    assert reason in found[1]
