@@ -183,7 +183,7 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "swarm": (
         ("Nodes", "Each node has a bar that shows where its log ends, and a symbol: ● leader, ○ follower, × "
-         "unreachable, ! caught lying."),
+         "unreachable, ! caught lying. On several hosts, the panel also shows each node's and gateway's address."),
         ("Recent history", "If the window has room, this panel shows each node's messages per second and its lag "
          "behind the leader, one column per second. A gap means that the node was unreachable."),
         ("Links", ("This table shows the round-trip times between nodes in ms, as measured by the node in each row; z "

@@ -14,14 +14,14 @@ import sqlite3
 import time
 import zlib
 from collections.abc import Callable
-from functools import cache
+from functools import cache, cached_property
 from importlib import metadata
 from pathlib import Path
 from typing import Any, Final
 
 from core.model.messages import Control, application, unpack
 from core.runtime.remote.records import Part, Snapshot
-from net.identity import MONITOR_ROLES, member_id, verify_signature
+from net.identity import MONITOR_ROLES, RosterEntry, member_id, verify_signature
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
@@ -61,9 +61,6 @@ class MemberService:
         self._directory = directory
         self._endpoint = endpoint
         self._stop = stop
-        own = endpoint.roster.get(endpoint.identity.id)
-        assert own is not None
-        self._own = own
         self._nonce = secrets.token_bytes(16)
         self._requests: dict[int, asyncio.Task[None]] = {}
         self._snapshots: dict[int, tuple[Snapshot, asyncio.TimerHandle]] = {}
@@ -71,6 +68,12 @@ class MemberService:
         self._recorders: set[int] = set()
         self._relayed: dict[tuple[int, int], int] = {}
         """The id of the request that awaits a response, by recorder and asker."""
+
+    @cached_property
+    def _own(self) -> RosterEntry:
+        own = self._endpoint.roster.get(self._endpoint.identity.id)
+        assert own is not None
+        return own
 
     async def close(self) -> None:
         tasks = list(self._requests.values())
