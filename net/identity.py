@@ -81,6 +81,11 @@ class Identity:
         """
         if not path.exists():
             _create_key_file(path, SigningKey.generate())
+        return cls.load(path, identity_id)
+
+    @classmethod
+    def load(cls, path: Path, identity_id: int) -> Identity:
+        """Return the key in `path`. Raises IdentityError as `load_or_create`, and if there is no such file."""
         return cls(identity_id, _read_key_file(path))
 
     @property
@@ -313,7 +318,7 @@ def _create_key_file(path: Path, key: SigningKey) -> None:
 def _read_key_file(path: Path) -> SigningKey:
     try:
         mode = stat.S_IMODE(path.stat().st_mode)
-        if mode & 0o077:
+        if mode & 0o077 and mode != 0o440:  # Mounted secrets often have mode 0440.
             raise IdentityError(
                 f"{path}: the private key is accessible to other users (mode {mode:04o}); run: chmod 600 {path}"
             )

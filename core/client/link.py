@@ -32,6 +32,8 @@ from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
 from net.transport.loopback import IPV4, IPV6, host_port, is_loopback
+from net.transport.roster.chain import RosterChain, RosterChange
+from net.transport.roster.follower import RosterFollower
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 REPLY_TIMEOUT_S = 60.0
@@ -182,6 +184,8 @@ class SwarmLink:
         self._connecting_s = 0.0
         self._identity: Identity | None = None
         self._endpoint: Endpoint | None = None
+        self.chain: RosterChain | None = None
+        """The roster and its changes, once `connect` has been called."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def connect(self) -> None:
@@ -208,6 +212,19 @@ class SwarmLink:
         self._dial(peers)
         self._list_hosts()
         self._spawn(self._follow())
+        self.chain = RosterChain(roster) if self.session is None else self.session.roster_chain()
+        self._endpoint.set_roster(self.chain.roster)
+        follower = RosterFollower(self.chain, self._endpoint, self._on_roster)
+        self._spawn(follower.run(asks_first=self.is_remote))
+
+    def _on_roster(self, change: RosterChange) -> None:
+        self._news.gateways.known = tuple(entry.id for entry in self.roster.of_role("gateway"))
+        self._dialled.difference_update(change.revoked)
+        self._first_peers = self._first_peers.difference(change.revoked)
+        self._dial({entry.id: None for entry in change.entries if entry.role in ("node", "gateway")})
+        self._list_hosts()
+        if self.identity.id in change.revoked:
+            self.add_event(Severity.ERROR, "an operator revoked this monitor's key; it is cut off from the swarm")
 
     def _list_hosts(self) -> None:
         if self.is_remote:

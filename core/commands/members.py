@@ -152,11 +152,11 @@ def _runs(session: Session, node: int) -> bool:
 
 def _with(before: Membership, member: Member) -> Membership:
     rows = {each.node: each for each in before.members} | {member.node: member}
-    return Membership(tuple(rows[node] for node in sorted(rows)))
+    return Membership(tuple(rows[node] for node in sorted(rows)), before.roster)
 
 
 def _without(before: Membership, node: int) -> Membership:
-    after = Membership(tuple(each for each in before.members if each.node != node))
+    after = Membership(tuple(each for each in before.members if each.node != node), before.roster)
     if not after.voters:
         raise MembershipError("the last voter cannot be removed")
     return after

@@ -15,14 +15,15 @@ from core.runtime.masking import mask_text
 def add_process_commands(commands: Any) -> None:
     """Add the sub-commands to an argparse sub-parser collection."""
     node = commands.add_parser("node", help="run one node of a session as its own process")
-    node.add_argument("--id", type=int, required=True, metavar="N", help="number of the node to run, counted from 0")
+    node.add_argument(
+        "--id", type=int, metavar="N", help="number of the node to run, counted from 0; not on a joined host"
+    )
     add_session_argument(node)
     _add_listen_flag(node)
     gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
     gateway.add_argument(
         "--id",
         type=int,
-        choices=(0, 1),
         default=0,
         metavar="N",
         help="which gateway to run: 0, or 1 for the second gateway of a session started with --gateways 2",
@@ -51,7 +52,8 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--listen",
         metavar="HOST:PORT",
-        help="address on which this process accepts connections from the swarm; default: loopback only",
+        help="address on which this process accepts connections from the swarm; default: the address "
+        "given to `tradetui join`, else loopback only",
     )
 
 
@@ -72,10 +74,13 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
 def _run_foreground(arguments: argparse.Namespace) -> int:
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.process import run_process
-    from core.runtime.session import GATEWAY_ID, gateway_name
+    from core.runtime.session import GATEWAY_ID, SessionError, gateway_name
 
-    name = f"node-{arguments.id}" if arguments.command == "node" else arguments.command
-    session = running_session(arguments.session)
+    name, session = arguments.command, running_session(arguments.session)
+    if name == "node" and arguments.id is not None:
+        name = f"node-{arguments.id}"
+    elif name == "node" and not session.is_joined:
+        raise SessionError("add --id N to say which of the session's nodes to run")
     if name == "gateway":
         name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
         confirm_live(session.settings(), arguments.live, session=session)

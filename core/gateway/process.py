@@ -10,6 +10,7 @@ from typing import Any
 from core.gateway.adapters.factory import make_connector
 from core.gateway.generations.lost_journal import JOURNAL_LOST, JournalCheck
 from core.gateway.generations.office import Office
+from core.gateway.generations.signers import Signers
 from core.gateway.generations.term import REPORTS_MAX as REPORTS_MAX
 from core.gateway.generations.term import TermParts
 from core.gateway.guard import OrderGuard
@@ -32,6 +33,8 @@ from core.model.scale import scale_of
 from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
+from core.runtime.hosts.own_keys import load_identity
+from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.remote.service import MemberService
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
@@ -42,10 +45,11 @@ from core.state.snapshot import genesis_state
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.membership import MembershipError
 from net.consensus.replica.warrant import Warrants
-from net.identity import Identity
 from net.messages import Application, Channel, Message, Mode
 from net.transport.endpoint import Endpoint
 from net.transport.loopback import host_port, loopback
+from net.transport.roster.chain import RosterChange
+from net.transport.roster.follower import RosterFollower
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 _NOT_ACTIVE = "this gateway is a standby, or is waiting for the swarm to appoint it"
@@ -56,38 +60,43 @@ class GatewayProcess:
 
     def __init__(self, session: Session, listen: str | None = None, gateway_id: int = GATEWAY_ID) -> None:
         settings = session.settings(to_run=True)
-        roster = session.roster()
+        self._chain = chain = session.roster_chain()
+        self._is_spread, roster = session.is_spread(), chain.roster
         entry, name = roster.get(gateway_id), gateway_name(gateway_id)
         if entry is None:
             raise SessionError(
-                f"this session has no gateway named {name}; to get a standby gateway, start a session with --gateways 2"
+                f"this session has no gateway named {name}; to get a standby gateway, start a session with --gateways "
+                "2, or admit one with `tradetui join` and `admit`"
             )
         folder = session.folder(name)
         data = market_data(session, settings)
-        self._identity = Identity.load_or_create(session.key_file(name), gateway_id)
-        state = genesis_state(settings, data.spec, roster)
+        self._identity = load_identity(session, name, gateway_id)
+        state = genesis_state(settings, data.spec, chain.first)
         first_toggles = parse_toggles(settings.toggles)
         first_mode = MODE_OF[first_toggles.consensus]
-        operators = {each.id: each.public_key for each in roster.of_role("operator")}
+        self._signers = signers = Signers(chain)
+        operators = signers.operators
         warrants = Warrants(operators, fast_path=settings.fast_path)
         self._members = GatewayMembers(state.membership, first_mode, folder / "members", settings.rules, warrants)
-        limits = LimitsGate(operators, state.limits, folder / "limits")
+        limits = LimitsGate(signers.of_limits, state.limits, folder / "limits")
         members = self._members
         self._guard = OrderGuard(members.membership, members.modes, limits.limits, state.portfolio, members.rules)
         self._endpoint = Endpoint(
             self._identity,
             roster,
-            listen_address(entry, listen),
+            listen_address(entry, listen, has_joined=session.is_joined),
             transport_settings(settings),
             self._on_message,
             self._on_peer,
             tickets=folder / "tickets",
         )
         self._service = MemberService(session.directory, self._endpoint)
+        self._endpoint.roster_may_lag = True
+        self._told_members: dict[int, Application] = {}
         self._toggles = GatewayToggles(self._endpoint, LinkToggles.of(first_toggles), folder / "toggles")
         self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step), name)
         self._switch = KillSwitch(
-            TradingGate(state.trading_signers, gateway_id, folder / "trading"),
+            TradingGate(signers.of_trading, gateway_id, folder / "trading"),
             limits,
             None,
             self._guard,
@@ -113,7 +122,6 @@ class GatewayProcess:
             sign=self._identity.sign,
             on_venue_state=self._on_venue_state,
         )
-        has_standby = len(state.generations.keys) > 1
         self._office = Office(
             gateway_id,
             parts,
@@ -123,8 +131,8 @@ class GatewayProcess:
             on_members=lambda node, told: self._on_members(
                 node, told.epoch, Mode(told.mode), told.membership, told.rules
             ),
-            is_alone=lambda: has_standby and not any(map(self._endpoint.connected, members.membership.nodes)),
-            has_standby=lambda: has_standby,
+            is_alone=lambda: signers.has_standby and not any(map(self._endpoint.connected, members.membership.nodes)),
+            has_standby=lambda: signers.has_standby,
         )
         venue = VenueTimes(session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file))
         self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
@@ -160,6 +168,20 @@ class GatewayProcess:
         if self._quotes is not None:
             self._following = asyncio.create_task(self._quotes.books.follow())
         await self._office.start()
+
+    async def follow_roster(self) -> None:
+        """Exchange changes of the roster with the other members, for ever."""
+        self._chain.on_unstored = lambda error: self._feed.event(
+            Severity.ERROR, f"cannot store a change of the members: {error}"
+        )
+        await RosterFollower(self._chain, self._endpoint, self._on_roster).run(asks_first=self._is_spread)
+
+    def _on_roster(self, change: RosterChange) -> None:
+        self._signers.update()
+        # A node may have shown a warrant of an operator who was unknown here until now.
+        for node, message in list(self._told_members.items()):
+            if node in self._chain.roster:
+                self._on_message(node, message)
 
     async def close(self) -> None:
         self._switch.close()
@@ -255,6 +277,7 @@ class GatewayProcess:
             else:
                 self._switch.on_committed(sender, bytes(values["proof"]))
         elif message.kind == OrderKind.MEMBERS:
+            self._told_members[sender] = message
             rules = int(values.get("rules", FIRST_RULES))
             self._members.take_warrant(sender, bytes(values.get("warrant", b"")))
             self._on_members(sender, int(values["epoch"]), Mode(values["mode"]), bytes(values["membership"]), rules)
@@ -337,6 +360,8 @@ async def run_gateway_process(
     """Run a gateway process until `stopping` is set."""
     body = GatewayProcess(session, listen, gateway_id)
     await body.start()
+    following = essential(body.follow_roster())
     ready()
     await stopping.wait()
+    following.cancel()
     await body.close()

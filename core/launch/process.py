@@ -19,6 +19,8 @@ from core.gateway.adapters.live_venue import needs_leave, refuse_without_leave
 from core.launch.host import own_address
 from core.launch.stopping import stoppable
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
+from core.model.records import Severity
+from core.runtime.hosts.admission import admitted, stop_when_displaced
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.service.health import HEALTH
@@ -43,7 +45,7 @@ def run_process(
     health: str | None = None,
 ) -> None:
     """Run `venue`, `gateway`, `gateway-K`, `recorder` or `node-K` until SIGTERM (or SIGINT, or, when owned, until
-    standard input closes).
+    standard input closes). On a joined host, `node`, `gateway` and `recorder` mean its own member of that role.
 
     `listen` is what the user asked for; see `core.runtime.endpoints.listen_address`, which raises SessionError. A
     recorder keeps to `recording_mb_max` where it is given, else to the session's. `health` is the address of
@@ -68,12 +70,44 @@ async def _run(
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
         async with stoppable(name, session, stopping, owned=owned), HEALTH.served(health):
-            await _body(name, listen, owned, recording_mb_max)(session, stopping, _ready)
+            member = await _member_name(name, session, stopping)
+            if member is not None:
+                body = _body(name if name == "recorder" else member, listen, owned, recording_mb_max)
+                await _while_member(body(session, stopping, _ready), session, member, listen, stopping)
     finally:
         watchdog.cancel()
         permit.cancel()
     if permit.done():
         permit.result()
+
+
+async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> str | None:
+    """Return the member that a joined host runs under the name of a role; None if it stops before it is admitted."""
+    if not session.is_joined or name not in ("node", "gateway", "recorder"):
+        return name
+
+    def waiting(text: str) -> None:
+        print(text, file=sys.stderr, flush=True)
+        session.add_event(Severity.INFO, name, text)
+        _ready()  # `tradetui start` must return, because the operator's next command may be the admission.
+
+    return await admitted(session, name, stopping, waiting)
+
+
+async def _while_member(
+    work: Awaitable[None], session: Session, name: str, listen: str | None, stopping: asyncio.Event
+) -> None:
+    """Run `work`, which ends when `stopping` is set. Raises as `stop_when_displaced`."""
+    if name == "venue":
+        await work
+        return
+    displaced = asyncio.create_task(stop_when_displaced(session, name, listen, stopping))
+    try:
+        await work
+    finally:
+        displaced.cancel()
+    if displaced.done():
+        displaced.result()
 
 
 async def _stop_without_permit(name: str, session: Session, stopping: asyncio.Event) -> None:

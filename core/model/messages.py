@@ -99,6 +99,12 @@ class Control(IntEnum):
     RESOLVE = 40
     """To the gateway. Body {}: the orders in doubt, {"orders"}. Body {"resolution"}: end one of them, {"text"}. See
     `core.model.resolution`."""
+    RECORDER = 60
+    """To a node, body {"note": bytes}: a recorder's note to the others; the reply {"notes"} holds theirs."""
+    DISK = 30
+    """Node to node: the body is the id of the sender's disk (`core.node.members.first_start`)."""
+    KNOWN_DISK = 31
+    """The response: the first disk id that was seen with the receiver's key."""
     LIMITS = 14
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17

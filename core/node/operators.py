@@ -61,11 +61,15 @@ class ControlClaims:
     """The claims that one node has heard."""
 
     def __init__(self, roster: Roster, clock_ns: Callable[[], int] = time.time_ns) -> None:
-        self._names = {entry.id: entry.name for entry in roster.of_role("operator")}
+        self.follow(roster)
         self._clock_ns = clock_ns
         self.latest_ns = 0
         """The latest date of a claim: an earlier one was overtaken."""
         self.holder: InControl | None = None
+
+    def follow(self, roster: Roster) -> None:
+        """Take the operators of a new roster."""
+        self._names = {entry.id: entry.name for entry in roster.of_role("operator")}
 
     def claim(self, sender: int, claim: Claim) -> str:
         """Take or give up control; returns what happened, in a sentence. Raises ValueError where it is refused."""

@@ -64,7 +64,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
 
     `log_file`: a copy to read instead of the node's own, which must otherwise be stopped. Raises LogError.
     """
-    settings, roster = session.settings(), session.roster()
+    settings, roster = session.settings(), session.first_roster()
     state = genesis_state(settings, market_spec(session, settings), roster)
     identity = Identity.generate(node)  # nothing that the replay signs is sent, and the node's key stays on its host
     with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:

@@ -36,17 +36,18 @@ def monitor_transport_settings(push_interval_s: float) -> TransportSettings:
     return TransportSettings(heartbeat_s=1.0, dead_after_s=max(1.0, 2.5 * push_interval_s))
 
 
-def listen_address(entry: RosterEntry, listen: str | None) -> tuple[str, int]:
+def listen_address(entry: RosterEntry, listen: str | None, *, has_joined: bool = False) -> tuple[str, int]:
     """Where a process listens: its roster's address, or `listen` (`host:port`).
 
     Beyond loopback it must be asked for twice, so that nothing is opened to a network by accident: by `--listen`, and
-    by a roster that lists the member at an address which others can reach. Raises SessionError.
+    by a roster that lists the member at an address which others can reach. A host that `has_joined` asked for its
+    address then. Raises SessionError.
     """
     if entry.address is None:
         raise SessionError(f"the roster gives {entry.name} no address to listen on")
     listed = host_port(*entry.address)
     if listen is None:
-        if not is_loopback(entry.address[0]):
+        if not is_loopback(entry.address[0]) and not has_joined:
             raise SessionError(
                 f"{entry.name}: the roster lists {listed}, which is not loopback; to accept connections from other "
                 f"machines, add --listen {listed}"

@@ -40,7 +40,8 @@ class StoredSession:
     @property
     def is_disposable(self) -> bool:
         """Whether it may be removed without the user naming it."""
-        return not self.is_active and self.venue == "embedded"
+        # A joined host's folder holds the only copy of its key.
+        return not self.is_active and self.venue == "embedded" and not Session(self.directory).is_joined
 
     def size_bytes(self) -> int:
         """Add up the sizes of its files."""

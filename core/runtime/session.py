@@ -10,11 +10,12 @@ import math
 import os
 import platform
 import random
+import secrets
 import shutil
 import signal
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field, replace
 from importlib import metadata
 from pathlib import Path
@@ -36,6 +37,7 @@ from net.identity import Identity, IdentityError, Roster, RosterEntry
 from net.storage.files import replace_file
 from net.storage.rotation import append_line, read_lines, rotation_note
 from net.transport.loopback import family_of, is_loopback, loopback
+from net.transport.roster.chain import RosterChain
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
@@ -135,7 +137,22 @@ class Session:
 
     @property
     def roster_file(self) -> Path:
+        """The first members; `roster` adds the changes since."""
         return self.directory / "roster.toml"
+
+    @property
+    def founders_file(self) -> Path:
+        """Stands in for `roster_file` until a swarm on several hosts is founded."""
+        return self.directory / "founders.toml"
+
+    @property
+    def joined_file(self) -> Path:
+        return self.directory / "joined"
+
+    @property
+    def is_joined(self) -> bool:
+        """Whether `tradetui init` or `join` made this directory, so that it holds only this host's keys."""
+        return self.joined_file.exists()
 
     @property
     def instruments_file(self) -> Path:
@@ -207,7 +224,17 @@ class Session:
 
     def _birthmark(self) -> bytes:
         """A secret that tells this session from another one that is later unpacked in the same directory."""
-        return read_text(self.key_file("gateway"), MIB).encode()
+        return read_text(self.joined_file if self.is_joined else self.key_file("gateway"), MIB).encode()
+
+    def mark_joined(self) -> None:
+        """Record that this directory holds only this host's keys. Raises OSError."""
+        replace_file(self.joined_file, secrets.token_hex().encode(), durable=True)
+
+    def mark_trusted(self) -> None:
+        """Record that this user created the session, so that starting it asks nothing."""
+        if not self.directory.is_relative_to(home_directory()):
+            with contextlib.suppress(OSError):  # Without the marker, a restart asks first.
+                set_trust_marker(self.directory, self._birthmark())
 
     def started_file(self, name: str) -> Path:
         """There once this process has run: it outlives a lost disk, beside the key."""
@@ -239,11 +266,25 @@ class Session:
         return read_settings(self.settings_file, to_run=to_run)
 
     def roster(self) -> Roster:
-        """Raises SessionError where the file is damaged or gone."""
+        """Return the current members, as far as this host has heard. Raises SessionError as `first_roster`."""
+        return self.roster_chain().roster
+
+    def roster_chain(self) -> RosterChain:
+        """Return the first members and the changes since. Raises SessionError as `first_roster`."""
+        return RosterChain(self.first_roster(), self.directory / "roster")
+
+    def first_roster(self) -> Roster:
+        """Return the members that the log starts with. Raises SessionError if the file is damaged or gone."""
+        if self.founders_file.exists() and not self.roster_file.exists():
+            raise SessionError(
+                f"this host does not have the first members of swarm {self.directory.name} yet; admit them, then run "
+                "`tradetui invite --found | ssh HOST tradetui join -` for each host"
+            )
         try:
             return Roster.load(self.roster_file)
         except IdentityError as error:
-            raise SessionError(f"{error}; start a new session") from None
+            remedy = "copy it from another host" if self.is_joined else "start a new session"
+            raise SessionError(f"{error}; {remedy}") from None
 
     def gateways(self) -> tuple[int, ...]:
         """Return the roster ids of the gateways. Raises SessionError as `roster`."""
@@ -329,7 +370,7 @@ class Session:
     def is_spread(self) -> bool:
         """Return whether the swarm's members run on several hosts."""
         try:
-            return any(each.address and not is_loopback(each.address[0]) for each in self.roster())
+            return self.is_joined or any(each.address and not is_loopback(each.address[0]) for each in self.roster())
         except SessionError:
             return False
 
@@ -437,13 +478,18 @@ def free_udp_ports(count: int) -> list[int]:
 
 
 def create_session(
-    settings: Settings, directory: Path | None = None, traded: Instruments | OpenedMarket | None = None
+    settings: Settings,
+    directory: Path | None = None,
+    traded: Instruments | OpenedMarket | None = None,
+    *,
+    add_members: Callable[[Session], None] | None = None,
 ) -> Session:
     """Make a session directory: settings, instruments, one key per process, the roster of public keys and addresses.
 
     `traded`: the instruments of the data, or the live market, if it was asked for already
     (`core.launch.start.check_data`). Raises SessionError where the directory already holds a session, or cannot be
-    written, and MarketDataError where the exchange of a live market does not answer.
+    written, and MarketDataError where the exchange of a live market does not answer. `add_members` writes keys and
+    roster in place of those of a single machine.
     """
     if directory is None:
         directory = sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
@@ -454,7 +500,7 @@ def create_session(
         if session.settings_file.exists():
             raise SessionError(f"{directory} already holds a session; choose another --session or attach to it")
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        _fill(session, settings, traded or _market_of(settings))
+        _fill(session, settings, traded or _market_of(settings), add_members)
         for file, code in strategies.items():
             session.keep_strategy(file, code)
         copy_files(beside, session.directory / "strategy")
@@ -465,9 +511,7 @@ def create_session(
             f"no session can be made in {directory}: {error.strerror}; choose a writable folder with"
             " --session for this session, or with TRADETUI_HOME for all"
         ) from None
-    if not session.directory.is_relative_to(home_directory()):
-        with contextlib.suppress(OSError):  # Without the marker, a restart asks first.
-            set_trust_marker(session.directory, session._birthmark())
+    session.mark_trusted()
     return session
 
 
@@ -493,7 +537,7 @@ def _market_of(settings: Settings) -> Instruments | OpenedMarket | None:
         return None
 
 
-def _fill(session: Session, settings: Settings, opened: Instruments | OpenedMarket | None) -> None:
+def _add_local_members(session: Session, settings: Settings) -> None:
     names = [(i, f"node-{i}", "node") for i in range(NODES_MAX)]
     names += [(GATEWAY_ID + k, gateway_name(GATEWAY_ID + k), "gateway") for k in range(settings.gateways)]
     names += [(OPERATOR_ID + k, f"operator-{k}", "operator") for k in range(OPERATORS)]
@@ -505,6 +549,18 @@ def _fill(session: Session, settings: Settings, opened: Instruments | OpenedMark
         address = None if port is None else (loopback(), port)
         entries.append(RosterEntry(identity_id, name, role, identity.public_key, address))
     Roster(entries).save(session.roster_file)
+
+
+def _fill(
+    session: Session,
+    settings: Settings,
+    opened: Instruments | OpenedMarket | None,
+    add_members: Callable[[Session], None] | None,
+) -> None:
+    if add_members is None:
+        _add_local_members(session, settings)
+    else:
+        add_members(session)
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
     traded = opened if opened is None or isinstance(opened, Instruments) else opened.market.traded
     if opened is not None and not isinstance(opened, Instruments):

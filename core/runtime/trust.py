@@ -19,6 +19,7 @@ from core.runtime.masking import mask_url
 from core.runtime.session import Session
 from core.runtime.session_market import live_market
 from core.runtime.settings import Settings
+from net.identity import Roster
 
 _NAMES_SHOWN = 10
 
@@ -40,9 +41,13 @@ def untrusted_actions(session: Session) -> tuple[Action, ...]:
     """
     if session.directory.is_relative_to(home_directory()) or session.was_created_here():
         return ()
-    settings = session.settings(to_run=True)
-    actions = (*_code(session, settings), *_addresses(session, settings), *_links(session.directory))
+    actions = session_actions(session, session.settings(to_run=True), session.roster())
     return () if trust_marker(session.directory, _evidence(actions)).exists() else actions
+
+
+def session_actions(session: Session, settings: Settings, roster: Roster) -> tuple[Action, ...]:
+    """Return everything that the session's processes do outside its directory."""
+    return (*_code(session, settings), *_addresses(session, settings, roster), *_links(session.directory))
 
 
 def remember_consent(session: Session, actions: tuple[Action, ...]) -> None:
@@ -101,7 +106,7 @@ def _digest(file: Path) -> str:
         return hashlib.file_digest(code, "sha256").hexdigest()
 
 
-def _addresses(session: Session, settings: Settings) -> Iterator[Action]:
+def _addresses(session: Session, settings: Settings, roster: Roster) -> Iterator[Action]:
     if settings.market:
         # The processes connect to the stored description of the market, which can differ from the settings.
         market = live_market(session)
@@ -113,7 +118,7 @@ def _addresses(session: Session, settings: Settings) -> Iterator[Action]:
         yield Action(f"send orders to {mask_url(venue)} with the keys in {keys}", venue)
     if settings.headlines != "sample":
         yield Action(f"read headlines from {mask_url(settings.headlines)}", settings.headlines)
-    hosts = {entry.address[0] for entry in session.roster() if entry.address is not None}
+    hosts = {entry.address[0] for entry in roster if entry.address is not None}
     for host in sorted(host for host in hosts if not _is_loopback(host)):
         yield Action(f"connect to members of the swarm at {host}", host)
 

@@ -47,7 +47,7 @@ class _Session(Session):
     def settings(self, *, to_run: bool = False) -> Settings:
         return self.world.settings
 
-    def roster(self) -> Roster:
+    def first_roster(self) -> Roster:
         return self.world.roster
 
     def folder(self, name: str) -> Path:
@@ -137,7 +137,7 @@ def sandbox(world: World) -> Iterator[None]:
         (gateway, "OrderLedger", partial(OrderLedger, clock_ns=scheduler.time_ns)),
         (os, "urandom", world.noise.randbytes),
         (identity, "is_surely_signed", is_signed),
-        (process, "Identity", SimpleNamespace(load_or_create=lambda file, gateway_id: Key(gateway_id))),
+        (process, "load_identity", lambda session, name, gateway_id: Key(gateway_id)),
         (process, "Endpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),
         (process, "market_data", lambda session, settings: SimpleNamespace(spec=SPEC)),
         (process, "make_connector", connector),

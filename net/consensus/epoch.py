@@ -176,7 +176,8 @@ def switched_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, auth
     `digest` is the hash chain up to the entry. Pure: every node that holds the same log judges alike.
     """
     order, hint = decode_switch(payload)
-    check_switch(order, epoch.context, epoch.mode, len(epoch.membership.voters), authorities)
+    members = epoch.membership
+    check_switch(order, epoch.context, epoch.mode, len(members.voters), members.authorities(authorities))
     return make_epoch(epoch.number + 1, order.mode, index, digest, hint, epoch.membership, epoch.rules)
 
 
@@ -194,6 +195,9 @@ _MEMBERS_LABEL: Final = b"tradetui.members.1"
 _RULES_LABEL: Final = b"tradetui.rules.1"
 
 _RULES_MAX: Final = (1 << 16) - 1
+
+RULES_OF_ROSTERS: Final = 3
+"""The first version of the rules in which a membership may hold a roster; earlier releases cannot read one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,6 +323,9 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
     change = decode_change(payload)
     check_size(epoch.mode, change.membership)
     _check_later(epoch, change.rules)
+    if change.membership.roster is not None and epoch.rules < RULES_OF_ROSTERS:
+        raise MembershipError(f"the roster can only change under version {RULES_OF_ROSTERS} or later of the log rules")
+    authorities = epoch.membership.authorities(authorities)
     keys = {**epoch.membership.keys, **authorities}
     said = _said_of_members(epoch.context, change.membership, change.leader_hint, change.rules)
     if change.author not in keys or not Verifier(keys).verifies(change.author, said, change.signature):
@@ -331,8 +338,17 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
             f"membership change refused: node {change.author} is not an operator, so it may only register its own "
             "replacement disk"
         )
+    _check_roster_follows(epoch.membership, change.membership)
     rules = epoch.rules if change.rules is None else change.rules
     return make_epoch(epoch.number + 1, epoch.mode, index, digest, change.leader_hint, change.membership, rules)
+
+
+def _check_roster_follows(before: Membership, after: Membership) -> None:
+    # A warrant is checked without the members of the epoch that it ended.
+    if before.members and after.roster != before.roster and after.revision != before.revision + 1:
+        raise MembershipError(
+            f"membership change refused: revision {after.revision} of the roster cannot follow {before.revision}"
+        )
 
 
 def _readmits_only(node: int, before: Membership, after: Membership) -> bool:
@@ -342,7 +358,7 @@ def _readmits_only(node: int, before: Membership, after: Membership) -> bool:
     expected = tuple(
         replace(each, incarnation=row.incarnation) if each.node == node else each for each in before.members
     )
-    return expected == after.members and before != after
+    return (expected, before.roster) == (after.members, after.roster) and before != after
 
 
 def readmission(membership: Membership, node: int, incarnation: bytes) -> Membership:
@@ -350,5 +366,6 @@ def readmission(membership: Membership, node: int, incarnation: bytes) -> Member
     return Membership(
         tuple(
             replace(member, incarnation=incarnation) if member.node == node else member for member in membership.members
-        )
+        ),
+        membership.roster,
     )

@@ -8,14 +8,17 @@ Votes never cross epochs, so no quorum ever mixes two memberships. That takes th
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from functools import cached_property
 
 import msgpack
+import msgspec
 
 INCARNATION_BYTES = 16
 
 MEMBERS_MAX = 64
+
+_RosterRow = tuple[int, tuple[tuple[int, bytes], ...], tuple[tuple[int, bytes], ...], bytes]
 
 
 class MembershipError(ValueError):
@@ -37,11 +40,34 @@ class Member:
     incarnation: bytes = b""
 
 
+@dataclass(frozen=True, slots=True)
+class RosterKeys:
+    """What the log holds of a roster that has changed since the start: who may sign, besides the nodes."""
+
+    revision: int
+    operators: tuple[tuple[int, bytes], ...]
+    """Id and public key of those who may end an epoch; they replace the authorities that the nodes started with."""
+    gateways: tuple[tuple[int, bytes], ...]
+    change: bytes
+    """The change that began this revision, for the nodes to countersign. Consensus does not read it."""
+
+
 @dataclass(frozen=True)
 class Membership:
     """Members by ascending node id."""
 
     members: tuple[Member, ...]
+    roster: RosterKeys | None = None
+    """None while the first roster is in force."""
+
+    @property
+    def revision(self) -> int:
+        """Number of changes of the roster so far."""
+        return 0 if self.roster is None else self.roster.revision
+
+    def authorities(self, first: Mapping[int, bytes]) -> Mapping[int, bytes]:
+        """Return the operators' keys by id. `first` are those of the first roster."""
+        return first if self.roster is None else dict(self.roster.operators)
 
     @cached_property
     def voters(self) -> tuple[int, ...]:
@@ -82,16 +108,18 @@ def all_voters(roster: Mapping[int, bytes]) -> Membership:
 def encode_membership(membership: Membership) -> bytes:
     """The payload of a MEMBERSHIP entry."""
     rows = [(each.node, each.public_key, each.voter, each.incarnation) for each in membership.members]
-    packed: bytes = msgpack.packb((1, rows))
+    packed: bytes = msgpack.packb((1, rows) if membership.roster is None else (2, rows, astuple(membership.roster)))
     return packed
 
 
 def decode_membership(payload: bytes) -> Membership:
     """Undo `encode_membership`; raises `MembershipError` for anything that is not sorted, unique and with a voter."""
     try:
-        version, rows = msgpack.unpackb(payload, use_list=False)
+        version, *rest = msgpack.unpackb(payload, use_list=False)
+        rows, keys = rest if version == 2 else (*rest, None)
         members = tuple(Member(*row) for row in rows)
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
+        roster = RosterKeys(*msgspec.convert(keys, _RosterRow, builtin_types=(bytes,))) if version == 2 else None
+    except (ValueError, TypeError, msgpack.UnpackException, msgspec.ValidationError) as error:
         raise MembershipError(f"invalid membership ({len(payload)} bytes): {error}") from error
     for member in members:
         if type(member.node) is not int or not 0 <= member.node < 1 << 16 or type(member.voter) is not bool:
@@ -101,13 +129,18 @@ def decode_membership(payload: bytes) -> Membership:
         if type(member.incarnation) is not bytes or len(member.incarnation) not in (0, INCARNATION_BYTES):
             raise MembershipError(f"member {member.node}: invalid incarnation (the identity of its disk)")
     nodes = [member.node for member in members]
-    if type(version) is not int or version != 1 or not 0 < len(members) <= MEMBERS_MAX or nodes != sorted(set(nodes)):
+    if (
+        type(version) is not int
+        or version not in (1, 2)
+        or not 0 < len(members) <= MEMBERS_MAX
+        or nodes != sorted(set(nodes))
+    ):
         raise MembershipError(
-            f"invalid membership {nodes!r:.80}: expected format version 1 and 1 to {MEMBERS_MAX} ids in ascending order"
+            f"invalid membership {nodes!r:.80}: expected a known format and 1 to {MEMBERS_MAX} ids in ascending order"
         )
     if not any(member.voter for member in members):
         raise MembershipError("nobody votes")
-    return Membership(members)
+    return Membership(members, roster)
 
 
 # How many votes decide: majorities for crash faults, Byzantine quorums for lying ones.

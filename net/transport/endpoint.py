@@ -18,7 +18,7 @@ from typing import Final
 
 from aioquic import tls
 
-from net.identity import MONITOR_ROLES
+from net.identity import MONITOR_ROLES, Roster, RosterEntry
 from net.messages import FetchEntries, GossipDigest, Message, ReadIndex
 from net.transport import framing
 from net.transport.admission import Admitted
@@ -33,6 +33,7 @@ from net.wire.codec import CodecKind, WireError, decode, encode
 
 __all__ = ["Endpoint", "Instrument", "LinkStatus", "PeerEvent", "PeerEventKind", "TransportSettings"]
 
+REVOKED: Final = "the key was revoked"
 REFUSALS_TOLD_MAX: Final = 8
 DATAGRAMS_PER_TURN: Final = 64
 """Read from the socket before the loop gets another turn."""
@@ -51,6 +52,11 @@ class Endpoint(PeerLinks):
     `on_message(peer_id, message)` and `on_peer(event)` run inside the loop and must not block. What they raise goes to
     the loop's exception handler; the link lives on.
     """
+
+    on_datagram: Callable[[bytes, Address], bool] | None = None
+    """Receives the datagrams that belong to no connection, and returns whether it had a use for them."""
+    roster_may_lag = False
+    """Whether callers may name peers that the roster lacks, as a log does that is ahead or behind. Those are absent."""
 
     # Life
 
@@ -114,6 +120,48 @@ class Endpoint(PeerLinks):
     def set_zero_rtt(self, on: bool) -> None:
         """Whether the next reconnects resume. Tickets are collected all the same."""
         self.settings = replace(self.settings, zero_rtt=on)
+
+    # A roster that changes
+
+    def set_roster(self, roster: Roster) -> None:
+        """Admit new peers, dial moved ones at their new address, and cut off those that `roster` lacks."""
+        self.roster, self.roster_may_lag = roster, True
+        is_member = roster.get(self.identity.id) is not None
+        for peer_id, peer in list(self._peers.items()):
+            entry = roster.get(peer_id)
+            if not is_member or entry is None or entry.public_key != peer.entry.public_key:
+                # The peer stays, expired: its closed links still report to it, and its tickets must count for nothing.
+                peer.entry, peer.dials = replace(peer.entry, expires_s=0.0), False
+                for link in [link for link in self._links if link.peer == peer_id]:
+                    link.close(REVOKED, refused=False)
+        for entry in roster if is_member else ():
+            known = self._peers.get(entry.id)
+            if known is None and entry.id != self.identity.id:
+                self._peers[entry.id] = Peer(entry)
+            elif known is not None and known.entry != entry:
+                known.entry, known.address = entry, entry.address
+
+    def dial(self, peer_id: int, address: Address | None = None) -> None:
+        if not self.roster_may_lag or (self.roster.get(peer_id) and self.roster.get(self.identity.id)):
+            super().dial(peer_id, address)
+
+    def links(self, below: int | None = None) -> tuple[LinkStatus, ...]:
+        return tuple(link for link in super().links(below) if self.roster.get(link.peer) is not None)
+
+    def _peer(self, peer_id: int) -> Peer:
+        try:
+            return self._peers[peer_id]
+        except KeyError:
+            return Peer(RosterEntry(peer_id, "", "node", b"")) if self.roster_may_lag else super()._peer(peer_id)
+
+    def linked_addresses(self) -> list[Address]:
+        """Return where the peers with a proven link are."""
+        return [peer.link.address for peer in self._peers.values() if peer.link is not None]
+
+    def send_datagram(self, data: bytes, address: Address) -> None:
+        """Send one datagram outside any connection; see `on_datagram`."""
+        if self._udp is not None and self._open:
+            self._udp.send(data, address)
 
     # Counts
 
@@ -272,7 +320,8 @@ class Endpoint(PeerLinks):
         for data, address in datagrams:
             link = self._route(data, address)
             if link is None:
-                self.datagrams_dropped += 1
+                if self.on_datagram is None or not self.on_datagram(data, address):
+                    self.datagrams_dropped += 1
                 continue
             link.datagrams_received += 1
             link.bytes_received += len(data)

@@ -10,6 +10,7 @@ from typing import Final
 from core.commands.attach import add_attach_command
 from core.commands.compare import add_compare_command
 from core.commands.exchange import add_exchange_command
+from core.commands.hosts.arguments import add_host_commands
 from core.commands.kernel_commands import add_kernel_commands
 from core.commands.keys import add_keys_command
 from core.commands.new import add_new_command
@@ -31,6 +32,7 @@ from core.runtime.settings import ConfigError
 from tui.cli.backtest import add_backtest_command
 from tui.cli.completion import add_completion_command
 from tui.cli.doctor import add_doctor_command
+from tui.cli.init import add_init_command
 from tui.cli.measure import add_bench_command, add_experiment_command, add_sim_command
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.parser import CommandParser
@@ -51,6 +53,7 @@ GROUPS: Final = {
     "prove and compare": (
         *("backtest", "experiment", "report", "compare", "sweep", "verify", "pnl", "risk", "mine", "sim", "bench"),
     ),
+    "run on several hosts": ("init", "invite", "join", "admit", "revoke", "move"),
     "set up": (
         "new",
         "doctor",
@@ -101,6 +104,8 @@ def build_parser() -> argparse.ArgumentParser:
     add_resolve_command(commands)
     add_limits_command(commands)
     add_members_command(commands)
+    add_init_command(commands)
+    add_host_commands(commands)
     add_process_commands(commands)
     add_start_command(commands)
     add_service_command(commands)

@@ -86,6 +86,7 @@ class GatewayLinks:
         """Tell the gateways which generation is appointed. Only the appointed gateway gets the handover."""
         if self._state.rules < RULES_OF_GENERATIONS:
             return
+        self._offered.set()  # A standby may have been admitted, which `run` must start to watch for.
         current = self._state.generations.current
         told: dict[str, object] = {"number": current.number, "nonce": current.nonce}
         for gateway in self._state.generations.keys:
@@ -126,7 +127,7 @@ class GatewayLinks:
     async def run(self) -> None:
         """Tell the standbys when they are needed, and appoint a gateway while this node leads."""
         while True:
-            has_standby = len(self._state.generations.keys) > 1
+            has_standby = any(gateway != self.active for gateway in self._state.generations.keys)
             is_watching = has_standby or self._appointer.has_offers
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_S if is_watching else None):

@@ -52,7 +52,7 @@ class ReplicaCatchUp:
         self._receiver = SnapshotReceiver(
             2 * settings.resend_interval_s, settings.progress_timeout_max_s, settings.snapshot_chunk_bytes
         )
-        self._warrants = Warrants(log.authorities, fast_path=settings.fast_path)
+        self._warrants = Warrants(log.vouchers, fast_path=settings.fast_path)
         self._stranded: dict[int, int] = {}
         """Who offered a checkpoint of unknown signers, and how far this node was then: said once."""
 

@@ -11,10 +11,19 @@ from net.storage.log import DurableLog
 from net.storage.records import IncarnationRecord, encode_record
 
 
-def claim_incarnation(log: DurableLog, marker: Path) -> bool:
+def first_incarnation(public_key: bytes) -> bytes:
+    """Return the incarnation of a node that is admitted with a new key.
+
+    Its id may once have been another node's. The incarnation keeps it from voting in that node's epochs as it replays
+    the log.
+    """
+    return public_key[:INCARNATION_BYTES]
+
+
+def claim_incarnation(log: DurableLog, marker: Path, first: bytes = b"") -> bool:
     """Give an empty `log` its first record; whether it is empty although this node ran before, so that it was lost.
 
-    The first log of a node is the one that the membership names from the start (the empty incarnation). A later empty
+    The first log of a node is the one that the membership names from the start (the incarnation `first`). A later empty
     one is another disk: what was voted from the first is forgotten, and a fresh incarnation says so to everybody until
     the membership names it. `marker` is a file that must not share the fate of the log, such as one beside the key.
     """
@@ -22,7 +31,7 @@ def claim_incarnation(log: DurableLog, marker: Path) -> bool:
         lost = False
     else:
         lost = marker.exists()
-        log.append(encode_record(IncarnationRecord(secrets.token_bytes(INCARNATION_BYTES) if lost else b"")))
+        log.append(encode_record(IncarnationRecord(secrets.token_bytes(INCARNATION_BYTES) if lost else first)))
         log.sync()
     if not marker.exists():
         # The record comes first: a crash between the two leaves a log that nobody takes for lost.

@@ -75,8 +75,9 @@ class ReplicaLog:
         self._validate = validate
         self._critical = critical
         self._matters = matters
-        self.authorities = dict(authorities)
-        """The operators' keys."""
+        self._first_authorities = dict(authorities)
+        self.vouchers = dict(authorities)
+        """The operators whose warrants count. The node keeps them current: it may learn of them before its log does."""
         self.stable: CertifiedCheckpoint | None = None
         """What the durable log begins with."""
         self.noted: dict[int, Checkpoint] = {}
@@ -100,6 +101,11 @@ class ReplicaLog:
     def membership(self) -> Membership:
         """Who votes and who learns in the running epoch."""
         return self.running_epoch.membership
+
+    @property
+    def authorities(self) -> Mapping[int, bytes]:
+        """The keys of the running epoch's operators."""
+        return self.membership.authorities(self._first_authorities)
 
     @property
     def byzantine_context(self) -> bytes:

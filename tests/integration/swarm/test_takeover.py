@@ -13,7 +13,6 @@ import shutil
 import signal
 import time
 from collections import Counter
-from datetime import date, timedelta
 from pathlib import Path
 from statistics import median
 
@@ -32,6 +31,7 @@ from core.runtime.session import Session
 from core.runtime.session_market import market_data
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
+from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.exchange import exchange_process
 from tests.support.processes.swarm import RunningSwarm, running_swarm, until
@@ -39,32 +39,8 @@ from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 pytestmark = pytest.mark.swarm
 
 KILLS = int(os.environ.get("GATEWAY_KILLS", "50"))
-SYMBOLS = [f"S{k:02}" for k in range(40)]
-ROUND_STEPS = 20
-STRATEGY = f"""
-import numpy as np
-from tradetui import Strategy, Targets
-
-
-class InTurn(Strategy):
-    def signals(self, market):
-        turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
-        return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.005)
-"""
-"""Reverses two positions per step, so a takeover leaves a few instruments in doubt and the others free to trade."""
 IN_FLIGHT_MS = 500
 """An order that reaches the exchange this soon after a kill is the dead gateway's."""
-
-
-def flat_market(folder: Path) -> Path:
-    """Write prices that hardly move, so that orders fill although the exchange does not follow the swarm's step."""
-    source = random.Random(1)
-    rows = [",".join(["date", *SYMBOLS])]
-    for day in range(3_000):
-        closes = (f"{100 + source.randint(-1, 1) / 100:.2f}" for _ in SYMBOLS)
-        rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *closes]))
-    (folder / "flat.csv").write_text("\n".join(rows) + "\n", encoding="utf-8")
-    return folder / "flat.csv"
 
 
 async def pair(swarm: RunningSwarm, after: int = 0) -> GatewayRow:
@@ -161,8 +137,7 @@ def check_against_exchange(session: Session, events: list[VenueEvent], folder: P
 async def kill_and_check(folder: Path, count: int, **settings: object) -> None:
     data, kills = flat_market(folder), Kills()
     (folder / "in_turn.py").write_text(STRATEGY, encoding="utf-8")
-    flags = "--account margin --fees-in quote --speed 0.001 --latency 10ms --orders 50000/10s --weights 6000000/1m"
-    async with exchange_process(folder / "exchange", "--data", str(data), *flags.split()) as exchange:
+    async with exchange_process(folder / "exchange", "--data", str(data), *EXCHANGE_FLAGS.split()) as exchange:
         settings |= {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "gateways": 2}
         settings |= {"venue_address": exchange.address, "venue_keys": str(exchange.keys_file)}
         async with running_swarm(folder, toggles="optimised", pace="25/s", **settings) as swarm:

@@ -1,0 +1,296 @@
+"""`tradetui admit`, `revoke` and `move`: an operator changes the roster, before the founding or while trading."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable, Iterable
+from dataclasses import replace
+from typing import Final
+
+from core.client.client import SwarmClient, attached, change_members, running_epoch
+from core.commands.hosts.founding import known_members, operator_of, still_missing
+from core.commands.hosts.joining import STANDBY_NEEDS_VENUE
+from core.runtime.hosts.admission import member_text
+from core.runtime.hosts.own_keys import role_of
+from core.runtime.hosts.request import JoinRequest, member_address
+from core.runtime.session import GATEWAY_ID, NODES_MAX, OPERATOR_ID, Session, SessionError, gateway_name
+from net.consensus.epoch import RULES_OF_ROSTERS
+from net.consensus.membership import (
+    Member,
+    Membership,
+    MembershipError,
+    RosterKeys,
+    byzantine_faults,
+)
+from net.consensus.replica.incarnation import first_incarnation
+from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry
+from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_change
+
+LEADER_S: Final = 30.0
+WITNESSES_S: Final = 30.0
+NEAR_ENTRIES: Final = 64
+"""A learner this close to the log's end is given its vote."""
+VOTERS_MIN: Final = 4
+_MONITOR_IDS: Final = range(400, 1 << 16)
+"""Above those of a single-machine session. A signed switch of the consensus mode has 16 bits for its author."""
+
+Say = Callable[[str], None]
+
+
+def new_entry(chain: RosterChain, request: JoinRequest) -> RosterEntry:
+    """Return the roster entry for a request, with a name that no member has had. Raises SessionError."""
+    history, role = chain.history(), request.role
+    if any(entry.public_key == request.public_key for entry in history):
+        raise SessionError("this key was revoked and cannot return; run `tradetui join` again for a new one")
+    if role in ("node", "gateway"):
+        ids = range(GATEWAY_ID) if role == "node" else range(GATEWAY_ID + any(chain.keys_ever(role)), OPERATOR_ID)
+        member = _least_recent(ids, chain)
+        name = f"node-{member}" if role == "node" else gateway_name(member)
+    else:
+        member, names = _least_recent(_MONITOR_IDS, chain), {entry.name for entry in history}
+        name = next(name for k in range(len(names) + 1) if (name := f"{role}-{k}") not in names)
+    address = member_address(request.address) if role in ("node", "gateway") else None
+    return RosterEntry(member, name, "observer" if role == "recorder" else role, request.public_key, address)
+
+
+def _least_recent(ids: range, chain: RosterChain) -> int:
+    """Return an id that was never used; when none is left, the one that was revoked first."""
+    revoked_in = {member: each.change.revision for each in chain.changes for member in each.change.revoked}
+    return min((each for each in ids if each not in chain.roster), key=lambda each: revoked_in.get(each, 0))
+
+
+def member_named(roster: Roster, name: str) -> RosterEntry:
+    """Raises SessionError that lists the members if none has this name."""
+    if found := [entry for entry in roster if entry.name == name]:
+        return found[0]
+    raise SessionError(f"there is no member {name[:80]}; the members are {', '.join(each.name for each in roster)}")
+
+
+def _check_address_free(roster: Roster, entry: RosterEntry, leaving: RosterEntry | None) -> None:
+    for other in roster:
+        if entry.address is not None and other.address == entry.address and other.id != entry.id and other != leaving:
+            raise SessionError(
+                f"{member_text(other)} already has that address; choose another, or admit with --replace {other.name}"
+            )
+
+
+def _check_request(session: Session, chain: RosterChain, request: JoinRequest, old: RosterEntry | None) -> None:
+    if not request.invitation.is_by_operator(chain.roster):
+        raise SessionError("the host's invitation is not from a current operator of this swarm; send it a new one")
+    if old is not None and role_of(old) != request.role:
+        raise SessionError(f"{old.name} cannot be replaced by a member with the role {request.role}")
+    others = [entry for entry in chain.roster.of_role("gateway") if entry != old or session.roster_file.exists()]
+    if request.role == "gateway" and others and not session.settings().venue_address:
+        raise SessionError(STANDBY_NEEDS_VENUE)
+
+
+async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait_s: float, say: Say) -> RosterEntry:
+    """Admit the host of a request, then revoke the member named `replaces`, if any. Raises SessionError.
+
+    A name in place of the request, or the same request again, completes an admission that was interrupted.
+    """
+    if not session.roster_file.exists():
+        return _admit_founder(session, wanted, replaces, say)
+    async with _editor(session) as editor:
+        chain = editor.chain
+        old = member_named(chain.roster, replaces) if replaces else None
+        if old is not None and old.id == editor.operator.id:
+            raise SessionError(f"{old.name} cannot revoke itself; run this command as another operator")
+        entry = _admitted_before(chain.roster, wanted)
+        if entry is None:
+            assert isinstance(wanted, JoinRequest)
+            _check_request(session, chain, wanted, old)
+            entry = new_entry(chain, wanted)
+            _check_address_free(chain.roster, entry, old)
+            voters = (await running_epoch(editor.client)).membership.voters
+            if entry.role == "node" and old is None and len(voters) >= NODES_MAX:
+                raise SessionError(f"the swarm has {NODES_MAX} voting nodes, its limit; admit with --replace NAME")
+            if entry.role == "node":
+                await editor.change([entry])
+            else:
+                await editor.change([entry], old)
+                old = None
+        if entry == old:
+            raise SessionError(f"{entry.name} cannot replace itself")
+        if entry.role == "node":
+            await editor.catch_up(entry, wait_s, replaces, say)
+            await editor.change([], old, voter=entry.id)
+        elif old is not None:
+            await editor.change([], old)
+        return entry
+
+
+def _admitted_before(roster: Roster, wanted: JoinRequest | str) -> RosterEntry | None:
+    if isinstance(wanted, str):
+        return member_named(roster, wanted)
+    return next((entry for entry in roster if entry.public_key == wanted.public_key), None)
+
+
+def _admit_founder(session: Session, wanted: JoinRequest | str, replaces: str, say: Say) -> RosterEntry:
+    operator_of(session)
+    chain = known_members(session)
+    old = member_named(chain.roster, replaces) if replaces else None
+    entry = _admitted_before(chain.roster, wanted)
+    if isinstance(wanted, JoinRequest):
+        # A host that repeats its request may have corrected its address.
+        old = old or entry
+        _check_request(session, chain, wanted, old)
+        others = _founders_without(chain.roster, old)
+        entry = new_entry(RosterChain(others), wanted)
+        _check_address_free(others, entry, None)
+        if entry.role == "node" and entry.id >= (count := session.settings().nodes):
+            raise SessionError(f"all {count} first nodes are admitted; admit further nodes once the swarm runs")
+        Roster([*others, entry]).save(session.founders_file)
+    missing = still_missing(session)
+    say(f"still to admit: {missing}" if missing else "after the last admission, send `invite --found` to every host")
+    assert entry is not None
+    return entry
+
+
+def _founders_without(roster: Roster, leaving: RosterEntry | None) -> Roster:
+    if leaving is not None and leaving.id == OPERATOR_ID:
+        raise SessionError(f"{leaving.name} cannot be revoked before the swarm is founded")
+    return Roster(entry for entry in roster if entry != leaving)
+
+
+async def revoke(session: Session, name: str) -> None:
+    """Remove a member, and cut off its key. Raises SessionError if the swarm needs it."""
+    if not session.roster_file.exists():
+        operator_of(session)
+        roster = known_members(session).roster
+        _founders_without(roster, member_named(roster, name)).save(session.founders_file)
+        return
+    if not session.is_remote() and member_named(session.roster(), name).address is not None:
+        raise SessionError(f"this machine's supervisor runs {name}; remove a node with `tradetui members remove`")
+    async with _editor(session) as editor:
+        await editor.change([], member_named(editor.chain.roster, name))
+
+
+async def move(session: Session, name: str, address: str) -> RosterEntry:
+    """Give a member another address. Raises SessionError."""
+
+    def moved(roster: Roster) -> RosterEntry:
+        entry = replace(member_named(roster, name), address=member_address(address))
+        if entry.role in MONITOR_ROLES:
+            raise SessionError(f"{name} does not listen, so it has no address to change")
+        _check_address_free(roster, entry, None)
+        return entry
+
+    if not session.roster_file.exists():
+        operator_of(session)
+        roster = known_members(session).roster
+        entry = moved(roster)
+        Roster(entry if each.id == entry.id else each for each in roster).save(session.founders_file)
+        return entry
+    async with _editor(session) as editor:
+        entry = moved(editor.chain.roster)
+        await editor.change([entry])
+        return entry
+
+
+class _RosterEditor:
+    """Changes the roster of a running swarm."""
+
+    def __init__(self, client: SwarmClient) -> None:
+        assert client.chain is not None
+        self.client, self.chain, self.operator = client, client.chain, client.identity
+
+    async def change(
+        self, entries: list[RosterEntry], leaving: RosterEntry | None = None, *, voter: int | None = None
+    ) -> None:
+        """Commit one change, and wait for its witnesses. A new node becomes a learner, and `voter` gets its vote."""
+        chain, revoked = self.chain, [] if leaving is None else [leaving.id]
+        if self.operator.id in revoked:
+            raise SessionError("an operator cannot revoke itself; run this command as another operator")
+        revision = chain.revision + bool(entries or revoked)
+        signed: set[bytes] = set()
+
+        def after(before: Membership) -> Membership:
+            if before.roster is not None and before.roster.change in signed:
+                return before
+            if before.revision != chain.revision or before.revision + bool(entries or revoked) != revision:
+                raise SessionError("another operator is changing the members right now; run the command again")
+            members = _members_after(before, chain.roster, entries, revoked, voter)
+            if revision == before.revision:
+                return Membership(members, before.roster)
+            keys = _keys_after(chain, entries, revoked, byzantine_faults(len(before.voters)), self.operator)
+            signed.add(keys.change)
+            return Membership(members, keys)
+
+        try:
+            await change_members(self.client, after)
+        except (MembershipError, IdentityError) as error:
+            raise SessionError(str(error)) from None
+        if not await _until(lambda: chain.revision >= revision, WITNESSES_S):
+            raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
+
+    async def catch_up(self, node: RosterEntry, wait_s: float, replaces: str, say: Say) -> None:
+        """Wait until a learner has nearly the whole log. Raises SessionError after `wait_s`."""
+
+        def is_near() -> bool:
+            nodes = [each for each in self.client.snapshot().nodes if each.reachable]
+            reached = {each.node: each.replica.commit_index for each in nodes if each.replica is not None}
+            return reached.get(node.id, 0) >= max(1, max(reached.values(), default=0) - NEAR_ENTRIES)
+
+        say(f"{member_text(node)} is a learner; waiting until it runs and has caught up with the log")
+        if not await _until(is_near, wait_s):
+            again = f"tradetui admit {node.name}" + (f" --replace {replaces}" if replaces else "")
+            raise SessionError(
+                f"{node.name} has not caught up within {wait_s:g} s, so it does not vote yet; start it on its host "
+                f"with `tradetui start`, then run `{again}`"
+            )
+
+
+def _members_after(
+    before: Membership, roster: Roster, entries: Iterable[RosterEntry], revoked: list[int], voter: int | None
+) -> tuple[Member, ...]:
+    if any((entry := roster.get(node)) is None or entry.public_key != key for node, key in before.keys.items()):
+        raise SessionError("the leader reports nodes that this host's roster does not list; check `tradetui status`")
+    rows = {each.node: each for each in before.members if each.node not in revoked}
+    for entry in entries:
+        if entry.role == "node" and entry.id not in roster:
+            rows[entry.id] = Member(entry.id, entry.public_key, False, first_incarnation(entry.public_key))
+    if voter is not None:
+        if voter not in rows:
+            raise SessionError(f"node {voter} is in the roster but is not a learner; add it with `tradetui members`")
+        rows[voter] = replace(rows[voter], voter=True)
+    if sum(each.voter for each in rows.values()) < min(VOTERS_MIN, len(before.voters)):
+        raise SessionError(f"the swarm needs {VOTERS_MIN} voting nodes; admit a new node with --replace instead")
+    return tuple(rows[node] for node in sorted(rows))
+
+
+def _keys_after(
+    chain: RosterChain, entries: list[RosterEntry], revoked: list[int], faults: int, operator: Identity
+) -> RosterKeys:
+    change = chain.sign(entries, revoked, faults, operator)
+    roster, data = chain.after(change), encode_change(change)
+    assert len(data) <= CHANGE_BYTES_MAX
+    operators, gateways = (
+        tuple((entry.id, entry.public_key) for entry in roster.of_role(role)) for role in ("operator", "gateway")
+    )
+    if not gateways:
+        raise SessionError("the last gateway cannot be revoked; `tradetui kill` halts, `admit --replace` replaces it")
+    return RosterKeys(change.revision, operators, gateways, data)
+
+
+@contextlib.asynccontextmanager
+async def _editor(session: Session) -> AsyncIterator[_RosterEditor]:
+    async with attached(session, LEADER_S) as client:
+        epoch, editor = await running_epoch(client), _RosterEditor(client)
+        if epoch.rules < RULES_OF_ROSTERS:
+            raise SessionError(
+                f"members can only be admitted, moved or revoked under rules version {RULES_OF_ROSTERS}; upgrade every "
+                "process, then run `tradetui members rules`"
+            )
+        if not await _until(lambda: editor.chain.revision >= epoch.membership.revision, WITNESSES_S):
+            raise SessionError("too few nodes have confirmed the last change of the members; check `tradetui status`")
+        yield editor
+
+
+async def _until(condition: Callable[[], bool], timeout_s: float) -> bool:
+    deadline = time.monotonic() + timeout_s
+    while not condition() and time.monotonic() < deadline:
+        await asyncio.sleep(0.05)
+    return condition()

@@ -1,0 +1,222 @@
+"""Arguments and handlers of `tradetui invite`, `join`, `admit`, `revoke` and `move`.
+
+The commands pipe into each other, so invitations and requests go to standard output, and remarks to standard error.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from rich.console import Console
+
+from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.consoles import PlainConsole
+from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.runtime.hosts.request import JoinRequest
+    from core.runtime.session import Session
+
+ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
+_LINE_CHARACTERS_MAX: Final = 4_096
+_LINES_MAX: Final = 1_000
+"""A login banner may precede the request."""
+
+
+def say(text: str) -> None:
+    """Print a remark for the user on standard error."""
+    PlainConsole(stderr=True).print(text, highlight=False, markup=False, soft_wrap=True)
+
+
+def add_host_commands(commands: Any) -> None:
+    """Add the sub-commands to an argparse sub-parser collection."""
+    invite = commands.add_parser("invite", help="write the invitation, a file without secrets, from which hosts join")
+    invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
+    invite.add_argument("--found", action="store_true", help="make the hosts admitted so far the swarm's first members")
+    invite.set_defaults(run=_invite)
+
+    join = commands.add_parser("join", help="create this host's key from an invitation, and print its request to join")
+    join.add_argument("file", metavar="FILE", help="the invitation; - reads standard input")
+    join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
+    join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")
+    join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
+    join.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
+    join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
+    join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
+    join.add_argument("--venue-keys", metavar="FILE", help="for a gateway: this host's file with the venue's keys")
+    join.add_argument("--on-alert", metavar="COMMAND|URL", help="for a recorder: where this host sends alerts")
+    join.set_defaults(run=_join)
+
+    admit = commands.add_parser("admit", help="sign a host's request to join, which makes it a member")
+    admit.add_argument(
+        "request",
+        metavar="REQUEST",
+        help="the line that `join` printed, a file with it, or - for standard input; or the name of a node that has "
+        "no vote yet",
+    )
+    admit.add_argument("--role", choices=ROLES, help="admit without asking if the request is for this role")
+    admit.add_argument("--fingerprint", metavar="TEXT", help="admit without asking if the request has this fingerprint")
+    admit.add_argument("--replace", default="", metavar="NAME", help="revoke this member once the new one is ready")
+    admit.add_argument(
+        "--wait", type=float, default=120.0, metavar="SECONDS", help="time for a new node to catch up; default: 120"
+    )
+    admit.set_defaults(run=_admit)
+
+    revoke = commands.add_parser("revoke", help="remove a member from the swarm and cut off its key")
+    revoke.set_defaults(run=_revoke)
+    move = commands.add_parser("move", help="give a node or gateway another address")
+    move.set_defaults(run=_move)
+    for parser in (revoke, move):
+        parser.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
+    move.add_argument("address", metavar="HOST:PORT", help="the member's new UDP address")
+    for parser in (invite, admit, revoke, move):
+        add_session_argument(parser, "the running one, else the one that this host has joined", word=False)
+
+
+def _invite(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.founding import found, invite
+    from core.runtime.hosts.admission import QUIET_S
+    from core.runtime.hosts.invitation import fingerprint
+    from net.transport.roster.follower import fetch_changes
+
+    if arguments.output is None and sys.stdout.isatty():
+        raise ConfigError("an invitation is a binary file; pipe it to `tradetui join -`, or add --output FILE")
+    session = running_session(arguments.session)
+    if arguments.found:
+        found(session)
+    elif session.roster_file.exists():
+        asyncio.run(fetch_changes(session.roster_chain(), QUIET_S))
+    invitation, data, seal = invite(session)
+    say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
+    included = [name for name, each in invitation.inputs.items() if each.is_included]
+    included += ["strategy"] if any(name.startswith("strategy/") for name in invitation.files) else []
+    if included:
+        say(f"whoever has the invitation can read the files of: {', '.join(included)}")
+    for name, each in invitation.inputs.items():
+        if not each.is_included:
+            say(f"`{name}` is too large for an invitation; copy {each.name} to each host")
+    if arguments.output is None:
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
+    else:
+        arguments.output.write_bytes(data)
+    return 0
+
+
+def _join(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
+    from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
+    from core.runtime.session import Session, sessions_root
+
+    role, address = arguments.role, arguments.address
+    check_address(role, address)
+    with contextlib.nullcontext(sys.stdin.buffer) if arguments.file == "-" else open(arguments.file, "rb") as file:
+        invitation, seal = decode_invitation(file.read(INVITATION_BYTES_MAX))
+    say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
+    _check_fingerprint("invitation", seal.digest, arguments.fingerprint)
+    if any("=" not in each for each in arguments.set):
+        raise ConfigError("--set needs NAME=VALUE, such as --set http_port=9100")
+    given = dict(each.split("=", 1) for each in arguments.set)
+    given |= {name: value for name in ("venue_keys", "on_alert") if (value := getattr(arguments, name)) is not None}
+    session = Session((arguments.session or sessions_root() / invitation.swarm).resolve())
+    accept(session, invitation, seal, role, host_settings(invitation, arguments.config, given), say)
+    if role:
+        print(ask_to_join(session, role, address, seal, say), flush=True)
+    elif names := own_names(session):
+        say(f"this host is {' and '.join(names)} of swarm {invitation.swarm}")
+    else:
+        say("this host is not admitted yet" if invitation.is_founded else "the swarm is not founded yet")
+    return 0
+
+
+def _check_fingerprint(what: str, digest: bytes, expected: str | None) -> None:
+    from core.runtime.hosts.invitation import fingerprint
+
+    if expected is not None and expected.strip().lower() != fingerprint(digest):
+        raise ConfigError(f"the {what} has the fingerprint {fingerprint(digest)}, not {expected}; nothing was changed")
+
+
+def _admit(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.admitting import admit
+    from core.runtime.hosts.admission import member_text
+
+    wanted = _read_request(arguments.request)
+    session = running_session(arguments.session)
+    if not isinstance(wanted, str):
+        _confirm(wanted, arguments)
+    entry = asyncio.run(admit(session, wanted, arguments.replace, arguments.wait, say))
+    revoked = f"; revoked {arguments.replace}" if arguments.replace else ""
+    console.print(f"admitted {member_text(entry)}{revoked}", highlight=False, markup=False)
+    _advise_after_revoking(session, arguments.replace)
+    return 0
+
+
+def _read_request(source: str) -> JoinRequest | str:
+    """Return the request that `source` holds or names, or else `source` as a member's name."""
+    from core.runtime.hosts.request import PREFIX, decode_request
+
+    if source.startswith(PREFIX):
+        return decode_request(source)
+    if source != "-" and "/" not in source and not Path(source).is_file():
+        return source
+    # Line by line: the command that printed the request may go on running.
+    with contextlib.nullcontext(sys.stdin.buffer) if source == "-" else open(source, "rb") as file:
+        for _ in range(_LINES_MAX):
+            if (line := file.readline(_LINE_CHARACTERS_MAX).decode(errors="replace").strip()).startswith(PREFIX):
+                return decode_request(line)
+    place = "standard input" if source == "-" else source
+    raise ConfigError(f"{place} holds no request to join; `tradetui join --role ROLE` prints one if it succeeds")
+
+
+def _confirm(request: JoinRequest, arguments: argparse.Namespace) -> None:
+    """The host chose the role in its request, so the operator must have seen it."""
+    from core.runtime.hosts.invitation import fingerprint
+
+    what = f"{request.role} at {request.address[:300]}" if request.address else request.role
+    say(f"request fingerprint {fingerprint(request.digest)} ({what})")
+    _check_fingerprint("request", request.digest, arguments.fingerprint)
+    if arguments.role not in (None, request.role):
+        raise ConfigError(f"the host asks for the role {request.role}, not {arguments.role}; nothing was changed")
+    if arguments.role or arguments.fingerprint:
+        return
+    try:
+        with open("/dev/tty", encoding="utf-8") as terminal:
+            say(f"Admit this {request.role}? Type yes if the host shows the same fingerprint.")
+            answer = terminal.readline()
+    except OSError:
+        raise ConfigError("there is no terminal to confirm the request on; add --role or --fingerprint") from None
+    if answer.strip().lower() not in ("y", "yes"):
+        raise ConfigError("the request was not confirmed; nothing was changed")
+
+
+def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.admitting import revoke
+
+    session = running_session(arguments.session)
+    asyncio.run(revoke(session, arguments.name))
+    console.print(f"revoked {arguments.name}", highlight=False, markup=False)
+    _advise_after_revoking(session, arguments.name)
+    return 0
+
+
+def _advise_after_revoking(session: Session, revoked: str) -> None:
+    from core.commands.hosts.founding import known_members
+
+    if revoked.startswith("gateway"):
+        say(f"{revoked} may still hold the venue's keys; if its host is not yours any more, revoke them at the venue")
+    if revoked.startswith("operator") and len(known_members(session).roster.of_role("operator")) == 1:
+        say("only one operator is left; admit another, or losing that machine leaves nobody to control the swarm")
+
+
+def _move(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.admitting import move
+    from core.runtime.hosts.admission import member_text
+
+    entry = asyncio.run(move(running_session(arguments.session), arguments.name, arguments.address))
+    console.print(f"moved {member_text(entry)}", highlight=False, markup=False)
+    return 0

@@ -1,0 +1,72 @@
+"""`tradetui init` and `invite`, and the first roster, which grows until the swarm is founded."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from core.market.live.opening import OpenedMarket
+from core.market.spec import Instruments
+from core.runtime.hosts.invitation import Invitation, Seal, encode_invitation, invitation_to
+from core.runtime.hosts.own_keys import own_identities
+from core.runtime.session import OPERATOR_ID, Session, SessionError, create_session
+from core.runtime.settings import ConfigError, Settings
+from net.consensus.epoch import RULES_OF_ROSTERS
+from net.identity import Identity, Roster, RosterEntry
+from net.storage.files import sync_folder
+from net.transport.roster.chain import RosterChain
+
+
+def init_swarm(settings: Settings, directory: Path, traded: Instruments | OpenedMarket | None = None) -> Session:
+    """Create a session whose only member is this host's operator. Raises ConfigError, and as `create_session`."""
+    if settings.rules < RULES_OF_ROSTERS:
+        raise ConfigError(f"a swarm on several hosts needs rules version {RULES_OF_ROSTERS} or later; raise `rules`")
+
+    def add_operator(session: Session) -> None:
+        key = Identity.load_or_create(session.key_file("operator-0"), OPERATOR_ID).public_key
+        Roster([RosterEntry(OPERATOR_ID, "operator-0", "operator", key)]).save(session.founders_file)
+        session.mark_joined()
+
+    return create_session(settings, directory, traded, add_members=add_operator)
+
+
+def known_members(session: Session) -> RosterChain:
+    """Return the members as this host knows them, also before the swarm is founded."""
+    if session.roster_file.exists() or not session.founders_file.exists():
+        return session.roster_chain()
+    return RosterChain(Roster.load(session.founders_file))
+
+
+def operator_of(session: Session) -> Identity:
+    """Return this host's operator key. Raises SessionError if it has none."""
+    if not session.roster_file.exists():
+        if session.key_file("operator-0").exists():
+            return Identity.load(session.key_file("operator-0"), OPERATOR_ID)
+        raise SessionError("until the swarm is founded, run this command on the machine that ran `tradetui init`")
+    if own := own_identities(session, "operator"):
+        return own[0][0]
+    raise SessionError(f"{session.directory} holds no current operator's key; run this on an operator's machine")
+
+
+def still_missing(session: Session) -> str:
+    """Name the members that must be admitted before the swarm can be founded; empty if there are none."""
+    roster = known_members(session).first
+    nodes = session.settings().nodes - len(roster.of_role("node"))
+    missing = [f"{nodes} more node{'s' * (nodes > 1)}"] if nodes > 0 else []
+    return " and ".join(missing if roster.of_role("gateway") else [*missing, "a gateway"])
+
+
+def found(session: Session) -> None:
+    """Make the members admitted so far the first roster. Raises SessionError if there are too few."""
+    if session.roster_file.exists():
+        return
+    operator_of(session)
+    if missing := still_missing(session):
+        raise SessionError(f"the swarm cannot be founded yet: admit {missing} first")
+    session.founders_file.replace(session.roster_file)
+    sync_folder(session.directory)
+
+
+def invite(session: Session) -> tuple[Invitation, bytes, Seal]:
+    """Return an invitation to the session's swarm, its file's contents, and its seal. Raises SessionError."""
+    invitation = invitation_to(session, known_members(session))
+    return invitation, *encode_invitation(invitation, operator_of(session))

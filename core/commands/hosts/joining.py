@@ -1,0 +1,200 @@
+"""`tradetui join`: turns an invitation into this host's session directory, and creates the host's own key."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from core.commands.hosts.founding import known_members
+from core.runtime.hosts.invitation import (
+    INPUT_SETTINGS,
+    Invitation,
+    Seal,
+    digest_of,
+    fingerprint,
+    private_settings,
+)
+from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
+from core.runtime.hosts.request import JoinRequest, encode_request, member_address
+from core.runtime.masking import mask_url
+from core.runtime.session import Session, SessionError, machine
+from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
+from core.runtime.trust import session_actions
+from net.identity import Identity, Roster
+from net.storage.files import sync_file, sync_folder
+
+_TUNING: Final = ("http_port", "quic", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
+_NEEDED_BY: Final = {
+    "headlines": ("node",),
+    "market_address": ("node", "gateway", "recorder"),
+    "venue_address": ("gateway",),
+    "data": ("node", "gateway"),
+    "patterns": ("node",),
+}
+"""The roles that cannot run without a setting which an invitation may lack."""
+STANDBY_NEEDS_VENUE: Final = (
+    "a gateway on another host needs an outside venue: the embedded venue and its account exist only on the first "
+    "gateway's host. Create the swarm with `tradetui init --venue-address ...`; `tradetui exchange` runs such a venue"
+)
+
+
+def host_settings(invitation: Invitation, config: Path | None, given: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings that this host chooses itself: from `given`, else the environment, else the file `config`.
+
+    Raises ConfigError for a setting that must be the same on every host.
+    """
+    allowed = (*private_settings(), *invitation.withheld, *invitation.inputs, *_TUNING)
+    variables = {name: os.environ.get(f"{ENVIRONMENT_PREFIX}{name.upper()}") for name in allowed}
+    chosen = ({} if config is None else read_toml(config)) | {k: v for k, v in variables.items() if v} | dict(given)
+    for name, value in chosen.items():
+        if name not in allowed and invitation.settings.get(name) != value:
+            raise ConfigError(f"{name} cannot be chosen for one host; these settings can: {', '.join(allowed)}")
+    return chosen
+
+
+def accept(
+    session: Session, invitation: Invitation, seal: Seal, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+) -> None:
+    """Create or update this host's session directory. `role` is empty if the host asks for nothing new.
+
+    Raises SessionError, ConfigError and OSError; a directory that was created here is then removed again.
+    """
+    if role == "gateway" and invitation.chain().keys_ever("gateway") and not _has_outside_venue(invitation):
+        raise SessionError(STANDBY_NEEDS_VENUE)
+    if session.settings_file.exists():
+        _check_same_swarm(session, invitation, seal)
+        before = session.settings(to_run=True)
+        settings = _checked(load_settings(**before.all_values() | dict(own)), invitation, role, say)
+        if settings != before:
+            write_settings(settings, session.settings_file)
+        _store_members(session, invitation)
+        return
+    if not role:
+        raise SessionError(f"this host has not joined yet; add --role, one of {', '.join(HOST_ROLES)}")
+    if session.directory.exists() and any(session.directory.iterdir()):
+        raise SessionError(f"{session.directory} is not empty; remove it, or choose another folder with --session")
+    session.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    try:
+        _create(session, invitation, role, own, say)
+    except BaseException:
+        shutil.rmtree(session.directory, ignore_errors=True)
+        raise
+
+
+def _has_outside_venue(invitation: Invitation) -> bool:
+    return bool(invitation.settings.get("venue_address") or invitation.withheld.get("venue_address"))
+
+
+def _create(
+    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+) -> None:
+    for name, content in invitation.files.items():
+        (session.directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (session.directory / name).write_bytes(content)
+    copies = {
+        name: str(session.directory / "inputs" / name / each.name)
+        for name, each in invitation.inputs.items()
+        if each.is_included
+    }
+    # Every setting is passed, so that none comes from this host's environment.
+    values = Settings.model_construct().all_values() | invitation.settings | invitation.withheld | copies | dict(own)
+    settings = _checked(load_settings(**values), invitation, role, say)
+    session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
+    _store_members(session, invitation)
+    session.mark_joined()
+    write_settings(settings, session.settings_file)
+    for path in (session.directory.parent, session.directory, *session.directory.rglob("*")):
+        (sync_folder if path.is_dir() else _sync)(path)
+    for action in session_actions(session, settings, invitation.chain().roster):
+        say(f"members of this swarm {action.text}")
+    session.mark_trusted()
+
+
+def _sync(file: Path) -> None:
+    with file.open("rb") as opened:
+        sync_file(opened.fileno())
+
+
+def _checked(settings: Settings, invitation: Invitation, role: str, say: Callable[[str], None]) -> Settings:
+    """Return `settings` if this host has the secrets and files that `role` needs. Raises SessionError."""
+    for name, masked in invitation.withheld.items():
+        value = getattr(settings, name)
+        if role in _NEEDED_BY[name] and (value == masked or mask_url(value) != masked):
+            raise SessionError(
+                f"the setting {name} ({masked}) holds a secret, so the invitation lacks it; give the whole URL in "
+                f"the variable {ENVIRONMENT_PREFIX}{name.upper()} or in a file named with --config"
+            )
+    for name in filter(invitation.inputs.__contains__, INPUT_SETTINGS if role else ()):
+        path = Path(getattr(settings, name))
+        if not path.exists() or digest_of(path) != invitation.inputs[name].digest:
+            problem = (
+                f"{path} is missing or differs from the operator's `{name}`; copy {invitation.inputs[name].name} to "
+                f"this host, and name it with --set {name}=PATH"
+            )
+            if role in _NEEDED_BY[name]:
+                raise SessionError(problem)
+            say(f"reports will not work on this host: {problem}")
+    return settings
+
+
+def _check_same_swarm(session: Session, invitation: Invitation, seal: Seal) -> None:
+    known, invited = known_members(session), invitation.chain()
+    is_founded = session.roster_file.exists()
+    differs = is_founded and invitation.is_founded and _keys(known.first) != _keys(invited.first)
+    if differs or known.swarm_id != invited.swarm_id:
+        raise SessionError(f"{session.directory} belongs to another swarm; choose another folder with --session")
+    if not is_founded and not seal.is_by_operator(known.first):
+        raise SessionError(
+            "this host cannot check the invitation, because it does not know the operator who signed it; use one from "
+            f"the machine that ran `tradetui init`, or remove {session.directory} and join again"
+        )
+
+
+def _keys(roster: Roster) -> dict[int, bytes]:
+    return {entry.id: entry.public_key for entry in roster}
+
+
+def _store_members(session: Session, invitation: Invitation) -> None:
+    if not session.roster_file.exists():
+        Roster(invitation.first).save(session.roster_file if invitation.is_founded else session.founders_file)
+    if not session.roster_file.exists():
+        return
+    session.founders_file.unlink(missing_ok=True)
+    chain = session.roster_chain()
+
+    def fail(error: OSError) -> None:
+        raise error
+
+    chain.on_unstored = fail
+    if not all(map(chain.extend, invitation.changes[chain.revision :])):
+        raise SessionError("the invitation's members do not follow from those that this host knows; ask for a new one")
+
+
+def check_address(role: str, address: str) -> None:
+    """Raise SessionError unless `address` suits the role."""
+    if role in ("node", "gateway") and not address:
+        raise SessionError(f"a {role} needs --address HOST:PORT, the UDP address at which the other hosts reach it")
+    if address and role not in ("node", "gateway"):
+        raise SessionError("--address is only for --role node or gateway; other members do not listen")
+    if address:
+        member_address(address)
+
+
+def ask_to_join(session: Session, role: str, address: str, seal: Seal, say: Callable[[str], None]) -> str:
+    """Return the request for this host's admission. Its key is created unless one is already waiting."""
+    own_names(session)
+    identity = Identity.load_or_create(joining_key_file(session, role), 0)
+    request = JoinRequest(role, identity.public_key, address, seal)
+    say(f"request fingerprint {fingerprint(request.digest)} ({role}{f' at {address}' if address else ''})")
+    return encode_request(request, identity)
+
+
+def own_names(session: Session) -> list[str]:
+    """Return the names of this host's members; keys that have been admitted get their names as files too."""
+    if not session.roster_file.exists():
+        return []
+    return [entry.name for role in HOST_ROLES for _, entry in own_identities(session, role)]

@@ -1,0 +1,100 @@
+"""Connects a node's log to its roster: the node witnesses the changes that it applies, and follows the chain."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+from core.model.records import Severity
+from core.node.members.first_start import DiskRegister, lost_disk
+from core.runtime.hosts.admission import change_text
+from core.runtime.session import Session
+from net.consensus.replica.core import Replica
+from net.consensus.replica.incarnation import claim_incarnation, first_incarnation
+from net.identity import Identity, Roster
+from net.storage.log import DurableLog
+from net.transport.endpoint import Endpoint
+from net.transport.roster.chain import RosterChain, RosterChange, decode_change
+from net.transport.roster.follower import RosterFollower
+
+
+class NodeMembers:
+    """What one node does about the roster, and about its own right to vote."""
+
+    def __init__(
+        self,
+        session: Session,
+        chain: RosterChain,
+        identity: Identity,
+        endpoint: Endpoint,
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        self._session, self._chain, self._identity = session, chain, identity
+        self._endpoint, self._event = endpoint, event
+        self._name = f"node-{identity.id}"
+        self._is_spread = session.is_spread()
+        self._follower = RosterFollower(chain, endpoint, self._changed)
+        self._replica: Replica | None = None
+        self._on_roster: Callable[[Roster], None] = lambda roster: None
+        self.disks = DiskRegister(session.folder(self._name), endpoint)
+        chain.on_unstored = lambda error: event(Severity.ERROR, f"cannot store a change of the members: {error}")
+        endpoint.roster_may_lag = self._is_spread or chain.revision > 0
+
+    def claim_log(self, log: DurableLog, marker: Path) -> bool:
+        """Return whether `log` was lost, as `claim_incarnation`. Raises SessionError if the node must join again."""
+        if self._is_spread:
+            is_empty = not log.read_all()
+            if is_empty and marker.exists() and self._session.is_joined:
+                raise lost_disk(self._name)
+            self.disks.identify(is_new=is_empty and not marker.exists())
+        first, key = self._chain.first.get(self._identity.id), self._identity.public_key
+        return claim_incarnation(log, marker, b"" if first and first.public_key == key else first_incarnation(key))
+
+    def attach(self, replica: Replica, on_roster: Callable[[Roster], None]) -> None:
+        """Give it the recovered replica. `on_roster` is called with each new roster."""
+        self._replica, self._on_roster = replica, on_roster
+        self._trust_operators()
+        self.follow_log()
+
+    def follow_log(self) -> None:
+        """Witness the newest change that the log has decided. Call it before acting on a new epoch or snapshot."""
+        if self._replica is not None and (keys := self._replica.membership.roster) is not None:
+            self._endpoint.roster_may_lag = True
+            with contextlib.suppress(ValueError):  # An operator signed nonsense: no roster follows from it.
+                self._follower.decided(decode_change(keys.change), self._identity)
+
+    async def run(self) -> None:
+        """Exchange changes of the roster with the other members, for ever."""
+        if self._chain.revision or not self.disks.is_confirmed:
+            self._dial()
+        await self._follower.run(asks_first=self._is_spread)
+
+    async def confirm_first_start(self) -> None:
+        """Wait until the other nodes confirm that this node has never run before. Raises SessionError if it has."""
+        self._event(Severity.INFO, "first start: waiting for most of the other nodes before taking part")
+        await self.disks.confirm(self._name, self._other_nodes)
+
+    def _other_nodes(self) -> list[int]:
+        """Leave out the spare nodes that the first roster of a single-machine session lists."""
+        chain, count = self._chain, self._session.settings().nodes
+        spare = {entry.public_key for entry in chain.first if entry.id >= count}
+        nodes = chain.roster.of_role("node")
+        return [each.id for each in nodes if each.public_key not in spare and each.id != self._identity.id]
+
+    def _changed(self, change: RosterChange) -> None:
+        self._event(Severity.INFO, change_text(self._chain, change))
+        self._trust_operators()
+        self._dial()
+        self._on_roster(self._chain.roster)
+
+    def _trust_operators(self) -> None:
+        assert self._replica is not None
+        vouchers = self._replica.log.vouchers
+        vouchers.clear()
+        vouchers.update((entry.id, entry.public_key) for entry in self._chain.roster.of_role("operator"))
+
+    def _dial(self) -> None:
+        """Dial by the roster, not by the log: a log that lags may name only nodes that have left."""
+        for peer in (*self._other_nodes(), *(entry.id for entry in self._chain.roster.of_role("gateway"))):
+            self._endpoint.dial(peer)

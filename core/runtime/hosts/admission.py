@@ -1,0 +1,84 @@
+"""What a process does about its own place in the roster: wait for it, and end when it is revoked or moved."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from core.runtime.hosts.own_keys import joining_key_file, own_identities
+from core.runtime.session import Session, SessionError
+from net.identity import RosterEntry
+from net.transport.loopback import host_port
+from net.transport.roster.chain import RosterChain, RosterChange
+from net.transport.roster.follower import fetch_changes
+
+CHECK_INTERVAL_S: Final = 0.5
+QUIET_S: Final = 0.3
+"""How long a starting process waits for changes of the roster that it has missed."""
+
+
+async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Callable[[str], None]) -> str | None:
+    """Return the name of this host's member of `role`, once it has one; None if `stopping` is set first.
+
+    `say` is told what is being waited for. Raises SessionError if the host has not asked to join, or was revoked.
+    """
+    said = ""
+    while not stopping.is_set():
+        waiting = "waiting for the first members: run `tradetui invite --found | ssh HOST tradetui join -`"
+        if session.roster_file.exists():
+            await fetch_changes(session.roster_chain(), QUIET_S)
+            own = own_identities(session, role)
+            if not joining_key_file(session, role).exists():
+                if own:
+                    return own[-1][1].name
+                raise SessionError(
+                    f"this host has no {role} in the swarm: it never joined as one, or its key was revoked; run "
+                    f"`tradetui join --role {role}` with a new invitation"
+                )
+            waiting = f"waiting for an operator to admit this {role} with `tradetui admit`"
+        if waiting != said:
+            say(said := waiting)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(QUIET_S):
+                await stopping.wait()
+    return None
+
+
+async def stop_when_displaced(session: Session, name: str, listen: str | None, stopping: asyncio.Event) -> None:
+    """Set `stopping` when the member `name` is revoked or moved, and raise the reason.
+
+    A revocation raises SessionError. A move raises ConnectionError, because a restart at the new address may succeed;
+    it is ignored while `listen` names another address than the roster did.
+    """
+    chain = session.roster_chain()
+    before = next((entry for entry in chain.roster if entry.name == name), None)
+    if before is None:
+        return
+    follows_address = before.address is not None and listen in (None, host_port(*before.address))
+    while True:
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        chain.load()
+        now = chain.roster.get(before.id)
+        if now is None or now.public_key != before.public_key:
+            stopping.set()
+            raise SessionError(f"an operator revoked {name}; to return, join again with `tradetui join`")
+        if follows_address and now.address is not None and now.address != before.address:
+            stopping.set()
+            raise ConnectionError(f"{name} was moved to {host_port(*now.address)}; start it again there")
+
+
+def change_text(chain: RosterChain, change: RosterChange) -> str:
+    """Describe the newest change of `chain` in a sentence."""
+    history = chain.history()
+    names = {entry.id: entry.name for entry in history}
+    known = {entry.public_key for entry in history[: len(history) - len(change.entries)]}
+    parts = [f"{'moved' if each.public_key in known else 'admitted'} {member_text(each)}" for each in change.entries]
+    parts += [f"revoked {names.get(member, member)}" for member in change.revoked]
+    return f"{names[change.author]} {' and '.join(parts)}"
+
+
+def member_text(entry: RosterEntry) -> str:
+    """Return a member's name, with its address if it has one."""
+    return entry.name if entry.address is None else f"{entry.name} at {host_port(*entry.address)}"

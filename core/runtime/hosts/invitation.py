@@ -1,0 +1,169 @@
+"""The public file from which a host joins: settings without secrets, the files that they name, and the members."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Iterator
+from pathlib import Path, PurePosixPath
+from typing import Any, Final
+
+import msgspec
+
+from core.market.shipped import SHIPPED_MARKETS
+from core.runtime.masking import mask_url
+from core.runtime.session import Session, SessionError
+from core.runtime.settings import URL_SETTINGS, Settings
+from net.bounded import MIB, size_text
+from net.identity import Identity, IdentityError, Roster, RosterEntry, verify_signature
+from net.transport.roster.chain import RosterChain, WitnessedChange
+
+INPUT_SETTINGS: Final = ("data", "patterns", "headlines")
+"""Settings that may name a file or folder which must be the same on every host."""
+INPUT_BYTES_MAX: Final = 64 * MIB
+"""A larger input travels only as its hash, and must be copied to each host."""
+INVITATION_BYTES_MAX: Final = 512 * MIB
+_MAGIC: Final = b"tradetui invitation 1\n"
+_SESSION_FILES: Final = ("instruments.json", "strategy", "market")
+
+
+class Input(msgspec.Struct, frozen=True):
+    """A file or folder that a setting names."""
+
+    name: str
+    digest: bytes
+    is_included: bool
+
+
+class Invitation(msgspec.Struct, frozen=True):
+    """Everything that a host needs, except its key and its own secrets."""
+
+    swarm: str
+    settings: dict[str, bool | int | float | str]
+    withheld: dict[str, str]
+    """Masked values of the settings that hold a secret; each host supplies those itself."""
+    files: dict[str, bytes]
+    """Contents by path in the session directory."""
+    inputs: dict[str, Input]
+    first: tuple[RosterEntry, ...]
+    changes: tuple[WitnessedChange, ...]
+    is_founded: bool
+    """Whether `first` is final. Until then it lists those who have been admitted so far."""
+
+    def chain(self) -> RosterChain:
+        """Return the members. Raises SessionError if they do not prove themselves."""
+        try:
+            chain = RosterChain(Roster(self.first))
+            if all(map(chain.extend, self.changes)) and all(_is_file_name(each.name) for each in chain.history()):
+                return chain
+        except IdentityError:
+            pass
+        raise SessionError("the invitation's list of members is invalid; ask an operator for a new invitation")
+
+
+class Seal(msgspec.Struct, frozen=True, array_like=True):
+    """An operator's signature over an invitation. A request repeats it, which shows what its host has received."""
+
+    digest: bytes
+    author: int
+    signature: bytes
+
+    def is_by_operator(self, roster: Roster) -> bool:
+        entry = roster.get(self.author)
+        is_operator = entry is not None and entry.role == "operator"
+        return bool(entry and is_operator and verify_signature(entry.public_key, _MAGIC + self.digest, self.signature))
+
+
+def fingerprint(digest: bytes) -> str:
+    """Return 128 bits of a digest in a form that people can compare."""
+    return digest[:16].hex("-", 2)
+
+
+def private_settings() -> tuple[str, ...]:
+    """Return the settings that never leave their host."""
+    return ("venue_keys", *(name for name, field in Settings.model_fields.items() if field.exclude))
+
+
+def invitation_to(session: Session, chain: RosterChain) -> Invitation:
+    """Describe `session` to another host. Raises SessionError and OSError."""
+    values = session.settings(to_run=True).all_values()
+    withheld = {name: mask_url(values[name]) for name in URL_SETTINGS if mask_url(values[name]) != values[name]}
+    files = {
+        file.relative_to(session.directory).as_posix(): file.read_bytes()
+        for name in _SESSION_FILES
+        for file in _files_of(session.directory / name)
+        if file != session.pause_file
+    }
+    inputs = {}
+    for name in INPUT_SETTINGS:
+        if (path := input_path(name, values[name])) is None:
+            continue
+        if not path.exists():
+            raise SessionError(f"cannot invite: {path}, which the setting `{name}` names, is not on this machine")
+        is_included = sum(file.stat().st_size for file in _files_of(path)) <= INPUT_BYTES_MAX
+        inputs[name] = Input(path.name, digest_of(path), is_included)
+        for file in _files_of(path) if is_included else ():
+            files[f"inputs/{name}/{file.relative_to(path.parent).as_posix()}"] = file.read_bytes()
+    public: dict[str, Any] = {k: v for k, v in values.items() if k not in (*withheld, *private_settings())}
+    is_founded = session.roster_file.exists()
+    return Invitation(
+        session.directory.name, public, withheld, files, inputs, tuple(chain.first), tuple(chain.changes), is_founded
+    )
+
+
+def input_path(name: str, value: str) -> Path | None:
+    """Return the file or folder that one of `INPUT_SETTINGS` names; None if it is built in or a URL."""
+    is_built_in = value in (SHIPPED_MARKETS if name == "data" else ("sample",))
+    return None if not value or is_built_in or "://" in value else Path(value)
+
+
+def digest_of(path: Path) -> bytes:
+    """Return the SHA-256 of a file's contents, or of the names and contents of a folder's files."""
+    whole = hashlib.sha256()
+    for file in _files_of(path):
+        with file.open("rb") as opened:
+            whole.update(os.fsencode(file.relative_to(path)) + b"\0" + hashlib.file_digest(opened, "sha256").digest())
+    return whole.digest()
+
+
+def _files_of(path: Path) -> Iterator[Path]:
+    for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
+        if file.is_file() and not any(part.startswith((".", "__pycache__")) for part in file.relative_to(path).parts):
+            yield file
+
+
+def encode_invitation(invitation: Invitation, operator: Identity) -> tuple[bytes, Seal]:
+    """Return the file's contents, and the seal in it. Raises SessionError if it is too large."""
+    body = msgspec.msgpack.encode(invitation)
+    if len(body) > INVITATION_BYTES_MAX - MIB:
+        raise SessionError(f"the invitation would be larger than {size_text(INVITATION_BYTES_MAX)}, its limit")
+    digest = hashlib.sha256(body).digest()
+    seal = Seal(digest, operator.id, operator.sign(_MAGIC + digest))
+    return _MAGIC + msgspec.msgpack.encode((seal, body)), seal
+
+
+def decode_invitation(data: bytes) -> tuple[Invitation, Seal]:
+    """Undo `encode_invitation`. Raises SessionError unless one of its operators signed it and its paths are safe."""
+    if not data.startswith(_MAGIC):
+        raise SessionError("this is not an invitation; an operator writes one with `tradetui invite`")
+    try:
+        seal, body = msgspec.msgpack.decode(memoryview(data)[len(_MAGIC) :], type=tuple[Seal, bytes])
+        invitation = msgspec.msgpack.decode(body, type=Invitation)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        raise SessionError("the invitation is incomplete or damaged; copy it again, with `ssh -T` if piped") from None
+    if seal.digest != hashlib.sha256(body).digest() or not seal.is_by_operator(invitation.chain().roster):
+        raise SessionError("the invitation was changed after an operator signed it; ask for a new one")
+    names = [invitation.swarm, *(each.name for each in invitation.inputs.values())]
+    is_safe = all(map(_is_file_name, names)) and set(invitation.inputs) <= set(INPUT_SETTINGS)
+    for path in invitation.files:
+        parts = PurePosixPath(path).parts
+        is_safe = is_safe and bool(parts) and parts[0] in (*_SESSION_FILES, "inputs") and all(map(_is_file_name, parts))
+    if not is_safe:
+        raise SessionError("the invitation is refused: it names a file outside the folders that it may fill")
+    if private := set(invitation.settings).intersection(private_settings()):
+        raise SessionError(f"the invitation is refused: it sets {min(private)}, which only this host may set")
+    return invitation, seal
+
+
+def _is_file_name(name: str) -> bool:
+    return name not in ("", ".", "..") and "/" not in name and name.isprintable()

@@ -1,0 +1,63 @@
+"""Finds the members whose private keys are on this host. Nothing here creates a key."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+
+from core.runtime.session import Session, SessionError
+from core.runtime.settings import Settings
+from net.identity import Identity, RosterEntry
+
+HOST_ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
+"""What a host can join as. In the roster a recorder is an observer whose name starts with `recorder`."""
+
+
+def role_of(entry: RosterEntry) -> str:
+    """Return which of `HOST_ROLES` a member has."""
+    return "recorder" if entry.role == "observer" and entry.name.startswith("recorder") else entry.role
+
+
+def joining_key_file(session: Session, role: str) -> Path:
+    """Return where the key of a host that has asked to join is kept until it has a name."""
+    return session.key_file(f"joining-{role}")
+
+
+def own_identities(session: Session, role: str) -> list[tuple[Identity, RosterEntry]]:
+    """Return the current members of one of `HOST_ROLES` whose keys are here.
+
+    A key that has been admitted gets its member's name. Raises SessionError and IdentityError.
+    """
+    found = []
+    for entry in (each for each in session.roster() if role_of(each) == role):
+        named, joining = session.key_file(entry.name), joining_key_file(session, role)
+        with contextlib.suppress(FileNotFoundError):  # Another process has just renamed it.
+            if joining.exists() and Identity.load(joining, entry.id).public_key == entry.public_key:
+                joining.replace(named)
+        if named.exists() and (identity := Identity.load(named, entry.id)).public_key == entry.public_key:
+            found.append((identity, entry))
+    return found
+
+
+def joined_processes(session: Session, settings: Settings) -> tuple[str, ...]:
+    """Return the processes of a joined host. They are named by role: a member has no name until it is admitted."""
+    keys = [file.stem.removeprefix("joining-") for file in (session.directory / "keys").glob("*.key")]
+    roles = [role for role in ("gateway", "node", "recorder") if any(name.partition("-")[0] == role for name in keys)]
+    return ("venue", *roles) if "gateway" in roles and not settings.venue_address else tuple(roles)
+
+
+def load_identity(session: Session, name: str, member: int) -> Identity:
+    """Return the key of the member that this process is to run as. Raises SessionError if it is not here."""
+    file, entry = session.key_file(name), session.roster().get(member)
+    if entry is None:
+        raise SessionError(f"{name} is not a member of this swarm; `tradetui join` asks for a host's admission")
+    if not file.exists():
+        raise SessionError(
+            f"{file} does not exist, so this host cannot run {name}. If the key is lost, join again as a new member "
+            f"with `tradetui join`, and have an operator run `tradetui admit --replace {name}`"
+        )
+    identity = Identity.load(file, member)
+    if identity.public_key != entry.public_key:
+        raise SessionError(f"{file} is not the key that the roster lists for {name}; join again with `tradetui join`")
+    return identity

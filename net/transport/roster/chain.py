@@ -1,0 +1,177 @@
+"""The current roster: the first roster, followed by a hash chain of changes.
+
+An operator signs each change, and the log decides whether it happens. Every node that applies it then countersigns it
+as a witness. With f + 1 witnesses a change proves itself to anybody who holds the roster before it, so it may arrive
+from anywhere, and a process that was away can follow the chain although all the members it knew have been replaced.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+
+from net.bounded import read_bytes
+from net.identity import Identity, Roster, RosterEntry, verify_signature
+from net.storage.files import sync_file, sync_folder
+
+CHANGE_BYTES_MAX: Final = 640
+"""A change must fit one datagram with its witnesses."""
+_FILE_BYTES_MAX: Final = 4_096
+
+
+class RosterChange(msgspec.Struct, frozen=True, array_like=True):
+    """One revision of the roster."""
+
+    revision: int
+    previous: bytes
+    """Digest of the change before it; the swarm's id for the first."""
+    entries: tuple[RosterEntry, ...]
+    """Members that are new, or have a new address."""
+    revoked: tuple[int, ...]
+    faults: Annotated[int, msgspec.Meta(ge=1)]
+    """How many of the nodes that decide this change may lie; one witness more is needed."""
+    author: int
+    signature: bytes = b""
+
+    @property
+    def digest(self) -> bytes:
+        return hashlib.sha256(msgspec.msgpack.encode(msgspec.structs.replace(self, signature=b""))).digest()
+
+
+class WitnessedChange(msgspec.Struct, frozen=True, array_like=True):
+    """A change with the signatures of nodes that applied it, by node id."""
+
+    change: RosterChange
+    witnesses: dict[int, bytes]
+
+
+def encode_change(change: RosterChange) -> bytes:
+    return msgspec.msgpack.encode(change)
+
+
+def decode_change(data: bytes) -> RosterChange:
+    """Undo `encode_change` without checking the signature. Raises ValueError for other bytes."""
+    try:
+        return msgspec.msgpack.decode(data, type=RosterChange)
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"invalid change of the roster ({len(data)} bytes): {error}") from error
+
+
+def witness(change: RosterChange, node: Identity) -> WitnessedChange:
+    """Countersign a change that the log has decided."""
+    return WitnessedChange(change, {node.id: node.sign(b"tradetui roster witness" + change.digest)})
+
+
+def swarm_id_of(first: Roster) -> bytes:
+    """Return the 32 bytes that identify a swarm. They depend only on its first operator, so they never change."""
+    founder = b"".join(entry.public_key for entry in first.of_role("operator")[:1])
+    return hashlib.sha256(b"tradetui swarm" + founder).digest()
+
+
+class RosterChain:
+    """The changes that this host has verified. Processes of one host may share `folder`."""
+
+    def __init__(self, first: Roster, folder: Path | None = None) -> None:
+        self.first = self.roster = first
+        self.swarm_id = self._digest = swarm_id_of(first)
+        self.changes: list[WitnessedChange] = []
+        self.on_unstored: Callable[[OSError], None] = lambda error: None
+        """Called if a change applies but cannot be written: a full disk must not keep a revoked key alive."""
+        self._folder = folder
+        self.load()
+
+    def load(self) -> None:
+        """Read further changes from the folder, up to one that is missing or damaged; peers send the rest again."""
+        with suppress(OSError, ValueError, msgspec.MsgspecError):
+            while self._folder is not None:
+                data = read_bytes(_file(self._folder, self.revision + 1), _FILE_BYTES_MAX, "a change of the roster")
+                if not self._append(msgspec.msgpack.decode(data, type=WitnessedChange)):
+                    break
+
+    @property
+    def revision(self) -> int:
+        return len(self.changes)
+
+    def history(self) -> list[RosterEntry]:
+        """Return every entry that the roster has ever had, oldest first."""
+        return [*self.first, *(entry for each in self.changes for entry in each.change.entries)]
+
+    def keys_ever(self, role: str) -> dict[int, bytes]:
+        """Return the public key by id of the present and former members of one role."""
+        return {entry.id: entry.public_key for entry in self.history() if entry.role == role}
+
+    def sign(
+        self, entries: Iterable[RosterEntry], revoked: Iterable[int], faults: int, operator: Identity
+    ) -> RosterChange:
+        """Return the next change, signed by `operator`."""
+        author = next(entry.id for entry in self.roster if entry.public_key == operator.public_key)
+        bare = RosterChange(self.revision + 1, self._digest, tuple(entries), tuple(revoked), max(1, faults), author)
+        return msgspec.structs.replace(bare, signature=operator.sign(b"tradetui roster change" + bare.digest))
+
+    def after(self, change: RosterChange) -> Roster:
+        """Return the roster that `change` would result in. Raises IdentityError if that is invalid."""
+        entries = {entry.id: entry for entry in (*self.roster, *change.entries)}
+        return Roster(entry for entry in entries.values() if entry.id not in change.revoked)
+
+    def is_next(self, change: RosterChange) -> bool:
+        """Return whether `change` continues this chain and is signed by a current operator."""
+        author = self.roster.get(change.author)
+        return (
+            (change.revision, change.previous) == (self.revision + 1, self._digest)
+            and author is not None
+            and author.role == "operator"
+            and verify_signature(author.public_key, b"tradetui roster change" + change.digest, change.signature)
+        )
+
+    def true_witnesses(self, change: RosterChange, witnesses: Mapping[int, bytes]) -> dict[int, bytes]:
+        """Return the valid signatures of current nodes among `witnesses`."""
+        said = b"tradetui roster witness" + change.digest
+        return {
+            node.id: witnesses[node.id]
+            for node in self.roster.of_role("node")
+            if node.id in witnesses and verify_signature(node.public_key, said, witnesses[node.id])
+        }
+
+    def extend(self, witnessed: WitnessedChange) -> bool:
+        """Apply and store a change if it is the next one and has enough witnesses; return whether it was."""
+        if not self._append(witnessed):
+            return False
+        if self._folder is not None:
+            try:
+                _store(_file(self._folder, self.revision), msgspec.msgpack.encode(self.changes[-1]))
+            except OSError as error:
+                self.on_unstored(error)
+        return True
+
+    def _append(self, witnessed: WitnessedChange) -> bool:
+        change = witnessed.change
+        witnesses = self.true_witnesses(change, witnessed.witnesses) if self.is_next(change) else {}
+        if len(witnesses) <= change.faults:
+            return False
+        self.roster, self._digest = self.after(change), change.digest
+        self.changes.append(WitnessedChange(change, dict(list(witnesses.items())[: change.faults + 1])))
+        return True
+
+
+def _file(folder: Path, revision: int) -> Path:
+    return folder / f"{revision:06}"
+
+
+def _store(path: Path, data: bytes) -> None:
+    path.parent.mkdir(exist_ok=True)
+    temporary = path.with_name(f".{os.getpid()}-{id(data)}")  # another process may store the same change right now
+    try:
+        with temporary.open("wb") as file:
+            file.write(data)
+            file.flush()
+            sync_file(file.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    sync_folder(path.parent)

@@ -1,0 +1,110 @@
+"""Keeps an endpoint's roster current: the I/O around `RosterExchange`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Callable
+from typing import Final
+
+from net.identity import Identity, Roster
+from net.transport.endpoint import Endpoint
+from net.transport.roster.chain import RosterChain, RosterChange
+from net.transport.roster.exchange import RosterExchange
+from net.transport.udp import Address, numeric_address
+
+TELL_INTERVAL_S: Final = 1.0
+LOOKUP_TIMEOUT_S: Final = 2.0
+
+
+class RosterFollower:
+    """Exchanges changes over an endpoint's socket, and applies them to the endpoint."""
+
+    def __init__(self, chain: RosterChain, endpoint: Endpoint, on_change: Callable[[RosterChange], None]) -> None:
+        """`on_change` is called after the endpoint has the new roster."""
+        self.chain = chain
+        self._endpoint = endpoint
+        self._on_change = on_change
+        self._exchange = RosterExchange(chain, endpoint.send_datagram, self._changed)
+        self._has_news = asyncio.Event()
+        endpoint.on_datagram = self._exchange.receive
+
+    def decided(self, change: RosterChange, node: Identity) -> None:
+        """Become a witness of a change that this node's log has decided."""
+        self._exchange.decided(change, node)
+        self._has_news.set()
+
+    async def run(self, *, asks_first: bool) -> None:
+        """Tell the members this process's revision, for ever. `asks_first`: also at the start, before any change.
+
+        A swarm whose roster has never changed sends nothing more while its links are up.
+        """
+        endpoint, is_urgent = self._endpoint, asks_first
+        while True:
+            linked = endpoint.linked_addresses()
+            if is_urgent or self.chain.revision or self._exchange.is_collecting or (asks_first and not linked):
+                for address in {*linked, *await member_addresses(self.chain.roster, endpoint.identity.id)}:
+                    self._exchange.tell(address)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TELL_INTERVAL_S):
+                    await self._has_news.wait()
+            is_urgent = self._has_news.is_set()
+            self._has_news.clear()
+
+    def _changed(self, change: RosterChange) -> None:
+        # First, because a member whose link is about to close would otherwise never learn why.
+        for address in self._endpoint.linked_addresses():
+            self._exchange.tell(address)
+        self._endpoint.set_roster(self.chain.roster)
+        self._has_news.set()
+        self._on_change(change)
+
+
+async def member_addresses(roster: Roster, without: int | None = None) -> list[Address]:
+    """Return the socket addresses of the members that listen; a name that does not resolve is left out."""
+
+    async def resolved(address: tuple[str, int]) -> Address | None:
+        if (numeric := numeric_address(address)) is not None:
+            return numeric
+        with contextlib.suppress(OSError, UnicodeError):
+            async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+                return (await asyncio.get_running_loop().getaddrinfo(*address, type=socket.SOCK_DGRAM))[0][4]
+        return None
+
+    listed = [entry.address for entry in roster if entry.address is not None and entry.id != without]
+    return [address for address in await asyncio.gather(*map(resolved, listed)) if address is not None]
+
+
+async def fetch_changes(chain: RosterChain, quiet_s: float) -> None:
+    """Ask the members for the changes that `chain` lacks, until none has arrived for `quiet_s`. Needs no key."""
+    loop, advanced = asyncio.get_running_loop(), asyncio.Event()
+    sockets: dict[bool, socket.socket] = {}
+
+    def send(data: bytes, address: Address) -> None:
+        is_ipv6 = ":" in address[0]
+        with contextlib.suppress(OSError):
+            if is_ipv6 not in sockets:
+                udp = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_DGRAM)
+                udp.setblocking(False)
+                sockets[is_ipv6] = udp
+                loop.add_reader(udp.fileno(), read, udp)
+            sockets[is_ipv6].sendto(data, address)
+
+    def read(udp: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            exchange.receive(*udp.recvfrom(2_048))
+
+    exchange = RosterExchange(chain, send, lambda change: advanced.set())
+    try:
+        with contextlib.suppress(TimeoutError):
+            while True:
+                advanced.clear()
+                for address in await member_addresses(chain.roster):
+                    exchange.tell(address)
+                async with asyncio.timeout(quiet_s):
+                    await advanced.wait()
+    finally:
+        for udp in sockets.values():
+            loop.remove_reader(udp.fileno())
+            udp.close()

@@ -1,0 +1,133 @@
+"""A swarm that release 0.2 spread by hand is upgraded under load, one process at a time.
+
+The old release comes from this repository's history, or from the checkout that `OLD_RELEASE` names. To see the pauses:
+`pytest -s -m prove tests/integration/hosts/test_upgrade.py`
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from core.commands.hosts.admitting import admit
+from core.commands.members import begin_rules
+from core.runtime.consoles import PlainConsole
+from core.runtime.session import Session
+from tests.support.paths import REPOSITORY
+from tests.support.processes.joined_hosts import (
+    PATIENCE_S,
+    check_against_exchange,
+    join,
+    longest_pause_s,
+    orders_arrive,
+    quiet,
+    settle,
+    trading_site,
+    watching,
+)
+from tests.support.processes.swarm import until
+
+pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+
+OLD_COMMIT = "3c4e57e"
+CREATE = """
+import json, pathlib
+from core.runtime.session import create_session
+from core.runtime.settings import load_settings
+create_session(load_settings(**json.loads(sys.argv[1])), pathlib.Path(sys.argv[2]))
+"""
+COMMANDS = {"gateway": ("gateway",)} | {f"node-{node}": ("node", "--id", str(node)) for node in range(4)}
+
+
+@pytest.fixture(scope="module")
+def old_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    if named := os.environ.get("OLD_RELEASE"):
+        return Path(named).resolve()
+    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", OLD_COMMIT], capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"commit {OLD_COMMIT} is not in this checkout; set OLD_RELEASE to a checkout of it")
+    folder = tmp_path_factory.mktemp("old-release")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
+
+
+def python_of(release: Path, code: str) -> tuple[str, ...]:
+    """Return the command that runs `code` with the packages of `release`, and this environment's libraries."""
+    check = f"import core; assert core.__file__.startswith({str(release)!r})"
+    return sys.executable, "-c", f"import sys; sys.path.insert(0, {str(release)!r}); {check}\n{code}"
+
+
+def spread(made: Path, name: str) -> Session:
+    """Copy the session to a host, with only that host's private key."""
+    host = Session(Path(shutil.copytree(made, made.with_name(name))))
+    for key in (host.directory / "keys").glob("*.key"):
+        if key != host.key_file(name):
+            key.unlink()
+    return host
+
+
+async def upgrade(folder: Path, release: Path, toggles: str) -> None:
+    async with trading_site(folder) as (processes, exchange, settings):
+        own = {"venue_keys": str(exchange.keys_file)}
+        chosen = json.dumps(settings | own | {"toggles": toggles})
+        await asyncio.to_thread(subprocess.run, [*python_of(release, CREATE), chosen, folder / "made"], check=True)
+        hosts = {name: spread(folder / "made", name) for name in (*COMMANDS, "operator-0")}
+        operator, old = hosts["operator-0"], python_of(release, "from tui.entry import main; main()")
+        for name, words in COMMANDS.items():
+            processes.start(name, hosts[name], *words, program=old)
+        await orders_arrive(exchange, "from the old release")
+        steps: list[tuple[str, float]] = []
+
+        # The addresses are on loopback, where only this tells a command that no supervisor is to be expected.
+        operator.mark_joined()
+        async with watching(operator) as client:
+
+            def is_back(node: int) -> bool:
+                rows = [each for each in client.snapshot().nodes if each.node == node and each.reachable]
+                return any(each.rules_known > 2 and (each.lag_entries or 0) < 16 for each in rows)
+
+            for name, words in COMMANDS.items():
+                steps.append((name, time.time()))
+                await processes.stop(name)
+                processes.start(name, hosts[name], *words)
+                if name != "gateway":
+                    await until(lambda node=int(words[-1]): is_back(node), PATIENCE_S, f"the new {name}")
+                await orders_arrive(exchange, f"after {name} was upgraded")
+
+            steps.append(("rules", time.time()))
+            await begin_rules(operator, PlainConsole(quiet=True))
+            await until(lambda: client.snapshot().gateways[0].generation, PATIENCE_S, "the first generation")
+            await orders_arrive(exchange, "under the new rules")
+
+            steps.append(("standby", time.time()))
+            standby = Session(folder / "standby")
+            request = join(operator, standby, "gateway", **own)
+            processes.start("gateway-1", standby, "gateway")
+            await admit(operator, request, "", 0, quiet)
+            states = ["active", "standby"]
+            await until(lambda: [each.state for each in client.snapshot().gateways] == states, PATIENCE_S, "a standby")
+            await orders_arrive(exchange, "with a standby")
+
+            steps.append(("takeover", time.time()))
+            processes.kill("gateway")
+            await orders_arrive(exchange, "from the standby")
+            ends_s = [*(began_s for _, began_s in steps[1:]), time.time()]
+            await settle(client)
+        await processes.stop("node-0")
+        events = exchange.events()
+        pauses = (f"{name} {longest_pause_s(events, a, b):.1f} s" for (name, a), b in zip(steps, ends_s, strict=True))
+        print(f"{check_against_exchange(hosts['node-0'], 0, events)}; longest pauses: {', '.join(pauses)}")
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("toggles", ["optimised,m=bft", "optimised,m=raft"])
+def test_a_hand_spread_swarm_is_upgraded_under_load(tmp_path: Path, old_release: Path, toggles: str) -> None:
+    asyncio.run(upgrade(tmp_path, old_release, toggles))
