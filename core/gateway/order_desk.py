@@ -9,6 +9,8 @@ import asyncio
 import sqlite3
 import time
 from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from core.gateway.gateway import Gateway
@@ -31,6 +33,19 @@ HELD_MAX = 256
 """Limit per node, so that a node that invents orders cannot crowd out the leader."""
 HOLD_S = 2.0
 """How long orders wait for f + 1 nodes to tell of the epoch that they were decided in."""
+RESPONSE_WAIT_S = 0.005
+"""How long a response that the leader does not wait for is held back, so that it can include the orders' ends."""
+
+
+@dataclass(slots=True)
+class _Response:
+    """The one response that is due to a node that asked for orders together with the reports after `since`."""
+
+    node: int
+    names: list[str]
+    since: int
+    open_names: set[str]
+    timer: asyncio.Handle | None = None
 
 
 class Wire(Protocol):
@@ -49,8 +64,14 @@ class OrderDesk:
         replays: bool,
         trace: OrderTrace,
         quotes: LiveQuotes | None = None,
+        reports: Callable[[int], Application] | None = None,
     ) -> None:
-        """`replays`: the venue plays a recording, and its clock follows the orders' steps. `quotes`: of a live one."""
+        """`replays`: the venue plays a recording, and its clock follows the orders' steps. `quotes` checks prices on a
+        live market. `reports` returns the signed reports after a given number.
+        """
+        self._reports = reports
+        self._due: dict[str, _Response] = {}
+        """By client order id."""
         self._quotes = quotes
         self._gateway = gateway
         self._guard = guard
@@ -85,6 +106,7 @@ class OrderDesk:
         names: list[str] = []
         try:
             names = [str(name) for name in values["ids"]]
+            since = int(values.get("since", -1))
             self._release(sender, values, names)
         except UnknownEpochError as error:
             if sum(held[0] == sender for held in self._held) < HELD_MAX:
@@ -97,13 +119,40 @@ class OrderDesk:
             self._refuse(sender, names, error)
             self._trace.refused(start_ns, step, error, _said(error))
             return
-        self._wire.send(sender, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
-        closed = [name for name in names if self._is_closed(name)]
-        if closed:
-            self._tell_closed(sender, closed)
-        if in_doubt := self._in_doubt(names):
-            self._tell_placed(sender, in_doubt)
+        if since < 0 or not self._due.keys().isdisjoint(names):
+            self._wire.send(sender, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
+            self._tell_states(sender, names)
+        else:
+            response = _Response(sender, names, since, {name for name in names if not self._is_closed(name)})
+            self._due.update(dict.fromkeys(names, response))
+            self._respond_after(RESPONSE_WAIT_S if response.open_names else 0.0, response)
         self._trace.add(Stage.EXECUTE, start_ns, step, names)
+
+    def _tell_states(self, node: int, names: list[str]) -> None:
+        if closed := [name for name in names if self._is_closed(name)]:
+            self._tell_closed(node, closed)
+        if in_doubt := self._in_doubt(names):
+            self._tell_placed(node, in_doubt)
+
+    def _respond_after(self, delay_s: float, response: _Response) -> None:
+        if response.timer is not None:
+            response.timer.cancel()
+        response.timer = asyncio.get_running_loop().call_later(delay_s, self._respond, response)
+
+    def _respond(self, response: _Response) -> None:
+        node, names = response.node, response.names
+        for name in names:
+            self._due.pop(name, None)
+        try:
+            if self._reports is not None and (reports := self._reports(response.since)).records:
+                self._wire.send(node, reports)
+            if response.open_names:
+                self._wire.send(node, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
+                self._tell_states(node, names)
+            else:
+                self._tell_closed(node, names)
+        except Exception as error:
+            self._refuse(node, names, error)
 
     def _refuse(self, sender: int, names: list[str], error: Exception) -> None:
         self._feed.event(Severity.ERROR, f"refused orders of node {sender}: {_said(error)}")
@@ -208,8 +257,14 @@ class OrderDesk:
         self._guard.reported(report, step)
         if order is not None:
             self._feed.reported(order)
-        nodes = self._asked_by.get(report.client_order_id)
-        if nodes is None:
+        nodes = self._asked_by.get(report.client_order_id, set())
+        if (response := self._due.get(report.client_order_id)) is not None:
+            nodes = nodes - {response.node}
+            if report.state in CLOSED_STATES:
+                response.open_names.discard(report.client_order_id)
+                if not response.open_names:
+                    self._respond_after(0.0, response)
+        if not nodes:
             return
         if not self._outcomes:
             asyncio.get_running_loop().call_soon(self._tell_outcomes)

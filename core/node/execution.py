@@ -2,7 +2,7 @@
 
 The toggles decide how much is under way at once and what is waited for:
 parallel orders: up to `in_flight` positions at the venue at once, else one after another;
-async confirmation: go on once the gateway has journaled the orders, else wait for each one's fill or reject;
+async confirmation: go on at once, with at most one cycle's orders not yet journalled, else wait for each one's end;
 optimistic execution: the gateway was given the payload before the vote and has its orders built and encoded.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -26,6 +27,11 @@ from net.wire.codec import encode
 from net.wire.kinds import CodecKind
 
 WAITING_MAX = 10_000
+BATCHES_KEPT = 8
+"""Report batches that wait for the next entry. Reports that are dropped here are requested again."""
+_ANSWERS = (OrderKind.JOURNALED, OrderKind.PLACED, OrderKind.CLOSED)
+"""The stages of an order, in order. Each implies the earlier ones."""
+_JOURNALED, _PLACED, _CLOSED = range(len(_ANSWERS))
 
 
 class Wire(Protocol):
@@ -41,20 +47,29 @@ class GatewayTroubleError(GatewayAwayError):
 
 
 class _Waiting:
-    __slots__ = ("background", "closed", "journaled", "placed", "sent_ns")
+    """Orders that were handed to the gateway together."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, background: bool) -> None:
-        self.journaled: asyncio.Future[None] = loop.create_future()
-        self.placed: asyncio.Future[None] = loop.create_future()
-        self.closed: asyncio.Future[None] = loop.create_future()
+    __slots__ = ("background", "before", "reached", "sent_ns")
+
+    def __init__(self, names: list[str], background: bool) -> None:
+        create = asyncio.get_running_loop().create_future
+        self.before = (set(names), set(names), set(names))
+        """For each stage, the orders that have not reached it."""
+        self.reached: tuple[asyncio.Future[None], ...] = (create(), create(), create())
         self.background = background
         self.sent_ns = time.perf_counter_ns()
 
+    def advance(self, names: list[str], stage: int) -> None:
+        for before, reached in zip(self.before[: stage + 1], self.reached, strict=False):
+            before.difference_update(names)
+            if not before and not reached.done():
+                reached.set_result(None)
+
     def fail(self, error: Exception) -> None:
-        for future in (self.journaled, self.placed, self.closed):
+        for future in self.reached:
             if not future.done():
                 future.set_exception(error)
-                future.exception()  # whoever still waits sees it; an unwatched one is not "never retrieved"
+                future.exception()  # Mark the exception as retrieved, so that asyncio does not log it.
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +103,17 @@ class OrderFlow:
         """The orders that the leader has dealt with: `execute` adds to them, and the leader removes ended ones."""
         self._filled = 0
         self._unfilled = 0
-        self._reports: ReportBatch | None = None
+        self._unjournalled: asyncio.Future[None] | None = None
+        """Ends when the gateway has journalled the latest orders, if `execute` did not wait for that."""
+        self._reports: deque[ReportBatch] = deque(maxlen=BATCHES_KEPT)
+        self._last_report: Callable[[], int] | None = None
         self.reports_arrived = asyncio.Event()
         """Set by the answer to `request_reports`."""
 
     def turn_to(self, gateway_id: int, generation: int) -> None:
         """Deal with a newly appointed gateway generation from now on."""
-        self._gateway, self._generation, self._reports = gateway_id, generation, None
+        self._gateway, self._generation = gateway_id, generation
+        self._reports.clear()
         self.gateway_lost(f"gateway generation {generation} was appointed")
 
     def take_closed(self) -> tuple[int, int]:
@@ -129,40 +148,66 @@ class OrderFlow:
             await self._place((decision,), toggles, 1, fence)
 
     async def _place(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
-        with self._tracer.span("order_validation") as span:
-            span.count = len(decisions)
-            messages = _messages(decisions, in_flight, fence, self._certify)
-            loop = asyncio.get_running_loop()
-            waiting = {decision.client_order_id: _Waiting(loop, toggles.async_confirmation) for decision in decisions}
-            if len(self._waiting) + len(waiting) > WAITING_MAX:
+        tracer, names = self._tracer, [decision.client_order_id for decision in decisions]
+        if self._unjournalled is not None:
+            with tracer.span("order_placement") as span:
+                span.count = 0  # the calls were counted in the cycle that sent the orders
+                await self.journalled()
+        # A gateway of rules 1 and 2 may be of an earlier release, and only its journal keeps an order from repeating.
+        last_report = self._last_report if toggles.async_confirmation and self._generation else None
+        with tracer.span("order_validation") as span:
+            span.count = len(names)
+            since = None if last_report is None else self._last_at_hand(last_report())
+            messages = _messages(decisions, in_flight, fence, self._certify, since)
+            if len(self._waiting) + len(names) > WAITING_MAX:
                 raise GatewayAwayError(f"more than {WAITING_MAX} orders are waiting for the gateway")
-            self._waiting.update(waiting)
-        placement = self._tracer.span("order_placement")
-        placement.count = len(decisions)
+            waiting = _Waiting(names, toggles.async_confirmation)
+            self._waiting.update(dict.fromkeys(names, waiting))
         try:
-            for message in messages:
-                if not self._wire.send(self._gateway, message):
-                    raise GatewayAwayError("the gateway cannot be reached")
-            awaited = [w.journaled if toggles.async_confirmation else w.placed for w in waiting.values()]
-            await asyncio.gather(*awaited)
+            with tracer.span("order_placement") as span:
+                span.count = len(names)
+                for message in messages:
+                    if not self._wire.send(self._gateway, message):
+                        raise GatewayAwayError("the gateway cannot be reached")
+                if since is None:
+                    await waiting.reached[_JOURNALED if toggles.async_confirmation else _PLACED]
+                else:
+                    self._unjournalled = waiting.reached[_JOURNALED]
+                    await asyncio.sleep(0)  # the transport sends at the end of this turn of the loop
         except BaseException:
-            for name in waiting:
+            self._unjournalled = None
+            for name in names:
                 self._waiting.pop(name, None)
             raise
-        finally:
-            placement.close()
-        if toggles.async_confirmation:
-            return
-        with self._tracer.span("order_confirmation") as span:
-            span.count = len(decisions)
-            await asyncio.gather(*(w.closed for w in waiting.values()))
+        if not toggles.async_confirmation:
+            with tracer.span("order_confirmation") as span:
+                span.count = len(names)
+                await waiting.reached[_CLOSED]
+
+    @property
+    def awaits_journal(self) -> bool:
+        """Whether the gateway's response to the latest orders is still to come. It will bring reports."""
+        return self._unjournalled is not None and not self._unjournalled.done()
+
+    async def journalled(self) -> None:
+        """Wait until the gateway has journalled the latest orders. Raises GatewayAwayError if it has not taken them."""
+        unjournalled, self._unjournalled = self._unjournalled, None
+        if unjournalled is not None:
+            await unjournalled
+
+    def start_over(self, last_report: Callable[[], int]) -> None:
+        """Stop waiting for the latest orders, because the leader is about to hand over all open ones again.
+
+        `last_report` returns the number of the last report in the log.
+        """
+        self._unjournalled, self._last_report = None, last_report
 
     async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool:
         """Wait at most `timeout_s` for the gateway to announce the end of these orders.
 
         Return False if none of them awaits an announcement: they have ended, or this node has not sent them.
         """
-        waiting = [self._waiting[name].closed for name in names if name in self._waiting]
+        waiting = {self._waiting[name].reached[_CLOSED] for name in names if name in self._waiting}
         if waiting:
             await asyncio.wait(waiting, timeout=timeout_s)
         return bool(waiting)
@@ -174,52 +219,62 @@ class OrderFlow:
         return self._wire.send(self._gateway, message)
 
     def take_reports(self, since: int) -> ReportBatch | None:
-        """The gateway's newest signed batch, once, if it has reports after number `since`."""
-        batch, self._reports = self._reports, None
-        return None if batch is None or int(batch.reports["sequence"][-1]) <= since else batch
+        """Remove and return the signed batch that continues furthest from report number `since`, if there is one."""
+        batch = self._continuing(since)
+        end = since if batch is None else batch.reports["sequence"][-1]
+        later = [each for each in self._reports if batch is not None and each.reports["sequence"][-1] > end]
+        self._reports.clear()
+        self._reports.extend(later)
+        return batch
+
+    def _continuing(self, since: int) -> ReportBatch | None:
+        found, end = None, since
+        for batch in self._reports:
+            numbers = batch.reports["sequence"]
+            if numbers[0] <= since + 1 and numbers[-1] > end:
+                found, end = batch, numbers[-1]
+        return found
+
+    def _last_at_hand(self, since: int) -> int:
+        """Return the number of the last report that the next entry can take, so that the gateway repeats none."""
+        batch = self._continuing(since)
+        return since if batch is None else int(batch.reports["sequence"][-1])
 
     def deliver(self, message: Application) -> None:
-        """A message of the gateway about orders."""
+        """Handle a message of the gateway about orders."""
         if message.kind == OrderKind.REPORTS:
             if message.step != self._generation:
                 return
             reports = np.frombuffer(message.records, REPORT_DTYPE)
-            self._reports = (
-                ReportBatch(reports, message.body, self._generation, self._gateway) if reports.size else None
-            )
+            if reports.size:
+                self._reports.append(ReportBatch(reports, message.body, self._generation, self._gateway))
             self.reports_arrived.set()
             return
+        values = unpack(message.body)
         if message.kind == OrderKind.REFUSED:
-            values = unpack(message.body)
             self._on_refused(values["reason"])
             kind = GatewayTroubleError if values.get("trouble") else GatewayAwayError
             for name in values["ids"]:
                 self._fail(name, kind(values["reason"]))
             return
-        now_ns = time.perf_counter_ns()
-        values = unpack(message.body)
         if message.kind == OrderKind.CLOSED:
             filled = values["states"].count(OrderState.FILLED.value)
             self._filled += filled
             self._unfilled += len(values["states"]) - filled
-        for name in values["ids"]:
-            waiting = self._waiting.get(name)
-            if waiting is not None:
-                self._advance(name, waiting, OrderKind(message.kind), now_ns)
-        for name in values.get("in_doubt", ()):  # that can last long, and must not hold up the other instruments
-            if (waiting := self._waiting.pop(name, None)) is not None and not waiting.closed.done():
-                waiting.closed.set_result(None)
+        self._advance(values["ids"], _ANSWERS.index(message.kind))
+        if in_doubt := values.get("in_doubt"):  # that can last long, and must not hold up the other instruments
+            self._advance(in_doubt, _CLOSED, is_confirmed=False)
 
-    def _advance(self, name: str, waiting: _Waiting, kind: OrderKind, now_ns: int) -> None:
-        if not waiting.journaled.done():
-            waiting.journaled.set_result(None)
-        if kind in (OrderKind.PLACED, OrderKind.CLOSED) and not waiting.placed.done():
-            waiting.placed.set_result(None)
-        if kind is OrderKind.CLOSED and not waiting.closed.done():
-            waiting.closed.set_result(None)
-            del self._waiting[name]
-            if waiting.background:
-                self._tracer.background("order_confirmation", now_ns - waiting.sent_ns)
+    def _advance(self, names: list[str], stage: int, *, is_confirmed: bool = True) -> None:
+        find = self._waiting.pop if stage == _CLOSED else self._waiting.get
+        found = [find(name, None) for name in names]
+        for waiting in dict.fromkeys(found):
+            if waiting is None:
+                continue
+            waiting.advance(names, stage)
+            if stage == _CLOSED and is_confirmed and waiting.background:
+                elapsed_ns = time.perf_counter_ns() - waiting.sent_ns
+                self._tracer.background("order_confirmation", elapsed_ns * found.count(waiting))
 
     def _fail(self, name: str, error: Exception) -> None:
         waiting = self._waiting.pop(name, None)
@@ -234,26 +289,32 @@ class OrderFlow:
 
 
 def _messages(
-    decisions: Sequence[OpenDecision], in_flight: int, fence: Fence, certify: Callable[[Committed], Committed]
+    decisions: Sequence[OpenDecision],
+    in_flight: int,
+    fence: Fence,
+    certify: Callable[[Committed], Committed],
+    since: int | None,
 ) -> list[Application]:
-    """One EXECUTE per payload of a log entry: the entry's proof and the rows of that payload to send now."""
+    """Return one EXECUTE per payload of a log entry: the entry's proof and the rows of that payload to send now.
+
+    Unless `since` is None, the last message also asks for the reports after that number.
+    """
     by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
     for decision in decisions:
         by_payload.setdefault((decision.committed.entry.index, decision.part), []).append(decision)
-    messages = []
+    messages: list[Application] = []
     for (index, part), rows in by_payload.items():
         committed = certify(rows[0].committed)
-        proof = encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS)
-        body = pack(
-            {
-                "epoch": fence.epoch,
-                "term": fence.term,
-                "in_flight": in_flight,
-                "part": part,
-                "positions": [row.position for row in rows],
-                "ids": [row.client_order_id for row in rows],
-                "proof": proof,
-            }
-        )
-        messages.append(Application(Channel.ORDER, OrderKind.EXECUTE, 0, rows[0].step, 0, b"", body))
+        body = {
+            "epoch": fence.epoch,
+            "term": fence.term,
+            "in_flight": in_flight,
+            "part": part,
+            "positions": [row.position for row in rows],
+            "ids": [row.client_order_id for row in rows],
+            "proof": encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS),
+        }
+        if since is not None and len(messages) + 1 == len(by_payload):
+            body["since"] = since
+        messages.append(Application(Channel.ORDER, OrderKind.EXECUTE, 0, rows[0].step, 0, b"", pack(body)))
     return messages

@@ -186,14 +186,32 @@ class Leader:
                     self._on_cycle(record)
                 else:  # what was committed decided nothing: the step is traded again, and told of then
                     self._cycle.forget_last()
-                if self._has_late_decisions():
-                    self._cycle.forget_last()
-                    await self._reconcile()
-                if self._settlement is None or not self._state.open_decisions:  # else `settle` requests them
-                    self._orders.request_reports(self._state.last_report)
+                await self._after_cycle()
         finally:
             self.activity = "following"
             self.stand_down()
+
+    async def _after_cycle(self) -> None:
+        """Make sure that every accepted order reaches the gateway, and that its reports come back."""
+        orders, has_asked = self._orders, self._orders.awaits_journal
+        is_complete = not self._has_late_decisions()
+        if not (has_asked and self._goes_straight_on()):  # else the next cycle checks before it sends its own orders
+            try:
+                await orders.journalled()
+            except GatewayAwayError as error:
+                self._event(Severity.WARNING, f"orders are in doubt: {error}")
+                is_complete = False
+        if not is_complete:
+            self._cycle.forget_last()
+            await self._reconcile()
+        if not has_asked and (self._settlement is None or not self._state.open_decisions):  # else `settle` asks
+            orders.request_reports(self._state.last_report)
+
+    def _goes_straight_on(self) -> bool:
+        """Return whether the next cycle starts without a pause."""
+        if self._prices is not None or self._asked or self._state.switch_order is not None:
+            return False
+        return self._rest_reason() is None and self._next_start <= time.monotonic()
 
     def _has_late_decisions(self) -> bool:
         """Return whether a former leader's decision was committed after this one had reconciled. Nobody has sent it."""
@@ -342,6 +360,7 @@ class Leader:
             await self._apply_changes()
             await asyncio.sleep(CHECK_INTERVAL_S)
         self.activity = "reconciling orders"
+        self._orders.start_over(lambda: self._state.last_report)
         await self._commit_reports()
         await self._wait_for_proofs()
         self._orders.given = set(self._state.open_decisions)
@@ -390,15 +409,17 @@ class Leader:
 
     async def _commit_reports(self, *, once: bool = False) -> None:
         while self.venue is VenueState.CONNECTED:
-            if not self._orders.request_reports(self._state.last_report):
-                raise LeadershipLostError("the gateway cannot be reached")
-            try:
-                async with asyncio.timeout(REPORTS_TIMEOUT_S):
-                    await self._orders.reports_arrived.wait()
-            except TimeoutError:
-                self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
-                continue
             batch = self._orders.take_reports(self._state.last_report)
+            if batch is None:
+                if not self._orders.request_reports(self._state.last_report):
+                    raise LeadershipLostError("the gateway cannot be reached")
+                try:
+                    async with asyncio.timeout(REPORTS_TIMEOUT_S):
+                        await self._orders.reports_arrived.wait()
+                except TimeoutError:
+                    self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
+                    continue
+                batch = self._orders.take_reports(self._state.last_report)
             if batch is None:
                 return
             try:

@@ -79,7 +79,9 @@ class Term:
         if handover is not None and journal.baseline() is None and isinstance(connector, NumbersMessages):
             connector.distrust_numbers()  # a journal without a baseline is new
         replays = connector.replays and parts.quotes is None
-        self.desk: OrderDesk = OrderDesk(self.gateway, guard, feed, parts.wire, replays, parts.trace, parts.quotes)
+        self.desk: OrderDesk = OrderDesk(
+            self.gateway, guard, feed, parts.wire, replays, parts.trace, parts.quotes, self.reports_message
+        )
         self.ladders = Ladders(parts.wire, connector, scale, self.gateway.open_orders)
         self.resolutions = Resolutions(parts.wire, self.gateway, scale, parts.operators, feed.event)
         feed.count_doubts = self.gateway.doubts.counts

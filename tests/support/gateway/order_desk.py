@@ -10,9 +10,9 @@ from core.gateway.gateway import Gateway
 from core.gateway.order_desk import OrderDesk
 from core.gateway.order_trace import OrderTrace
 from core.gateway.settings import GatewaySettings
-from core.model.messages import unpack
+from core.model.messages import OrderKind, unpack
 from core.model.proposals import Side
-from net.messages import Committed, CommittedEntries
+from net.messages import Application, Channel, Committed, CommittedEntries
 from net.wire.codec import encode
 from net.wire.kinds import CodecKind
 from tests.support.gateway.fake_connector import SCALE, FakeConnector, run_gateway
@@ -47,7 +47,12 @@ class Desk:
             on_answer=self.trace.answered,
         )
         parts: tuple[Any, ...] = (self.gateway, self.guard, self.feed, self.wire)
-        self.desk = OrderDesk(*parts, replays=False, trace=self.trace)
+        self.desk = OrderDesk(*parts, replays=False, trace=self.trace, reports=self._reports)
+
+    def _reports(self, since: int) -> Application:
+        """Stand in for the signed reports: one byte for each."""
+        numbers = bytes(report.sequence for report in self.gateway.reports_since(since))
+        return Application(Channel.ORDER, OrderKind.REPORTS, 0, 0, 0, numbers, b"")
 
     def message(self, payload: bytes | Committed, **changes: Any) -> dict[str, Any]:
         """EXECUTE of the first order of `payload`."""

@@ -55,6 +55,30 @@ def test_the_leader_gets_the_outcome_of_an_order_that_another_node_asked_for_too
     run(tmp_path, work)
 
 
+@pytest.mark.parametrize(("wait_s", "first"), [(60.0, []), (0.0, [OrderKind.JOURNALED])])
+def test_a_leader_that_does_not_wait_gets_one_response_with_the_reports_unless_the_venue_is_slow(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wait_s: float, first: list[OrderKind]
+) -> None:
+    monkeypatch.setattr("core.gateway.order_desk.RESPONSE_WAIT_S", wait_s)
+
+    async def work(desk: Desk) -> None:
+        async def sent() -> list[int]:
+            await asyncio.sleep(0.005)
+            kinds = [message.kind for _, message in desk.wire.sent]
+            desk.wire.sent.clear()
+            return kinds
+
+        values = desk.message(PAYLOAD, since=0)
+        desk.desk.execute(LEADER, values, STEP)
+        assert await sent() == first
+        (name,) = values["ids"]
+        desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
+        desk.gateway.deny([], "")  # commits what was staged
+        assert await sent() == ([OrderKind.CLOSED] if first else [OrderKind.REPORTS, OrderKind.CLOSED])
+
+    run(tmp_path, work)
+
+
 def test_the_venue_moves_on_for_orders_that_are_journalled_and_before_they_leave(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
