@@ -47,6 +47,7 @@ from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
+from core.runtime.remote.service import MemberService
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
@@ -256,6 +257,7 @@ class Node(FormerNodeMethods):
             results=self._results,
             prices=self._prices,
         )
+        self._service = MemberService(session.directory, self._endpoint)
         self._profiler = LoopProfiler(self._node, self._state, self._event)
         self._operators = OperatorCommands(
             node=self._node,
@@ -403,6 +405,7 @@ class Node(FormerNodeMethods):
         for task in list(self._background):
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
+        await self._service.close()
         await self._telemetry.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._http.close()
@@ -464,6 +467,7 @@ class Node(FormerNodeMethods):
             if peer >= OPERATOR_ID:
                 self._telemetry.unsubscribe(peer)
                 self._claims.gone(peer)
+                self._service.disconnected(peer)
             else:
                 self._event(Severity.WARNING, f"lost {peer_name(peer)}: {event.reason}")
 
@@ -477,7 +481,7 @@ class Node(FormerNodeMethods):
             self._gateways.deliver(sender, message)
         elif sender >= OPERATOR_ID and message.channel is Channel.TELEMETRY:
             self._telemetry.deliver(sender, message)
-        elif sender >= OPERATOR_ID and message.channel is Channel.CONTROL:
+        elif sender >= OPERATOR_ID and message.channel is Channel.CONTROL and not self._service.take(sender, message):
             self._spawn(self._operators.answer(sender, message))
 
     def _on_node(self, sender: int, message: Message) -> None:

@@ -29,11 +29,12 @@ from core.report.orders.by_order import Decided, FactsByOrder, Journalled, Venue
 from core.report.orders.checks import NEVER_COMMITTED as NEVER_COMMITTED
 from core.report.orders.checks import STATE_OF as STATE_OF
 from core.report.orders.checks import OrderChecks
-from core.report.orders.sources import NODES, OrderSources, Report, order_sources
+from core.report.orders.sources import NEWEST, NODES, OrderSources, Report, order_sources
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_spec
+from core.runtime.session_use import is_in_use
 from core.state.portfolio import Portfolio
-from core.state.snapshot import starting_portfolio
+from core.state.snapshot import genesis_state, starting_portfolio
 from core.venue.journal import read_events
 from core.venue.process import TRADER, journal_path
 
@@ -94,25 +95,44 @@ def verify(session: Session) -> Verification:
 
 def _verify(session: Session, facts: FactsByOrder) -> Verification:
     name, settings = session.directory.name, session.settings()
-    running = session.running() is not None
+    running = session.running() is not None or is_in_use(session.directory)
     venue = None if settings.venue_address else journal_path(session.directory / "venue")
     if venue is not None and not venue.is_file():
-        raise SessionError(f"{name} has no venue/{venue.name}; nothing was traded")
+        if not session.is_spread():
+            raise SessionError(f"{name} has no venue/{venue.name}; nothing was traded")
+        venue = None
     start = starting_portfolio(settings, market_spec(session, settings))
     account = None if venue is None else VenueAccount(TRADER, [0] * start.instruments)
     written_ns = 0 if venue is None else venue.stat().st_mtime_ns
     if venue is not None and account is not None:
         facts.add(account.orders(read_events(venue)))
     with order_sources(session, as_written=True) as sources:
-        if sources.longest is None:
-            raise SessionError(f"{name} holds no node's log; nothing has been decided")
-        state = sources.longest.state
+        if sources.longest is None and not (session.is_spread() and sources.journals):
+            cause = "the logs are on the nodes' hosts" if session.is_spread() else "nothing has been decided"
+            raise SessionError(f"{name} holds no node's log; {cause}")
+        longest = sources.longest or _absent_log(session)
+        state = longest.state
         if not sources.journals and not state.last_report and not state.generations.current.number:
             raise SessionError(f"{name} has no gateway/{JOURNAL_NAME}; nothing was traded")
         # The swarm may have been started meanwhile, or its processes may run without a supervisor.
         running = running or session.running() is not None
         running = running or (venue is not None and venue.stat().st_mtime_ns != written_ns)
-        return _Comparison(sources, sources.longest, facts, account, start, running).run()
+        verdict = _Comparison(sources, longest, facts, account, start, running).run()
+        if venue is None:
+            cause = "the session trades at an outside venue" if settings.venue_address else "they are on another host"
+            verdict.unchecked.append(f"the venue's own records of orders and balances: {cause}")
+        if not sources.books:
+            verdict.counts["entries"] = 0
+            del verdict.counts["fills that no log counts yet"]
+        return verdict
+
+
+def _absent_log(session: Session) -> NodeBook:
+    """Return a log that holds no entry and ends after every order, so that orders are checked without decisions."""
+    settings = session.settings()
+    state = genesis_state(settings, market_spec(session, settings), session.roster())
+    state.applied_index = NEWEST
+    return NodeBook(0, NEWEST, {}, {}, state, {}, {})
 
 
 class _Comparison:
@@ -127,7 +147,7 @@ class _Comparison:
         start: Portfolio,
         running: bool,
     ) -> None:
-        """`account`: None if the session trades at an outside venue. `start`: the portfolio before the first fill."""
+        """`account`: None without the venue's records. `start`: the portfolio before the first fill."""
         self._sources = sources
         self._books = sources.books
         self._longest = longest
@@ -327,7 +347,6 @@ class _Comparison:
         if orders := counts["orders of entries behind the checkpoint"]:
             unchecked.append(f"the decisions of {orders:,} orders: no node's log or history here reaches back to them")
         if self._account is None:
-            unchecked.append("the venue's own records of orders and balances: the session trades at an outside venue")
             if in_doubt := sorted(self._longest.state.generations.in_doubt):
                 unchecked.append(
                     f"the fills of orders in doubt ({len(in_doubt):,}, such as {in_doubt[0]}): the venue has not"
