@@ -113,6 +113,10 @@ class OrderGuard:
         of_then = [each for each in self._electorates if each.epoch <= epoch and each.until_s > now_s]
         return of_then[-1] if of_then else self._electorates[-1]
 
+    def verifiers(self, epoch: int) -> list[Verifier]:
+        """Return the voters whose opinions on an entry of `epoch` count: those of that epoch, then the current ones."""
+        return [self._electorate(epoch).verifier, self._electorates[-1].verifier]
+
     def set_limits(self, limits: Limits) -> None:
         """What an order may be at most from now on."""
         self._limits = limits

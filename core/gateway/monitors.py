@@ -14,7 +14,7 @@ from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
-from core.model.order_ends import why_not_filled
+from core.model.order_ends import LATE_VETOES, why_not_filled
 from core.model.orders import Order, OrderRequest
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
@@ -131,7 +131,7 @@ class MonitorFeed:
             self._untold.update(operator for operator, had in self._had.items() if 0 < had < number)
 
     def _count(self, order: Order) -> None:
-        if order.state is not OrderState.FILLED:
+        if order.state is not OrderState.FILLED and order.reason not in LATE_VETOES:
             self._changes.add(*why_not_filled(order))
 
     def _row(self, order: Order) -> OrderRow:

@@ -18,11 +18,13 @@ from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
-from core.gateway.permit import doubt_denials, refuse_other_generation
+from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.gateway.release import Authority, GatewayError
 from core.model.messages import OrderKind, application
+from core.model.order_ends import LATE_VETOES
 from core.model.orders import ExecutionReport
 from core.model.records import OrderState, Severity
+from core.model.trade_changes import VETOED
 from core.state.machine import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
 from net.messages import Application, Channel, Committed, CommittedEntries
@@ -184,7 +186,8 @@ class OrderDesk:
         office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])
         self._gateway.refuse_in_flight(in_flight)
         self._guard.verify(committed)
-        refuse_other_generation(self._guard.decisions(committed, part), self._guard.generation)
+        batch = self._guard.decisions(committed, part)
+        refuse_other_generation(batch, self._guard.generation)
         requests = self._guard.requests_at(committed, positions, part)
         if [request.client_order_id for request in requests] != names:
             raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
@@ -192,7 +195,12 @@ class OrderDesk:
         fresh = [request for request in requests if self._is_new(request.client_order_id)]
         if not fresh:
             return
-        denials = self._guard.check(committed, fresh, part)
+        vetoed: dict[str, str] = {}
+        if not batch.opinions:
+            opinions = bytes(values.get("opinions", b""))
+            vetoed = veto_denials(batch, fresh, opinions, self._guard.verifiers(committed.epoch))
+        passed = [request for request in fresh if request.client_order_id not in vetoed]
+        denials = (self._guard.check(committed, passed, part) if passed else {}) | vetoed
         if self._guard.generation:
             denials = doubt_denials(fresh, self._gateway.open_orders()) | denials
         if self._quotes is not None:
@@ -297,7 +305,7 @@ class OrderDesk:
 
     def _tell_closed(self, node: int, names: list[str]) -> None:
         orders = [self._gateway.order(name) for name in names]
-        states = [order.state.value for order in orders if order is not None]
+        states = [VETOED if each.reason in LATE_VETOES else str(each.state) for each in orders if each is not None]
         self._wire.send(node, application(Channel.ORDER, OrderKind.CLOSED, {"ids": names, "states": states}))
 
 

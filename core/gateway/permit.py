@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from core.gateway.guard import GuardError
+from core.model.order_ends import LATE_VETO_REASONS
 from core.model.orders import Order, OrderRequest
 from core.model.records import OrderState
 from core.state.entries import DecisionBatch
 from core.state.handover import Handover
+from core.state.late_opinions import late_vetoes
+from net.consensus.certificate import Verifier
 
 
 def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
@@ -18,6 +21,19 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
             f"only gateway generation {batch.generation} may send these orders, but this gateway is generation "
             f"{generation} (each activation of a gateway starts a new generation)"
         )
+
+
+def veto_denials(
+    batch: DecisionBatch, requests: Iterable[OrderRequest], opinions: bytes, electorates: Sequence[Verifier]
+) -> dict[str, str]:
+    """Return the reason by client order id for each request that the `opinions` on a single-round entry veto.
+
+    Raises ValueError if they are missing or forged: then no order of the entry may be sent.
+    """
+    vetoes = late_vetoes(batch, opinions, electorates)
+    return {
+        each.client_order_id: LATE_VETO_REASONS[vetoes[each.position]] for each in requests if vetoes[each.position]
+    }
 
 
 def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]) -> dict[str, str]:

@@ -13,6 +13,12 @@ from core.model.proposals import Veto
 from core.model.records import OrderState
 from core.model.trade_changes import BY_GATEWAY, DENIED, UNFILLED
 
+LATE_VETO_REASONS: Final = {
+    veto.value: f"vetoed after the commit: {veto.name.lower().replace('_', ' ')}" for veto in Veto if veto
+}
+"""The reason that the gateway journals for each `Veto` of single-round execution. The nodes count these orders."""
+LATE_VETOES: Final = {reason: code for code, reason in LATE_VETO_REASONS.items()}
+
 _GATEWAY: Final = {
     "old prices": "old prices",
     "no fresh quote": "no quote",

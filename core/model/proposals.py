@@ -151,15 +151,17 @@ def veto_quorum(node_count: int) -> int:
     return (node_count - 1) // 3 + 1
 
 
-def tally(proposals: NDArray[Any], opinions_by_peer: Mapping[int, NDArray[Any]], node_count: int) -> NDArray[np.uint8]:
+def tally(
+    proposals: NDArray[Any], opinions_by_peer: Mapping[int, NDArray[Any]], node_count: int, silent: int = 0
+) -> NDArray[np.uint8]:
     """Veto codes uint8[rows]: 0 lets a proposal pass, otherwise the code named most often (the lower one on a tie).
 
     A proposal is denied when `veto_quorum(node_count)` peers, each counted once, veto it. An opinion counts for the
     row whose step and instrument it names; others, and codes that are no `Veto`, count for nothing. The result does
-    not depend on the order of peers or of opinions.
+    not depend on the order of peers or of opinions. `silent` peers, who gave no opinion, count as joining any veto.
     """
-    rows = len(proposals)
-    if sum(any(each["veto"].tolist()) for each in opinions_by_peer.values()) < veto_quorum(node_count):
+    rows, needed = len(proposals), max(1, veto_quorum(node_count) - silent)
+    if sum([any(each["veto"].tolist()) for each in opinions_by_peer.values()]) < needed:
         return np.zeros(rows, np.uint8)
     counts = np.zeros((rows, _VETO_MAX + 1), np.int64)
     row_of: dict[tuple[int, int], int] | None = None
@@ -180,7 +182,7 @@ def tally(proposals: NDArray[Any], opinions_by_peer: Mapping[int, NDArray[Any]],
                 said[at] = min(said.get(at, code), code)
         for at, code in said.items():
             counts[at, code] += 1
-    denied = counts.sum(axis=1) >= veto_quorum(node_count)
+    denied = counts.sum(axis=1) >= needed
     result: NDArray[np.uint8] = np.where(denied, counts.argmax(axis=1), 0).astype(np.uint8)
     return result
 

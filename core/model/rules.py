@@ -16,6 +16,8 @@ RULES_OF_GENERATIONS: Final = 3
 """The first version in which the log appoints the one gateway generation that may send each decision."""
 RULES_OF_LOGGED_CUTS: Final = 3
 """The first version in which decisions carry the reasons why they are smaller than the strategy asked for."""
+RULES_OF_SINGLE_ROUND: Final = 3
+"""The first version in which the opinions on a decision may follow its entry."""
 NEWEST_RULES: Final = 3
 """The newest version that this release supports; new sessions start with it."""
 

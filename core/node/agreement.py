@@ -148,6 +148,10 @@ class Agreement:
             if payload_kind(payload) in HOLDS_DECISIONS:
                 prepare(epoch, last - back if one_each else last, payload)
 
+    def set_pipelined(self, is_on: bool) -> None:
+        """Say whether the next proposal follows right after each commit."""
+        self.shell.set_pipelined(is_on)
+
     async def commit(self, payload: bytes) -> Applied:
         """Have one payload decided; what it did. Raises LeadershipLostError and RefusedError."""
         ((_, applied),) = await self.agree([payload], None)

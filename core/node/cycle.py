@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
@@ -20,6 +19,7 @@ from core.node.execution import Fence, OrderFlow
 from core.node.faults import beyond_limits
 from core.node.live_prices import LivePrices, StepMissedError
 from core.node.opinions import Opinions
+from core.node.optimistic.single_round import SingleRound
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
 from core.state.entries import (
@@ -36,7 +36,7 @@ from core.state.snapshot import is_proven
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
 from kernels.readiness import postponed
-from net.consensus.batch import Batcher
+from net.consensus.batch import Batcher, BatchPolicy
 
 ANSWER_INTERVAL_S = 0.01
 """A cycle that has computed for so long lets the loop have a turn."""
@@ -57,11 +57,16 @@ class Cycle:
         tracer: CycleTracer,
         overlimit: Callable[[], bool],
         prices: LivePrices | None = None,
+        single_round: SingleRound | None = None,
     ) -> None:
         """`overlimit` tells whether to propose beyond the limits: a fault on purpose (`core.node.faults`). `prices`: of
         a live market.
         """
         self._prices = prices
+        self._single_round = single_round
+        self._has_bars_confirmed = True
+        self._after_index = 0
+        """The entry that peers must apply before they judge, if they have only just been told that it is committed."""
         self._first_answered: asyncio.Future[None] | None = None
         """Nothing of a live step is put to the vote before a quorum has answered the first question."""
         self._node = node
@@ -102,6 +107,8 @@ class Cycle:
         self._numpy_kernels = len(postponed())
         before = self._agreement.traffic()
         epoch, term = self._agreement.place()
+        if self._single_round is not None:
+            self._single_round.take_vetoed()  # those of a cycle that failed
         trader.ingest(step, tracer)
         await trader.match_patterns(toggles.dtw_kernel, tracer)
         trader.read_news(tracer)
@@ -122,6 +129,10 @@ class Cycle:
         await self._answer_others()
         proposals = proposals[self._state.decided_step[proposals["instrument"]] < step]
         with tracer.coordination():
+            if self._prices is not None:
+                is_wanted = self._single_round is not None and self._single_round.applies(toggles)
+                self._has_bars_confirmed = is_wanted and await self._prices.bar_check.is_confirmed(step)
+                self._first_answered = None
             decided = await self._coordinate(step, proposals, toggles)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
         if orders := accepted if self.settle is None else self._orders_of(step):
@@ -169,6 +180,8 @@ class Cycle:
             # One after another: whether a batch needs its witness depends on what those before it have added.
             lines.append(await self._batches(proposals[critical]))
         rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
+        if len(rounds) == 1:
+            return await rounds[0]
         # Where one fails the others still come to their end: the next cycle must not begin beside them.
         ended = await asyncio.gather(*rounds, return_exceptions=True)
         return [item for part in ended for item in _result(part)]
@@ -208,6 +221,8 @@ class Cycle:
 
     async def _batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:
         settings = self._settings
+        if settings.batch_policy == BatchPolicy.ADAPTIVE:  # all are here at once, so it never waits
+            return [proposals[at : at + settings.batch_max] for at in range(0, proposals.size, settings.batch_max)]
         batcher: Batcher[int] = Batcher(settings.batch_policy, settings.batch_max, settings.batch_wait_ms / 1e3)
         now = time.monotonic()
         ready = [batch for row in range(proposals.size) for batch in batcher.add(row, now)]
@@ -226,25 +241,52 @@ class Cycle:
         if overlimit:
             proposals = beyond_limits(proposals, self._state.limits)
         bars = self._bars_of(proposals)
-        deadline_ms = self._new_deadline()
+        deadline_ms, single = self._new_deadline(), self._single_round
+        if single is not None and self._has_bars_confirmed and single.applies(toggles):
+            batch = self._batch(step, proposals, bars, (), deadline_ms, overlimit)
+            payload = encode_decisions(batch, toggles.serialization)
+            if toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload):
+                # On a recording the gateway is still busy with the last cycle, so preparing would only add work.
+                prepare = self._orders.prepare if self._prices is not None and proposals["side"].any() else None
+                return await single.decide(batch, [*self._news(toggles, reports), payload], prepare)
+        self._after_index = 0 if single is None else single.pause()
         opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
         if deadline_ms and self._prices is None and self._deadlines.is_half_over(deadline_ms, _now_ms()):
             # Recorded prices do not age, so a wait for the quorum must not make the orders expire.
             deadline_ms = self._new_deadline()
             opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
-        payloads = []
-        if reports and (reported := self._take_reports()) is not None:
-            payloads.append(encode_reports(reported, toggles.serialization))
-        index, vetoes = self._state.judge_limits(proposals, bars)
-        masks = tuple(self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist())
-        cuts = masks if any(masks) else ()
-        batch = DecisionBatch(step, self._node, proposals, opinions, index, b"" if overlimit else vetoes, bars, cuts)
-        if deadline_ms:
-            batch = replace(batch, generation=self._state.generations.current.number, deadline_ms=deadline_ms)
-        payloads.append(encode_decisions(batch, toggles.serialization))
+        batch = self._batch(step, proposals, bars, opinions, deadline_ms, overlimit)
+        payloads = [*self._news(toggles, reports), encode_decisions(batch, toggles.serialization)]
         prepare = self._orders.prepare if toggles.optimistic_execution else None
         with self._tracer.span("quic_consensus"):
-            return await self._agreement.agree(payloads, prepare)
+            decided = await self._agreement.agree(payloads, prepare)
+        if single is not None and single.is_on(toggles):
+            single.decided_in_two_rounds(batch)
+        return decided
+
+    def _batch(
+        self,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None,
+        opinions: tuple[SignedOpinions, ...],
+        deadline_ms: int,
+        overlimit: bool,
+    ) -> DecisionBatch:
+        index, vetoes = self._state.judge_limits(proposals, bars)
+        masks = tuple([self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist()])
+        judged = index, b"" if overlimit else vetoes
+        sending = self._state.generations.current.number if deadline_ms else 0, deadline_ms
+        return DecisionBatch(
+            step, self._node, proposals, opinions, *judged, bars, masks if any(masks) else (), *sending
+        )
+
+    def _news(self, toggles: Toggles, reports: bool) -> list[bytes]:
+        """Return the payloads that share the next commit: earlier opinions and, if wanted, the gateway's reports."""
+        payloads = [] if self._single_round is None else self._single_round.take_unlogged()
+        if reports and (reported := self._take_reports()) is not None:
+            payloads.append(encode_reports(reported, toggles.serialization))
+        return payloads
 
     @cached_property
     def _deadlines(self) -> Deadlines:
@@ -259,7 +301,7 @@ class Cycle:
     ) -> tuple[SignedOpinions, ...]:
         """Opinions on proposals; of a live market the `first` question of a step brings all its bars, and in time."""
         if self._prices is None:
-            return await self._opinions.ask(step, proposals, bars, deadline_ms)
+            return await self._opinions.ask(step, proposals, bars, deadline_ms, self._after_index)
         if not first:
             opinions = await self._opinions.ask(step, proposals, bars, deadline_ms)
             if self._first_answered is not None:
@@ -293,6 +335,7 @@ class Cycle:
         after = self._agreement.traffic()
         committed = sum(len(applied.vetoes) for _, applied in decided)
         filled, unfilled = self._orders.take_closed()
+        vetoed = 0 if self._single_round is None else self._single_round.take_vetoed()
         return CycleRecord(
             cycle=self._state.cycles_done,
             step=step,
@@ -313,8 +356,8 @@ class Cycle:
             datagrams=after.datagrams - before.datagrams,
             bytes_on_wire=after.bytes_on_wire - before.bytes_on_wire,
             decisions_committed=committed,
-            decisions_denied=sum(applied.denied for _, applied in decided),
-            orders_sent=len(accepted),
+            decisions_denied=sum([applied.denied for _, applied in decided if applied.vetoes]) + vetoed,
+            orders_sent=len(accepted) - vetoed,
             orders_filled=filled,
             orders_rejected=unfilled,
             numpy_kernels=self._numpy_kernels,

@@ -14,34 +14,65 @@ from core.market.spec import MarketSpec
 from core.model.order_history import Decision, DeniedDecision, PeerOpinion
 from core.model.orders import client_order_id
 from core.model.proposals import Reason, Side, Veto
-from core.state.entries import DecisionBatch, decode
+from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
 from net.consensus.payload_batch import payloads_of
 from net.consensus.replica.history import History
 
 DENIED_KEPT: Final = 100
 DENIED_OF_A_STEP: Final = 20
 """Denied decisions kept per step. In a large market, thousands may be denied at once for the same reason."""
+LATE_OPINIONS_KEPT: Final = 256
+"""Batches of single-round execution whose opinions are kept until the gateway has reported their vetoes."""
+ENTRIES_SEARCHED: Final = 64
+"""How far after a single-round entry the log is searched for its opinions."""
 
 Opinions = Sequence[tuple[int, np.void]]
-"""A peer and its row of OPINION_DTYPE, each."""
+"""Pairs of a peer and its row of OPINION_DTYPE."""
+Place = tuple[int, int]
+"""Log index of an entry, and which of its payloads."""
 
 
 class DeniedDecisions:
-    """The latest, as the log is applied."""
+    """Keeps the latest denied decisions as the log is applied."""
 
     def __init__(self, spec: MarketSpec) -> None:
         self._spec = spec
-        self._kept: deque[tuple[int, np.void, Opinions, int]] = deque(maxlen=DENIED_KEPT)
+        self._kept: deque[tuple[int, np.void, list[tuple[int, np.void]], int]] = deque(maxlen=DENIED_KEPT)
+        self._late: deque[LateOpinions] = deque(maxlen=LATE_OPINIONS_KEPT)
+        self._unexplained: deque[tuple[Place, np.void, list[tuple[int, np.void]]]] = deque(maxlen=DENIED_KEPT)
+        """Kept decisions whose opinions are still to come, each with the list to put them in."""
 
-    def applied(self, batch: DecisionBatch, vetoes: Iterable[int]) -> None:
-        """A batch was decided; `vetoes` are why not, by row."""
+    def applied(self, batch: DecisionBatch, vetoes: Iterable[int], place: Place = (0, 0)) -> None:
+        """Keep the denied rows of a batch; `vetoes` has a code for each row."""
         denied = ((at, veto) for at, veto in enumerate(vetoes) if veto not in (Veto.NONE, Veto.DUPLICATE))
         for at, veto in islice(denied, DENIED_OF_A_STEP):
-            row = batch.proposals[at].copy()  # a view would keep all the others
-            self._kept.append((batch.proposer, row, _opinions(batch, row), veto))
+            self._keep(batch, at, veto, place)
+
+    def vetoed(self, decisions: Sequence[tuple[OpenDecision, int]]) -> None:
+        """Keep decisions that were vetoed after their commit, each with its veto."""
+        for decision, veto in decisions[:DENIED_OF_A_STEP]:
+            self._keep(decision.batch(), decision.position, veto, (decision.committed.entry.index, decision.part))
+
+    def opinions_logged(self, late: LateOpinions) -> None:
+        """Take the opinions on an earlier entry."""
+        self._late.append(late)
+        for _ in range(len(self._unexplained)):
+            place, row, opinions = waiting = self._unexplained.popleft()
+            if place == (late.index, late.part):
+                opinions += _opinions(late.opinions, row)
+            elif place[0] + ENTRIES_SEARCHED > late.index:
+                self._unexplained.append(waiting)
+
+    def _keep(self, batch: DecisionBatch, at: int, veto: int, place: Place) -> None:
+        row = batch.proposals[at].copy()  # a view would keep all the others
+        signed = batch.opinions or next((each.opinions for each in self._late if (each.index, each.part) == place), ())
+        opinions = _opinions(signed, row)
+        self._kept.append((batch.proposer, row, opinions, veto))
+        if not signed:
+            self._unexplained.append((place, row, opinions))
 
     def latest(self) -> list[DeniedDecision]:
-        """The newest first."""
+        """Return the kept decisions, newest first."""
         return [self._told(*each) for each in reversed(self._kept)]
 
     def _told(self, proposer: int, row: np.void, opinions: Opinions, veto: int) -> DeniedDecision:
@@ -66,19 +97,30 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
         raise ValueError(
             f"cannot show the decision: this node only keeps the log from entry {history.first_index:,} onwards"
         )
-    for payload in payloads_of(found[0].entry):
+    for part, payload in enumerate(payloads_of(found[0].entry)):
         if client_order_id(epoch, index, position, hashlib.sha256(payload).digest()) == order:
             batch = decode(payload)
             assert isinstance(batch, DecisionBatch)
             row = batch.proposals[position]
-            return _decision(batch.proposer, row, _opinions(batch, row), spec)
+            signed = batch.opinions or _late_opinions(history, index, part)
+            return _decision(batch.proposer, row, _opinions(signed, row), spec)
     raise ValueError(f"cannot show the decision: log entry {index:,} holds no decision for this order")
 
 
-def _opinions(batch: DecisionBatch, row: np.void) -> Opinions:
+def _late_opinions(history: History, index: int, part: int) -> tuple[SignedOpinions, ...]:
+    """Return the first opinions that the log recorded on a single-round batch; none if they are still to come."""
+    for committed in history.between(index + 1, index + ENTRIES_SEARCHED):
+        for payload in payloads_of(committed.entry):
+            late = decode(payload) if payload.startswith(bytes([PayloadKind.LATE_OPINIONS])) else None
+            if isinstance(late, LateOpinions) and (late.index, late.part) == (index, part):
+                return late.opinions
+    return ()
+
+
+def _opinions(opinions: Iterable[SignedOpinions], row: np.void) -> list[tuple[int, np.void]]:
     return [
         (signed.peer, each.copy())
-        for signed in batch.opinions
+        for signed in opinions
         for each in signed.opinions[signed.opinions["instrument"] == row["instrument"]]
     ]
 

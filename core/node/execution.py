@@ -3,7 +3,7 @@
 The toggles decide how much is under way at once and what is waited for:
 parallel orders: up to `in_flight` positions at the venue at once, else one after another;
 async confirmation: go on at once, with at most one cycle's orders not yet journalled, else wait for each one's end;
-optimistic execution: the gateway was given the payload before the vote and has its orders built and encoded.
+optimistic execution: the gateway may have built the orders during the vote, and may need the opinions with them.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ import numpy as np
 from core.model.messages import OrderKind, application, pack, unpack
 from core.model.records import OrderState
 from core.model.toggles import Toggles
+from core.model.trade_changes import VETOED
+from core.node.optimistic.single_round import SingleRound
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
 from core.tracing.tracer import CycleTracer
 from net.messages import Application, Channel, Committed, CommittedEntries
@@ -90,9 +92,11 @@ class OrderFlow:
         tracer: CycleTracer,
         certify: Callable[[Committed], Committed],
         on_refused: Callable[[str], None],
+        single_round: SingleRound | None = None,
     ) -> None:
         """`certify` gives a decided entry this node's word where its certificate has no signer (Raft, taken over)."""
         self._wire = wire
+        self._single_round = single_round
         self._gateway = gateway_id
         self._generation = 0
         self._tracer = tracer
@@ -140,6 +144,8 @@ class OrderFlow:
         decisions = [each for each in decisions if each.generation == self._generation]  # no other may be sent
         if not decisions:
             return
+        if self._single_round is not None:
+            await self._single_round.complete(decisions)
         if toggles.parallel_orders or toggles.async_confirmation:
             # Confirmed in the background, they are journalled together; the gateway still sends one after another.
             await self._place(decisions, toggles, in_flight if toggles.parallel_orders else 1, fence)
@@ -158,7 +164,7 @@ class OrderFlow:
         with tracer.span("order_validation") as span:
             span.count = len(names)
             since = None if last_report is None else self._last_at_hand(last_report())
-            messages = _messages(decisions, in_flight, fence, self._certify, since)
+            messages = self._messages(decisions, in_flight, fence, since)
             if len(self._waiting) + len(names) > WAITING_MAX:
                 raise GatewayAwayError(f"more than {WAITING_MAX} orders are waiting for the gateway")
             waiting = _Waiting(names, toggles.async_confirmation)
@@ -260,7 +266,7 @@ class OrderFlow:
         if message.kind == OrderKind.CLOSED:
             filled = values["states"].count(OrderState.FILLED.value)
             self._filled += filled
-            self._unfilled += len(values["states"]) - filled
+            self._unfilled += len(values["states"]) - filled - values["states"].count(VETOED)
         self._advance(values["ids"], _ANSWERS.index(message.kind))
         if in_doubt := values.get("in_doubt"):  # that can last long, and must not hold up the other instruments
             self._advance(in_doubt, _CLOSED, is_confirmed=False)
@@ -287,34 +293,31 @@ class OrderFlow:
             self._fail(name, GatewayAwayError(reason))
         self.reports_arrived.set()
 
+    def _messages(
+        self, decisions: Sequence[OpenDecision], in_flight: int, fence: Fence, since: int | None
+    ) -> list[Application]:
+        """Return one EXECUTE per payload of a log entry: the entry's proof and the rows of that payload to send now.
 
-def _messages(
-    decisions: Sequence[OpenDecision],
-    in_flight: int,
-    fence: Fence,
-    certify: Callable[[Committed], Committed],
-    since: int | None,
-) -> list[Application]:
-    """Return one EXECUTE per payload of a log entry: the entry's proof and the rows of that payload to send now.
-
-    Unless `since` is None, the last message also asks for the reports after that number.
-    """
-    by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
-    for decision in decisions:
-        by_payload.setdefault((decision.committed.entry.index, decision.part), []).append(decision)
-    messages: list[Application] = []
-    for (index, part), rows in by_payload.items():
-        committed = certify(rows[0].committed)
-        body = {
-            "epoch": fence.epoch,
-            "term": fence.term,
-            "in_flight": in_flight,
-            "part": part,
-            "positions": [row.position for row in rows],
-            "ids": [row.client_order_id for row in rows],
-            "proof": encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS),
-        }
-        if since is not None and len(messages) + 1 == len(by_payload):
-            body["since"] = since
-        messages.append(Application(Channel.ORDER, OrderKind.EXECUTE, 0, rows[0].step, 0, b"", pack(body)))
-    return messages
+        Unless `since` is None, the last message also asks for the reports after that number.
+        """
+        by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
+        for decision in decisions:
+            by_payload.setdefault((decision.committed.entry.index, decision.part), []).append(decision)
+        messages: list[Application] = []
+        for (index, part), rows in by_payload.items():
+            committed = self._certify(rows[0].committed)
+            body = {
+                "epoch": fence.epoch,
+                "term": fence.term,
+                "in_flight": in_flight,
+                "part": part,
+                "positions": [row.position for row in rows],
+                "ids": [row.client_order_id for row in rows],
+                "proof": encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS),
+            }
+            if self._single_round is not None and (opinions := self._single_round.opinions_on(index, part)):
+                body["opinions"] = opinions
+            if since is not None and len(messages) + 1 == len(by_payload):
+                body["since"] = since
+            messages.append(Application(Channel.ORDER, OrderKind.EXECUTE, 0, rows[0].step, 0, b"", pack(body)))
+        return messages

@@ -18,6 +18,7 @@ from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, Or
 from core.node.live_prices import LivePrices, StepMissedError
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import OtherBarsError
+from core.node.optimistic.single_round import SingleRound
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.state.entries import encode_reports, encode_toggle_change
@@ -71,9 +72,11 @@ class Leader:
         event: Callable[[Severity, str], None],
         on_cycle: Callable[[CycleRecord], None],
         prices: LivePrices | None = None,
+        single_round: SingleRound | None = None,
     ) -> None:
         """`prices`: of a live market, which says when its next step is there."""
         self._prices = prices
+        self._single_round = single_round
         self._settings = settings
         self._state = state
         self._cycle = cycle
@@ -201,6 +204,8 @@ class Leader:
             except GatewayAwayError as error:
                 self._event(Severity.WARNING, f"orders are in doubt: {error}")
                 is_complete = False
+        if self._single_round is not None and not self._goes_straight_on():
+            self._single_round.pause()
         if not is_complete:
             self._cycle.forget_last()
             await self._reconcile()
@@ -361,6 +366,8 @@ class Leader:
             await asyncio.sleep(CHECK_INTERVAL_S)
         self.activity = "reconciling orders"
         self._orders.start_over(lambda: self._state.last_report)
+        if self._single_round is not None:
+            await self._single_round.start_over()  # first, so that the log has the opinions when it books a veto
         await self._commit_reports()
         await self._wait_for_proofs()
         self._orders.given = set(self._state.open_decisions)
@@ -420,15 +427,19 @@ class Leader:
                     self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
                     continue
                 batch = self._orders.take_reports(self._state.last_report)
-            if batch is None:
-                return
+            payloads = [] if self._single_round is None else self._single_round.take_unlogged()
+            if batch is not None:
+                payloads.append(encode_reports(batch, self._state.toggles.serialization))
             try:
-                await self._agreement.commit(encode_reports(batch, self._state.toggles.serialization))
+                if len(payloads) > 1:
+                    await self._agreement.agree(payloads, None)
+                elif payloads:
+                    await self._agreement.commit(payloads[0])
             except RefusedError as error:
                 text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
                 self._event(Severity.ERROR, text)
                 await asyncio.sleep(REPORTS_TIMEOUT_S)
-            if once:
+            if once or batch is None:
                 return
 
 

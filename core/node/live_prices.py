@@ -6,7 +6,7 @@ import asyncio
 import struct
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final, Protocol
 
 import numpy as np
@@ -18,6 +18,7 @@ from core.market.live.live_market import LiveMarket
 from core.model.proposals import BAR_DTYPE, BAR_VALUES, bar_rows, veto_quorum
 from core.model.records import Fault, MarketStatus, Severity
 from core.node.opinions import OpinionKind
+from core.node.optimistic.bar_check import BarCheck
 from core.state.agreed_bars import BARS_KEPT
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
@@ -78,6 +79,7 @@ class LivePrices:
         self._steps_differing = 0
         self._last_differing = -2
         """Last step at which the agreed prices differed from those this node received from its exchange."""
+        self.bar_check = BarCheck(state, lambda step: self._rows(step, step))
         feed.pass_on = self._pass_on
 
     def _pass_on(self, take: Callable[[Bar], None], bar: Bar) -> None:
@@ -179,6 +181,14 @@ class LivePrices:
 
     # The peers' side
 
+    async def arrivals(self) -> AsyncIterator[int]:
+        """Yield each step as soon as this node has its bars, except those that come after the next one has closed."""
+        step = -1
+        while True:
+            step = max(step + 1, self._feed.newest_closed())
+            if await self._feed.until(step, self._market.closing_ms(step + 1)):
+                yield step
+
     async def own_bars(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
         """What this node has of the bars that a question brings, once it has them; None where it comes too late, or
         where no honest node asks that. Bars that differ are asked for again before they are contradicted.
@@ -192,9 +202,9 @@ class LivePrices:
         if not await self._feed.until(step, self._market.closing_ms(step + 1)):
             return None
         own = self._same_places(asked)
-        wrong = np.unique(asked["instrument"][own != asked]).tolist()
-        if not wrong or time.monotonic() < self._ask_again_s:
+        if own.tobytes() == asked.tobytes() or time.monotonic() < self._ask_again_s:
             return own
+        wrong = np.unique(asked["instrument"][own != asked]).tolist()
         self._ask_again_s = time.monotonic() + ASK_AGAIN_S
         again = (self._feed.ask(instrument, first, step + 1 - first) for instrument in wrong)
         await asyncio.gather(*again, return_exceptions=True)
@@ -203,15 +213,17 @@ class LivePrices:
 
     def _same_places(self, asked: NDArray[np.void]) -> NDArray[np.void]:
         row = self._bars.first
-        found = {at: self._bars.table(row + at, row + at + 1)[0] for at in np.unique(asked["step"]).tolist()}
-        bars = [found[int(each["step"])][each["instrument"]] for each in asked]
-        return bar_rows(asked["step"], asked["instrument"], np.array(bars, np.int64))
+        first, last = int(asked["step"].min()), int(asked["step"].max())
+        table = self._bars.table(row + first, row + last + 1)
+        return bar_rows(asked["step"], asked["instrument"], table[asked["step"] - first, asked["instrument"]])
 
     def deliver(self, sender: int, message: Application) -> None:
         """A peer that leads and lacks its bars, or the answer to such a one."""
         if message.kind == OpinionKind.BARS and message.step == self._asked_about:
             self._told[sender] = message.body
             self._answered.set()
+        elif message.kind == OpinionKind.BARS_DIGEST:
+            self.bar_check.deliver(sender, message)
         elif message.kind == OpinionKind.BARS_WANTED and len(message.body) == _WANTED.size:
             first = _WANTED.unpack(message.body)[0]
             if first <= message.step < first + BARS_KEPT and self._feed.has(message.step):

@@ -40,6 +40,7 @@ from core.node.live_prices import LivePrices
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
+from core.node.optimistic.single_round import SingleRound
 from core.node.resignation import ResignationPolicy
 from core.node.resigner import resign_when_unfit
 from core.node.results import NodeResults
@@ -70,6 +71,7 @@ ALONE_INTERVALS = 30
 """After so many without a link to half of the members a node looks for those who may have taken their places."""
 STEPS_AHEAD_MAX = 256
 """Beyond the newest decision: a node that judged a proposal of the far future would leave its own present behind."""
+_ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST)
 
 
 class Node(FormerNodeMethods):
@@ -161,12 +163,15 @@ class Node(FormerNodeMethods):
             self._trace.timed(Work.JUDGING, self._judge, names_step=True),
             deadlines=deadlines_of(self._settings, len(self._state.spec.instruments)),
         )
+        self._opinions.judges_again = bool(self._settings.strategy) and self._prices is None
+        self._single_round = SingleRound(self._state, self._opinions, self._agreement, self._tracer)
         self._orders = OrderFlow(
             self._endpoint,
             GATEWAY_ID,
             self._tracer,
             self._certify,
             lambda reason: self._event(Severity.ERROR, f"the gateway refused orders: {reason}"),
+            self._single_round,
         )
         cycle = Cycle(
             self._node,
@@ -179,6 +184,7 @@ class Node(FormerNodeMethods):
             self._tracer,
             lambda: self._faults.fault is Fault.OVERLIMIT,
             self._prices,
+            self._single_round,
         )
         self._leader = Leader(
             self._settings,
@@ -190,6 +196,7 @@ class Node(FormerNodeMethods):
             self._event,
             self._on_cycle,
             self._prices,
+            self._single_round,
         )
 
     def _follow(self, accusations: Accusations) -> None:
@@ -295,6 +302,29 @@ class Node(FormerNodeMethods):
         opinions = self._trader.judge(step, proposals, proposed_ns)
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
 
+    def _answer_now(self, sender: int, request: Application) -> None:
+        """Judge with the built-in agents, which take no time. A bad request must not fail the entry being applied."""
+        try:
+            self._opinions.deliver(sender, request, self._recorded_bars(request))
+        except Exception as error:
+            self._event(Severity.ERROR, f"cannot judge the proposals of node {sender}: {error!r}")
+
+    async def _prepare_forever(self, prices: LivePrices) -> None:
+        """As a follower, think about each live step when its bars arrive, while the leader does the same."""
+        state, trader = self._state, self._trader
+        async for step in prices.arrivals():
+            leader = self._replica.leader
+            if leader is None or leader == self._node:
+                continue
+            if self._single_round.is_on(state.toggles):
+                self._faults.send(leader, prices.bar_check.message(step))
+                self._faults.flush()
+            # The feed never goes back, so it stays at a step until the leader has no more to ask about it.
+            if state.is_decided(trader.step) and not trader.needs_books:
+                start_ns = time.perf_counter_ns()
+                await trader.foresee(step)
+                self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
+
     async def _catch_up_first(self, sender: int, message: Application) -> None:
         """Judge on the same books as the leader. A node that lags too far stays silent; the leader will ask again."""
         index, request = unwrapped(message)
@@ -384,6 +414,7 @@ class Node(FormerNodeMethods):
         )
         if self._prices is not None:
             self._spawn(self._prices.run())
+            self._spawn(self._prepare_forever(self._prices))
             if self._trader.needs_books:
                 self._spawn(self._follow_books())
 
@@ -491,10 +522,13 @@ class Node(FormerNodeMethods):
             if self._deliver is not None:
                 self._deliver(sender, message)
         elif message.channel is Channel.OPINION:
-            if self._prices is not None and message.kind in (OpinionKind.BARS_WANTED, OpinionKind.BARS):
+            if self._prices is not None and message.kind in _ABOUT_BARS:
                 self._prices.deliver(sender, message)
-            elif message.kind == OpinionKind.REQUEST_AFTER:
+            elif message.kind == OpinionKind.REQUEST_AFTER and (self._settings.strategy or self._prices is not None):
                 self._spawn(self._catch_up_first(sender, message))
+            elif message.kind == OpinionKind.REQUEST_AFTER:
+                index, request = unwrapped(message)
+                self._observer.progress.when_reached(index, ASK_AGAIN_S, partial(self._answer_now, sender, request))
             elif message.kind != OpinionKind.REQUEST:
                 self._opinions.deliver(sender, message)
             elif self._trader.takes_time or self._prices is not None:

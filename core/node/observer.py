@@ -27,6 +27,7 @@ from core.runtime.process_care import end_process
 from core.state.entries import (
     Applied,
     DecisionBatch,
+    LateOpinions,
     encode_limits_change,
     encode_trading_change,
     payload_kind,
@@ -119,18 +120,17 @@ class ConsensusObserver:
         order = self._state.switch_order
         applied = self._state.apply(entry, denied)
         self._checkpoint.history.applied(self._state, applied)
-        self.progress.advanced()
         if self._gateways is not None:
             self._gateways.follow_log(entry.epoch)
         self._gossip.applied()
         if self._results is not None:
             self._results.applied(applied)
         self._chart.applied()
-        if applied.denied:
-            self.denials.update(veto for veto in filter(None, applied.vetoes) if veto != Veto.DUPLICATE)
-            for _, part in applied.parts:
-                if isinstance(part.payload, DecisionBatch):
-                    self.denied.applied(part.payload, part.vetoes)
+        for at, (_, part) in enumerate(applied.parts):
+            if isinstance(part.payload, LateOpinions):
+                self.denied.opinions_logged(part.payload)
+            elif part.denied:
+                self._note_denials(part, (entry.entry.index, at))
         if applied.problem:
             self._event(Severity.WARNING, f"log entry {entry.entry.index} changed nothing: {applied.problem}")
         if applied.accepted and not recovered:
@@ -159,6 +159,14 @@ class ConsensusObserver:
                 text = f"new strategy parameters from log entry {entry.entry.index}: {parameters_text(self._state)}"
                 self._event(Severity.INFO, text)
             self._pending.committed(payload, (entry, part))
+        self.progress.advanced()
+
+    def _note_denials(self, part: Applied, place: tuple[int, int]) -> None:
+        self.denials.update(veto for veto in filter(None, part.vetoes) if veto != Veto.DUPLICATE)
+        self.denials.update(veto for _, veto in part.vetoed)
+        if isinstance(part.payload, DecisionBatch):
+            self.denied.applied(part.payload, part.vetoes, place)
+        self.denied.vetoed(part.vetoed)
 
     def _say_what_became_of(self, order: SwitchOrder) -> None:
         """Another epoch began while `order` waited: by it, or before it."""

@@ -6,16 +6,19 @@ leader goes on as soon as the opinions of a quorum, its own included, are there.
 In a live market a request also carries bars, and in a recorded one where a strategy names limit prices. A peer whose
 own bars differ vetoes what was decided on them, and returns its own; where f + 1 peers return the same ones, the
 leader's are wrong.
+
+A peer remembers its opinions on proposals with a deadline and never gives different ones, so that a new leader can
+recall those of an entry that was committed without them.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import struct
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from enum import IntEnum
 from typing import Protocol
 
@@ -24,10 +27,14 @@ from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE, Veto, veto_quorum
 from core.state.deadlines import Deadlines
-from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, SignedOpinions, opinion_bytes
+from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
+from core.state.late_opinions import is_genuine
+from net.consensus.certificate import Verifier
 from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
+REMEMBERED_BYTES_MAX = 512 * 1024
+"""Of this node's latest answers: several steps of the largest market."""
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
 _INDEX = struct.Struct("<Q")
 _DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
@@ -44,6 +51,10 @@ class OpinionKind(IntEnum):
     BARS = 4
     REQUEST_AFTER = 8
     """A request whose body starts with the index of a log entry that the peer must apply first; see `unwrapped`."""
+    RECALL = 9
+    """A request for the opinions that the peer gave on these proposals before. If it has none, it vetoes them."""
+    BARS_DIGEST = 10
+    """Follower to leader, when a live step ends; see `core.node.optimistic.bar_check`."""
 
 
 class OtherBarsError(RuntimeError):
@@ -58,9 +69,9 @@ class OtherBarsError(RuntimeError):
 
 def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.void]:
     """The bar of each proposal, BAR_DTYPE[k]. Raises ValueError where one is not among `bars`."""
-    found = {(int(bar["step"]), int(bar["instrument"])): at for at, bar in enumerate(bars)}
+    found = {place: at for at, place in enumerate(bars[["step", "instrument"]].tolist())}
     try:
-        return bars[[found[int(row["step"]), int(row["instrument"])] for row in proposals]]
+        return bars[[found[place] for place in proposals[["step", "instrument"]].tolist()]]
     except KeyError as error:
         raise ValueError(
             f"this node has no price bar for step {error.args[0][0]} of instrument {error.args[0][1]}"
@@ -71,16 +82,23 @@ class Wire(Protocol):
     def broadcast(self, peer_ids: Sequence[int], message: Application, *, round_id: int = 0) -> None: ...
 
 
-class _Request:
-    __slots__ = ("answers", "done", "message", "other_bars", "proposals")
+class Request:
+    """An open request for opinions."""
 
-    def __init__(self, proposals: NDArray[np.void], message: Application, done: asyncio.Future[None]) -> None:
-        self.proposals = proposals
+    __slots__ = ("accepts", "after_index", "answers", "awaited", "done", "message", "other_bars", "rows", "timer")
+
+    def __init__(self, rows: int, message: Application, after_index: int) -> None:
+        self.rows = rows
         self.message = message
+        self.after_index = after_index
         self.answers: dict[int, SignedOpinions] = {}
         self.other_bars: dict[int, bytes] = {}
-        """What peers returned that had others."""
-        self.done = done
+        """The bars of the peers that had different ones."""
+        self.accepts: Callable[[SignedOpinions], bool] | None = None
+        self.awaited = 0
+        """Answers to wait for until the request is first repeated, even if fewer make a quorum."""
+        self.timer: asyncio.TimerHandle | None = None
+        self.done: asyncio.Future[tuple[SignedOpinions, ...]] = asyncio.get_running_loop().create_future()
 
 
 class Opinions:
@@ -103,13 +121,18 @@ class Opinions:
         """
         self._deadlines = deadlines
         self._node = node
-        self._requests: dict[int, _Request] = {}
+        self._requests: dict[int, Request] = {}
         self.set_voters(peers, quorum)
         self._wire = wire
         self._sign = sign
         self._judge = judge
         self._clock_ns = clock_ns
         self._last_id = 0
+        self._given: dict[bytes, tuple[bytes, bytes]] = {}
+        """Records and body of this node's answers by `_key` of the request, oldest first."""
+        self._given_bytes = 0
+        self.judges_again = False
+        """Whether judging a step again gives the same opinions, so that a peer need not remember them."""
         self.after_index = 0
         """If not 0, peers judge this node's requests only after they have applied this log entry."""
 
@@ -120,121 +143,197 @@ class Opinions:
         self._peers = tuple(peer for peer in peers if peer != self._node)
         self._quorum = quorum
         for request in self._requests.values():
-            request.answers = {peer: said for peer, said in request.answers.items() if peer in self._peers}
+            request.answers = {peer: said for peer, said in request.answers.items() if peer in peers}
             self._end_where_enough(request)
 
     async def ask(
-        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None, deadline_ms: int = 0
+        self,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None = None,
+        deadline_ms: int = 0,
+        after_index: int = 0,
     ) -> tuple[SignedOpinions, ...]:
-        """The opinions of a quorum less this node, in the order of arrival.
+        """Return the opinions of a quorum less this node, in the order of arrival.
 
         `bars`: BAR_DTYPE, those of the proposals among them, where the log is told of any. Waits as long as it takes (a
-        caller that lost the lead cancels it). Raises OtherBarsError, and RuntimeError when more than
-        `REQUESTS_IN_FLIGHT_MAX` requests are open.
+        caller that lost the lead cancels it). Raises OtherBarsError, and what `begin` raises.
         """
+        request = self.begin(step, proposals, bars, deadline_ms, after_index)
+        try:
+            opinions = await request.done
+        finally:
+            self.end(request)
+        if request.other_bars:
+            ((other, peers),) = Counter(request.other_bars.values()).most_common(1)
+            if peers >= veto_quorum(len(self._peers) + 1):
+                raise OtherBarsError(np.frombuffer(other, BAR_DTYPE))
+        return opinions
+
+    def begin(
+        self,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None,
+        deadline_ms: int,
+        after_index: int,
+    ) -> Request:
+        """Send a request, which peers judge after applying entry `after_index`. The caller must `end` it.
+
+        Raises RuntimeError when more than `REQUESTS_IN_FLIGHT_MAX` requests are open.
+        """
+        request = self._open(OpinionKind.REQUEST, step, proposals, bars, deadline_ms, after_index)
+        self._send(request, self._peers)
+        return request
+
+    def end(self, request: Request) -> None:
+        """Stop repeating a request, and ignore further answers."""
+        if request.timer is not None:
+            request.timer.cancel()
+        del self._requests[request.message.request_id]
+
+    async def recall(self, batch: DecisionBatch, verifier: Verifier, after_index: int) -> tuple[SignedOpinions, ...]:
+        """Return the opinions of all voters that respond, this node included, on a batch that is already committed."""
+        kind, index = (OpinionKind.REQUEST, after_index) if self.judges_again else (OpinionKind.RECALL, 0)
+        request = self._open(kind, batch.step, batch.proposals, batch.bars, batch.deadline_ms, index)
+        request.accepts = lambda signed: is_genuine(signed, batch, verifier)
+        request.awaited = len(set(verifier.nodes) - {batch.proposer})
+        try:
+            self._send(request, self._peers)
+            self._take(request, self._node, *self._recalled(request.message))
+            self._end_where_enough(request)
+            return await request.done
+        finally:
+            self.end(request)
+
+    def _open(
+        self,
+        kind: OpinionKind,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None,
+        deadline_ms: int,
+        after_index: int,
+    ) -> Request:
+        """The body is the time of asking, by this node's clock, then the bars and the deadline."""
         if len(self._requests) >= REQUESTS_IN_FLIGHT_MAX:
             raise RuntimeError(
                 f"cannot ask the other nodes to judge more proposals: more than {REQUESTS_IN_FLIGHT_MAX} opinion "
                 "requests are open"
             )
         self._last_id += 1
-        request_id = self._last_id
-        message = self._request(request_id, step, proposals, bars, deadline_ms)
-        request = _Request(proposals, message, asyncio.get_running_loop().create_future())
-        self._requests[request_id] = request
-        try:
-            self._wire.broadcast(self._peers, self._wrapped(message), round_id=request_id)
-            while True:
-                done, _ = await asyncio.wait({request.done}, timeout=ASK_AGAIN_S)
-                if done:
-                    self._refuse_contradicted(request)
-                    return tuple(request.answers.values())
-                late = [peer for peer in self._peers if peer not in request.answers]
-                self._wire.broadcast(
-                    late,
-                    self._wrapped(self._request(request_id, step, proposals, bars, deadline_ms)),
-                    round_id=request_id,
-                )
-        finally:
-            del self._requests[request_id]
-
-    def _wrapped(self, request: Application) -> Application:
-        if not self.after_index:
-            return request
-        return replace(request, kind=OpinionKind.REQUEST_AFTER, body=_INDEX.pack(self.after_index) + request.body)
-
-    def _refuse_contradicted(self, request: _Request) -> None:
-        for bars, peers in Counter(request.other_bars.values()).most_common(1):
-            if peers >= veto_quorum(len(self._peers) + 1):
-                raise OtherBarsError(np.frombuffer(bars, BAR_DTYPE))
-
-    def _request(
-        self, request_id: int, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int
-    ) -> Application:
-        """The body is the time of asking, by this node's clock, then the bars and the deadline."""
-        body = _ASKED.pack(self._clock_ns()) + (b"" if bars is None else bars.tobytes())
+        body = bytes(_ASKED.size) + (b"" if bars is None else bars.tobytes())
         body += _DEADLINE.pack(deadline_ms) if deadline_ms else b""
-        records = proposals.tobytes()
-        return Application(Channel.OPINION, OpinionKind.REQUEST, request_id, step, PROPOSAL_LAYOUT, records, body)
+        message = Application(Channel.OPINION, kind, self._last_id, step, PROPOSAL_LAYOUT, proposals.tobytes(), body)
+        after_index = max(after_index, self.after_index) if kind is OpinionKind.REQUEST else 0
+        request = self._requests[self._last_id] = Request(proposals.size, message, after_index)
+        return request
+
+    def _send(self, request: Request, peers: Sequence[int]) -> None:
+        plain = request.message
+        kind, body = plain.kind, _ASKED.pack(self._clock_ns()) + plain.body[_ASKED.size :]
+        if request.after_index:
+            kind, body = OpinionKind.REQUEST_AFTER, _INDEX.pack(request.after_index) + body
+        request.timer = asyncio.get_running_loop().call_later(ASK_AGAIN_S, self._ask_again, request)
+        self._wire.broadcast(peers, _with(plain, kind, body), round_id=plain.request_id)
+
+    def _ask_again(self, request: Request) -> None:
+        request.awaited = 0
+        self._end_where_enough(request)
+        if not request.done.done():
+            self._send(request, [peer for peer in self._peers if peer not in request.answers])
 
     def deliver(self, sender: int, message: Application, own_bars: NDArray[np.void] | None = None) -> None:
-        """A message on `Channel.OPINION` from an authenticated node. `own_bars`: this node's, of a request that brings
-        bars (`bars_in`).
+        """Handle a message on `Channel.OPINION` from an authenticated node. `own_bars`: this node's, for a request that
+        brings bars (`bars_in`).
         """
-        if message.kind == OpinionKind.REQUEST:
-            self._answer(sender, message, own_bars)
-        elif message.kind == OpinionKind.ANSWER:
-            self._collect(sender, message)
-
-    def _answer(self, sender: int, message: Application, own_bars: NDArray[np.void] | None) -> None:
-        proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
-        if proposals.size == 0 or (proposals["step"] != message.step).any() or (bars is None) != (own_bars is None):
+        if message.kind == OpinionKind.ANSWER:
+            request = self._requests.get(message.request_id)
+            if request is not None and sender in self._peers and message.step == request.message.step:
+                self._take(request, sender, message.records, message.body)
             return
+        answer = None
+        if message.kind == OpinionKind.REQUEST:
+            answer = self._answer(message, own_bars)
+        elif message.kind == OpinionKind.RECALL:
+            answer = self._recalled(message)
+        if answer is not None:
+            head = Channel.OPINION, OpinionKind.ANSWER, message.request_id, message.step, OPINION_LAYOUT
+            self._wire.broadcast((sender,), Application(*head, *answer), round_id=message.request_id)
+
+    def _answer(self, message: Application, own_bars: NDArray[np.void] | None) -> tuple[bytes, bytes] | None:
+        """Return the records and the body of the answer to a request, or None to stay silent."""
+        proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
+        if set(proposals["step"].tolist()) != {message.step} or (bars is None) != (own_bars is None):
+            return None
+        shown, deadline_ms = None if bars is None else bars_of(proposals, bars), _split(message)[1]
+        key = _key(message.records, shown, deadline_ms)
+        if key in self._given:
+            return self._given[key]
         opinions = self._judge(message.step, proposals, _ASKED.unpack_from(message.body)[0])
         if opinions is None:
-            return
-        deadline_ms, now_ms = _split(message)[1], self._clock_ns() // 1_000_000
+            return None
+        now_ms = self._clock_ns() // 1_000_000
         if deadline_ms and (self._deadlines is None or self._deadlines.is_too_far(deadline_ms, now_ms)):
             opinions["veto"][proposals["side"] != 0] = Veto.CLOCK_SKEW
-        shown, returned = None, b""
-        if bars is not None and own_bars is not None:
-            shown = bars_of(proposals, bars)
+        returned = b""
+        if bars is not None and own_bars is not None and (own := own_bars.tobytes()) != bars.tobytes():
             opinions["veto"][bars_of(proposals, own_bars) != shown] = Veto.BAR_DIFFERS
-            returned = own_bars.tobytes() if (own_bars != bars).any() else b""
-        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown, deadline_ms)) + returned
-        answer = Application(
-            Channel.OPINION,
-            OpinionKind.ANSWER,
-            message.request_id,
-            message.step,
-            OPINION_LAYOUT,
-            opinions.tobytes(),
-            signature,
-        )
-        self._wire.broadcast((sender,), answer, round_id=message.request_id)
+            returned = own
+        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown, deadline_ms))
+        answer = opinions.tobytes(), signature + returned
+        if deadline_ms:
+            self._remember(key, answer)
+        return answer
 
-    def _collect(self, sender: int, message: Application) -> None:
-        request = self._requests.get(message.request_id)
-        if request is None or sender not in self._peers or request.done.done():
+    def _recalled(self, message: Application) -> tuple[bytes, bytes]:
+        """Return the earlier answer to these proposals. Without one, veto them: this node may have done so before."""
+        proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
+        deadline_ms = _split(message)[1]
+        key = _key(message.records, bars, deadline_ms)
+        if key in self._given:
+            return self._given[key]
+        opinions = np.zeros(proposals.size, OPINION_DTYPE)
+        opinions["step"], opinions["instrument"] = proposals["step"], proposals["instrument"]
+        opinions["veto"] = Veto.STALE_DATA
+        return opinions.tobytes(), self._sign(opinion_bytes(self._node, proposals, opinions, bars, deadline_ms))
+
+    def _remember(self, key: bytes, answer: tuple[bytes, bytes]) -> None:
+        self._given[key] = answer
+        self._given_bytes += sum(map(len, answer))
+        while self._given_bytes > REMEMBERED_BYTES_MAX:
+            self._given_bytes -= sum(map(len, self._given.pop(next(iter(self._given)))))
+
+    def _take(self, request: Request, sender: int, records: bytes, body: bytes) -> None:
+        if request.done.done() or len(records) != request.rows * OPINION_DTYPE.itemsize:
             return
-        opinions = np.frombuffer(message.records, OPINION_DTYPE)
-        if opinions.size != request.proposals.size or message.step != request.message.step:
+        signed = SignedOpinions(sender, np.frombuffer(records, OPINION_DTYPE), body[:_SIGNATURE_BYTES])
+        if request.accepts is not None and not request.accepts(signed):
             return
-        request.answers[sender] = SignedOpinions(sender, opinions, message.body[:_SIGNATURE_BYTES])
-        returned = message.body[_SIGNATURE_BYTES:]
+        request.answers[sender] = signed
+        returned = body[_SIGNATURE_BYTES:]
         if returned and len(returned) == len(_split(request.message)[0]):
             request.other_bars[sender] = returned
         self._end_where_enough(request)
 
-    def _end_where_enough(self, request: _Request) -> None:
-        if len(request.answers) + 1 >= self._quorum and not request.done.done():
-            request.done.set_result(None)
+    def _end_where_enough(self, request: Request) -> None:
+        if len(request.answers) >= max(self._quorum - 1, request.awaited) and not request.done.done():
+            request.done.set_result(tuple(request.answers.values()))
+
+
+def _key(records: bytes, bars: NDArray[np.void] | None, deadline_ms: int) -> bytes:
+    """Return a digest of everything in a request that an opinion's signature covers."""
+    return hashlib.sha256(_DEADLINE.pack(deadline_ms) + records + (b"" if bars is None else bars.tobytes())).digest()
+
+
+def _with(message: Application, kind: int, body: bytes) -> Application:
+    return Application(message.channel, kind, message.request_id, message.step, message.layout, message.records, body)
 
 
 def unwrapped(message: Application) -> tuple[int, Application]:
     """Return the log index that a REQUEST_AFTER names, and the plain request."""
     index = int.from_bytes(message.body[: _INDEX.size], "little")
-    return index, replace(message, kind=OpinionKind.REQUEST, body=message.body[_INDEX.size :])
+    return index, _with(message, OpinionKind.REQUEST, message.body[_INDEX.size :])
 
 
 def bars_in(request: Application) -> NDArray[np.void] | None:

@@ -98,6 +98,8 @@ class NodeResults:
         for _, part in applied.parts:
             if isinstance(part.payload, DecisionBatch) and part.vetoes:
                 self._decided(part.payload, part.vetoes)
+            if part.vetoed:
+                self._changes.add_vetoes(veto for _, veto in part.vetoed)
             if part.fills:
                 self._filled(part.fills)
         self._settle()

@@ -177,6 +177,8 @@ class _Comparison:
             checks.check(name, facts)
         names = _ORDER_COUNTS if self._account is None else (*_ORDER_COUNTS, *_VENUE_COUNTS)
         self._verdict.counts |= {name: checks.counts[name] for name in names}
+        if vetoed := checks.counts["vetoed after the commit"]:
+            self._count(vetoed_after_the_commit=vetoed)
         if self._has_all_reports:
             self._ended_orders_are_counted(+checks.ended)
         if self._account is not None and not self._running:

@@ -16,6 +16,7 @@ from core.simulation.gateway import SimulatedGateway
 from core.simulation.log import OrderedLog
 from core.simulation.network import DEAD_AFTER_S, Port
 from core.simulation.node import SimulatedNode
+from core.simulation.peers import LIES, Peers
 from core.simulation.scheduler import Process
 from core.simulation.world import LIMIT_LOTS, NODES, Key, World
 from core.state.entries import encode_appointment, encode_limits_change, encode_trading_change
@@ -30,8 +31,9 @@ CLOCK_ERRORS_S: Final = (0.4, 0.9, 3.0, 20.0, 3_600.0)
 class Faults:
     """Starts the gateways, as their supervisors would, and injects faults into them and into the nodes."""
 
-    def __init__(self, world: World, log: OrderedLog, nodes: list[SimulatedNode], disks: Disks) -> None:
+    def __init__(self, world: World, log: OrderedLog, nodes: list[SimulatedNode], disks: Disks, peers: Peers) -> None:
         self._world, self._log, self._nodes, self._disks, self._chance = world, log, nodes, disks, world.chance
+        self._peers = peers
         self.started: list[SimulatedGateway] = []
         self._hosts: dict[int, SimulatedGateway] = {}
         """The latest start of each gateway, apart from duplicates."""
@@ -55,6 +57,40 @@ class Faults:
     def put_leader_ahead(self) -> None:
         """Set the leader's clock an hour ahead for a while, so that its deadlines would block instruments for long."""
         self._set_clock(self._nodes[self._log.leader].process, CLOCK_ERRORS_S[-1])
+
+    def strike_opinions(self) -> None:
+        """Before a decision: sometimes delay the opinions, or let the leader lie about them until it is replaced."""
+        draw, leader = self._chance.random(), self._nodes[self._log.leader]
+        if draw < 0.3:
+            leader.lie = self._chance.choice(LIES)
+            self._world.fault("lying leaders", f"node {self._log.leader} {leader.lie}")
+
+            def repair() -> None:
+                leader.lie = ""
+                self._new_leader()
+
+            self._for_a_while(repair, 2.5)
+        elif draw < 0.7:
+            self._peers.delay_s = self._chance.choice((0.05, 0.5))
+            self._world.fault("slow opinions", f"{self._peers.delay_s} s")
+            self._for_a_while(partial(setattr, self._peers, "delay_s", 0.0), 1.0)
+
+    def depose_proposer(self) -> None:
+        """At a commit: often stop the leader before it has used the opinions, and restart or freeze a peer too."""
+        if self._chance.random() < 0.3:
+            return
+        leader = self._nodes[self._log.leader]
+        self._world.fault("leaders lost between commit and opinions", f"node {self._log.leader}")
+        if self._chance.random() < 0.5:
+            self._suspend(leader.process, leader.port)
+        self._new_leader()
+        draw, peer = self._chance.random(), self._chance.choice([each for each in self._nodes if each is not leader])
+        if draw < 0.4:
+            self._world.fault("forgotten opinions", peer.process.name)
+            peer.opinions.forget()
+        elif draw < 0.8 and peer is not self._nodes[self._log.leader]:
+            self._world.fault("frozen nodes", peer.process.name)
+            self._suspend(peer.process, peer.port)
 
     def repeat_appointment(self) -> None:
         """Have the leader propose a gateway's used offer again, as a faulty one could."""

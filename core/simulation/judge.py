@@ -11,6 +11,9 @@ from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
 CANCELS_MAX: Final = 30
 """Per order. An order looks open for at most 15 s, so more than this means that the gateway does not pause."""
 
+Proposal = tuple[int, int, int, int]
+"""Proposer, step, deadline and instrument."""
+
 
 class BrokenPromiseError(Exception):
     """The product broke one of its guarantees. The text starts with the name of that guarantee."""
@@ -29,6 +32,8 @@ class Judge:
         self._overdue: list[str] = []
         """Orders whose request was valid beyond their deadline. Reported last, because real harm says more."""
         self._requested: set[str] = set()
+        self._proposals: dict[str, Proposal] = {}
+        self._vetoed: set[Proposal] = set()
         self._cancels: Counter[str] = Counter()
         self._trades: dict[int, Trade] = {}
         self._booked: set[int] = set()
@@ -47,6 +52,25 @@ class Judge:
         self._deadlines_ms[client_id] = deadline_ms
         self._decided[client_id] = SYMBOLS[instrument], side, lots, len(self._limits) - 1
 
+    def proposed(self, client_id: str, proposal: Proposal) -> None:
+        """Record which proposal an accepted order comes from."""
+        self._proposals[client_id] = proposal
+
+    def vetoed(self, proposal: Proposal) -> None:
+        """Record that enough peers vetoed a proposal, in the first answers that reached its proposer."""
+        self._vetoed.add(proposal)
+        for client_id in self._requested:
+            self._check_not_vetoed(client_id)
+
+    def _check_not_vetoed(self, client_id: str) -> None:
+        if self._proposals.get(client_id) in self._vetoed:
+            self.fail(f"vetoed order sent: {client_id}")
+
+    def denied(self, client_id: str) -> None:
+        """Check an order that the log closed as denied by the gateway, without a veto."""
+        if self._proposals.get(client_id) in self._vetoed:
+            self.fail(f"veto not recorded: the log closed {client_id} without its veto")
+
     def requested(self, client_id: str, valid_until_ms: int) -> None:
         """Check a request to place an order as it arrives at the exchange."""
         if client_id in self._requested:
@@ -55,6 +79,7 @@ class Judge:
             self.fail(f"order not decided: the log never accepted {client_id}")
         if 0 < self._deadlines_ms.get(client_id, 0) < valid_until_ms:
             self._overdue.append(client_id)
+        self._check_not_vetoed(client_id)
         self._requested.add(client_id)
 
     def cancelled(self, client_id: str) -> None:

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from core.model.records import OrderState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.session import OPERATOR_ID
 from core.simulation.exchange import PRICE
 from core.simulation.scheduler import Process
 from core.simulation.world import NODES, SPEC, Key, World
-from core.state.entries import Applied, PayloadKind, payload_kind
+from core.state.entries import REPORT_STATES, Applied, LateOpinions, PayloadKind, payload_kind
 from core.state.generations import Candidacy
 from core.state.signed_changes import MODE_OF, LimitsChange, TradingState
 from core.state.snapshot import genesis_state
@@ -123,9 +124,17 @@ class OrderedLog:
             name = order.client_order_id
             world.note(f"entry {index} decides {name}: {order.side * order.quantity:+} of {order.instrument}")
             world.judge.decided(name, order.instrument, order.side, order.quantity, order.deadline_ms)
+            world.judge.proposed(name, (order.batch().proposer, order.step, order.deadline_ms, order.instrument))
             if was_halted:
                 world.judge.fail(f"kill switch ignored: {name} was decided while trading was halted")
             world.on_moment("decision")
+        if isinstance(applied.payload, LateOpinions) and applied.payload.is_recalled:
+            world.counts["opinions gathered again"] += 1
+        vetoed = {order.client_order_id for order, _ in applied.vetoed}
+        world.counts["orders vetoed after the commit"] += len(vetoed)
+        for *_, denied, state in applied.reports:
+            if REPORT_STATES[state] is OrderState.DENIED and denied.decode() not in vetoed:
+                world.judge.denied(denied.decode())
         for fill in applied.fills:
             world.note(f"entry {index} books trade {fill.trade_id} of {fill.client_order_id}")
             world.judge.booked(fill.client_order_id, fill.trade_id, fill.quantity)

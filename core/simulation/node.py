@@ -1,4 +1,4 @@
-"""A simulated node: the real state machine, leader, order flow and gateway links, with a random strategy."""
+"""A simulated node: the real state machine, leader, order flow, opinions and gateway links, with a random strategy."""
 
 from __future__ import annotations
 
@@ -21,16 +21,19 @@ from core.node.agreement import Decided, PendingCommits
 from core.node.execution import Fence, OrderFlow
 from core.node.gateways.links import GatewayLinks
 from core.node.leader import Leader
+from core.node.optimistic.single_round import SingleRound
 from core.runtime.session import GATEWAY_ID
 from core.simulation.exchange import PRICE, SYMBOLS
 from core.simulation.log import OrderedLog
 from core.simulation.network import Port
+from core.simulation.peers import Peer, Peers, tampered
 from core.simulation.scheduler import PollingProcess
 from core.simulation.world import LIMIT_LOTS, NODES, SPEC, Key, World
 from core.state.deadlines import deadlines_of
 from core.state.entries import (
     Applied,
     DecisionBatch,
+    LateOpinions,
     ReportBatch,
     SignedOpinions,
     decode,
@@ -63,13 +66,15 @@ class Appetite:
 def _is_routine(entry: Entry) -> bool:
     if entry.kind in ENDS_EPOCH:
         return False
-    return all(isinstance(decode(payload), DecisionBatch | ReportBatch) for payload in payloads_of(entry))
+    return all(
+        isinstance(decode(payload), DecisionBatch | ReportBatch | LateOpinions) for payload in payloads_of(entry)
+    )
 
 
 class SimulatedNode:
     """Also stands in for the `Agreement` and the `Cycle` that the real parts call."""
 
-    def __init__(self, world: World, log: OrderedLog, node: int, appetite: Appetite) -> None:
+    def __init__(self, world: World, log: OrderedLog, node: int, appetite: Appetite, peers: Peers) -> None:
         self._world, self._log, self._node, self._appetite = world, log, node, appetite
         self.process = PollingProcess(world.scheduler, f"node {node}")
         self.port = port = Port(world.network, node, self.process)
@@ -80,10 +85,23 @@ class SimulatedNode:
         self._epoch, self._leader_id, self._term = 1, -1, 0
         tracer = CycleTracer()
         tracer.timing = False
-        self._orders = OrderFlow(port, GATEWAY_ID, tracer, self._certify, lambda reason: None)
+        self.opinions = Peer(world, peers, port, self._deadlines)
+        self.lie = ""
+        """One of `core.simulation.peers.LIES` while this node misleads the gateway about opinions."""
+        self._single_round = SingleRound(state, self.opinions, self, tracer)
+        self._orders = OrderFlow(self, GATEWAY_ID, tracer, self._certify, lambda reason: None, self._single_round)
         stand_in, checkpoint = cast(Any, self), cast(Any, SimpleNamespace(entries_unproven=0))
         self._leader = Leader(
-            world.settings, state, stand_in, self._orders, stand_in, checkpoint, self._event, lambda record: None
+            world.settings,
+            state,
+            stand_in,
+            self._orders,
+            stand_in,
+            checkpoint,
+            self._event,
+            lambda record: None,
+            None,
+            self._single_round,
         )
         self._gateways = GatewayLinks(
             state,
@@ -108,6 +126,9 @@ class SimulatedNode:
         """
         if self.leads():
             self._log.propose(self._term, [payload])
+
+    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool:
+        return self.port.send(peer_id, tampered(message, self.lie, self._node) if self.lie else message)
 
     def _event(self, severity: Severity, text: str) -> None:
         self._world.note(text)
@@ -201,9 +222,12 @@ class SimulatedNode:
         return self._epoch, self._term
 
     async def commit(self, payload: bytes) -> Applied:
-        return (await self._agree([payload]))[0][1]
+        return (await self.agree([payload]))[0][1]
 
-    async def _agree(self, payloads: list[bytes]) -> list[Decided]:
+    def set_pipelined(self, is_on: bool) -> None:
+        """Do nothing: this log tells the nodes of each commit at once."""
+
+    async def agree(self, payloads: list[bytes], prepare: object = None) -> list[Decided]:
         return await self._pending.agree(payloads, lambda values: self._log.propose(self._term, values))
 
     # As `Cycle`
@@ -214,25 +238,33 @@ class SimulatedNode:
     async def run(self, step: int, toggles: Toggles) -> SimpleNamespace:
         """Trade one step, or only book the gateway's reports if the strategy has no appetite."""
         await asyncio.sleep(0.1)
-        reported = self._orders.take_reports(self.state.last_report)
-        payloads = [] if reported is None else [encode_reports(reported, toggles.serialization)]
+        single, batch = self._single_round, None
+        payloads = single.take_unlogged()
+        if (reported := self._orders.take_reports(self.state.last_report)) is not None:
+            payloads.append(encode_reports(reported, toggles.serialization))
         if self._appetite.steps > 0:
             self._appetite.steps -= 1
             self.process.wake()
-            payloads.append(encode_decisions(self._decide(step), toggles.serialization))
+            # Always in one round if possible, also where the real cycle would expect vetoes and take two.
+            batch = self._decide(step, has_opinions=not single.is_on(toggles))
+            payloads.append(encode_decisions(batch, toggles.serialization))
             if toggles.optimistic_execution:
                 self._orders.prepare(self._epoch, self.state.applied_index + 1, payloads[-1])
-        decided = await self._agree(payloads) if payloads else []
+        if batch is not None and not batch.opinions:
+            self._world.counts["single rounds"] += 1
+            decided = await single.decide(batch, payloads, None)
+        else:
+            decided = await self.agree(payloads) if payloads else []
         if accepted := [decision for _, applied in decided for decision in applied.accepted]:
             await self._orders.execute(accepted, toggles, len(SYMBOLS), Fence(*self.place()))
         return SimpleNamespace(step=0)
 
-    def _decide(self, step: int) -> DecisionBatch:
+    def _decide(self, step: int, *, has_opinions: bool) -> DecisionBatch:
         rows = np.array([self._proposal(step, at) for at in range(len(SYMBOLS))], PROPOSAL_DTYPE)
         generation = self.state.generations.current.number
         deadline_ms = self._deadlines.at(time.time_ns() // 1_000_000) if generation else 0
         peers = self._world.chance.sample([node for node in NODES if node != self._node], 2)
-        opinions = tuple(self._opinion(peer, rows, deadline_ms) for peer in peers)
+        opinions = tuple(self._opinion(peer, rows, deadline_ms) for peer in peers if has_opinions)
         batch = DecisionBatch(step, self._node, rows, opinions, *self.state.judge_limits(rows))
         return replace(batch, generation=generation, deadline_ms=deadline_ms)
 

@@ -13,6 +13,7 @@ GATEWAY_KINDS: Final = {
     "gateways, no standby": GatewayKind(1),
     "gateways, a standby": GatewayKind(2),
     "gateways, upgrade": GatewayKind(1, upgrades=True),
+    "gateways, single round": GatewayKind(2, has_vetoes=True),
 }
 
 

@@ -19,6 +19,7 @@ from core.simulation.gateway import sandbox
 from core.simulation.judge import BrokenPromiseError
 from core.simulation.log import OrderedLog
 from core.simulation.node import Appetite, SimulatedNode
+from core.simulation.peers import Peers
 from core.simulation.world import NODES, World, settings_of
 from core.state.signed_changes import TradingState
 
@@ -35,6 +36,8 @@ class GatewayKind:
     gateways: int
     upgrades: bool = False
     """The session starts under the rules before generations, and is upgraded among the faults."""
+    has_vetoes: bool = False
+    """Every cycle takes a single round, the nodes veto many orders, and many faults strike the opinions."""
 
 
 class Scenario:
@@ -43,10 +46,13 @@ class Scenario:
     def __init__(self, seed: int, kind: GatewayKind) -> None:
         chance = random.Random(f"{seed} {kind.gateways} {kind.upgrades}")
         toggles = chance.choice(("baseline", "p", "o,p,c", "c")) + chance.choice(("", ",m=raft"))
+        if kind.has_vetoes:
+            toggles = chance.choice(("o,m=raft", "o,p,c,m=raft"))
         rules = RULES_OF_GENERATIONS - kind.upgrades
         self.world = world = World(chance, settings_of(kind.gateways, rules, toggles, chance.choice((3.0, 10.0))))
         self.log = OrderedLog(world)
-        self._appetite = Appetite()
+        self._appetite, self._peers = Appetite(), Peers()
+        self._peers.veto_chance = 0.65 * kind.has_vetoes
         self._awaited: tuple[str, asyncio.Future[None]] | None = None
         world.on_moment = self._on_moment
         world.exchange.on_request = world.judge.requested
@@ -59,8 +65,8 @@ class Scenario:
         world, scheduler = self.world, self.world.scheduler
         with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as root, sandbox(world):
             world.root = root
-            nodes = [SimulatedNode(world, self.log, node, self._appetite) for node in NODES]
-            faults = Faults(world, self.log, nodes, Disks(Path(root)))
+            nodes = [SimulatedNode(world, self.log, node, self._appetite, self._peers) for node in NODES]
+            faults = Faults(world, self.log, nodes, Disks(Path(root)), self._peers)
             self.log.elect(0)
             story = scheduler.world.spawn(self._play(faults))
             try:
@@ -110,6 +116,11 @@ class Scenario:
             if at == 0 or chance.random() < 0.3:
                 faults.back_up()
             self._appetite.steps = 2
+            if self._peers.veto_chance:
+                faults.strike_opinions()
+                await self._until_moment("decision")
+                faults.depose_proposer()
+                self._appetite.steps = 2
             await self._until_moment(chance.choice(("decision", "order", "trade", "trade", "appointment")))
             await asyncio.sleep(chance.choice((0.0, 0.0, 0.003, 0.01, 0.5)))
             if at == upgrade_at:
@@ -121,6 +132,7 @@ class Scenario:
                 faults.repeat_appointment()
         world.note("all faults end")
         world.exchange.trouble, world.exchange.is_liquid, self._appetite.steps = 0.0, True, 0
+        self._peers.veto_chance = 0.0
         faults.heal()
         await self._check_recovery(faults)
 

@@ -36,6 +36,7 @@ from core.state.signed_changes import (
     encode_toggles,
     encode_trading,
 )
+from net.consensus.payload_batch import payloads_of
 from net.frozen import dataclass
 from net.messages import Committed
 from net.wire.kinds import CodecKind
@@ -56,7 +57,7 @@ REPORT_DTYPE: Final = np.dtype(
         ("sequence", "<u8"),  # numbered by the gateway, without gaps
         ("trade_id", "<u8"),  # venue's trade, 0 where nothing traded
         ("quantity", "<i8"),  # lots traded by this report
-        ("price", "<i8"),  # ticks
+        ("price", "<i8"),  # ticks; of an order that was vetoed after its commit, the Veto code
         ("fee", "<i8"),  # cash quanta
         ("client_order_id", "S36"),
         ("state", "u1"),  # index into REPORT_STATES
@@ -89,6 +90,8 @@ _FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a 
 
 _OF_GENERATION: Final = struct.Struct("<BQH")  # kind, generation, gateway; a payload of reports follows
 
+_LATE_OPINIONS: Final = struct.Struct("<BQH?B")  # kind, log index, part, is recalled, opinions
+
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 
 
@@ -115,6 +118,7 @@ class PayloadKind(IntEnum):
     """Decisions with the gateway generation that may send them, and their deadline."""
     GENERATION_REPORTS = 17
     APPOINTMENT = 18
+    LATE_OPINIONS = 19
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +138,7 @@ class DecisionBatch:
     proposer: int
     proposals: NDArray[np.void]
     opinions: tuple[SignedOpinions, ...]
+    """Empty in single-round execution, where they follow as `LateOpinions`."""
     judged_index: int = 0
     """The entry behind which the proposer held its proposals against the limits."""
     limit_vetoes: bytes = b""
@@ -163,7 +168,28 @@ class ReportBatch:
     """Roster id of the signer."""
 
 
-Payload = DecisionBatch | ReportBatch | ToggleChange | TradingChange | LimitsChange | ParametersChange | Candidacy
+@dataclass(frozen=True, slots=True)
+class LateOpinions:
+    """The opinions on a batch that was committed without them. The gateway acts on them; the log only records them."""
+
+    index: int
+    part: int
+    """Log index of the batch's entry, and which of its payloads the batch is."""
+    opinions: tuple[SignedOpinions, ...]
+    is_recalled: bool = False
+    """They were gathered a second time, after a change of leader or a fault."""
+
+
+Payload = (
+    DecisionBatch
+    | ReportBatch
+    | LateOpinions
+    | ToggleChange
+    | TradingChange
+    | LimitsChange
+    | ParametersChange
+    | Candidacy
+)
 
 
 def opinion_bytes(
@@ -212,12 +238,23 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
         records,
         batch.limit_vetoes,
     ]
-    for signed in batch.opinions:
-        rows = encode_records(signed.opinions, codec)
-        parts += [_OPINIONS.pack(signed.peer, len(rows)), rows, signed.signature]
+    parts += _encode_opinions(batch.opinions, codec)
     if batch.cuts:
         parts += [_CUTS_TAG, struct.pack(f"<{len(batch.cuts)}H", *batch.cuts)]
     return b"".join(parts)
+
+
+def _encode_opinions(opinions: tuple[SignedOpinions, ...], codec: CodecKind) -> list[bytes]:
+    parts = []
+    for signed in opinions:
+        rows = encode_records(signed.opinions, codec)
+        parts += [_OPINIONS.pack(signed.peer, len(rows)), rows, signed.signature]
+    return parts
+
+
+def encode_late_opinions(late: LateOpinions, serialization: Serialization) -> bytes:
+    head = _LATE_OPINIONS.pack(PayloadKind.LATE_OPINIONS, late.index, late.part, late.is_recalled, len(late.opinions))
+    return b"".join([head, *_encode_opinions(late.opinions, CODEC_OF[serialization])])
 
 
 def encode_reports(batch: ReportBatch, serialization: Serialization) -> bytes:
@@ -284,6 +321,9 @@ def decode(payload: bytes) -> Payload:
             if generation < 1:
                 raise PayloadError("invalid log entry: the gateway generation must be positive")
             return _decode_reports(payload[_OF_GENERATION.size :], generation, gateway)
+        if kind is PayloadKind.LATE_OPINIONS:
+            _, index, part, is_recalled, count = _LATE_OPINIONS.unpack_from(payload)
+            return LateOpinions(index, part, _decode_opinions(payload, _LATE_OPINIONS.size, count)[0], is_recalled)
         if kind is PayloadKind.APPOINTMENT:
             return decode_candidacy(payload[1:])
         if kind is PayloadKind.REPORTS:
@@ -319,15 +359,7 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
             f"the log entry's payload has {len(limit_vetoes)} limit vetoes for {proposals.size} proposals; expected "
             "one per proposal"
         )
-    offset += vetoes_size
-    opinions = []
-    for _ in range(opinion_count):
-        peer, size = _OPINIONS.unpack_from(payload, offset)
-        offset += _OPINIONS.size
-        rows = decode_records(_slice(payload, offset, size), OPINION_LAYOUT)
-        offset += size
-        opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
-        offset += _SIGNATURE_BYTES
+    opinions, offset = _decode_opinions(payload, offset + vetoes_size, opinion_count)
     cuts: tuple[int, ...] = ()
     if proposals.size and payload.startswith(_CUTS_TAG, offset):
         cuts = struct.unpack_from(f"<{proposals.size}H", payload, offset + 1)
@@ -335,8 +367,21 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
-        step, proposer, proposals, tuple(opinions), judged_index, limit_vetoes, bars, cuts, generation, deadline_ms
+        step, proposer, proposals, opinions, judged_index, limit_vetoes, bars, cuts, generation, deadline_ms
     )
+
+
+def _decode_opinions(payload: bytes, offset: int, count: int) -> tuple[tuple[SignedOpinions, ...], int]:
+    """Return the opinions that start at `offset`, and the offset after them."""
+    opinions = []
+    for _ in range(count):
+        peer, size = _OPINIONS.unpack_from(payload, offset)
+        offset += _OPINIONS.size
+        rows = decode_records(_slice(payload, offset, size), OPINION_LAYOUT)
+        offset += size
+        opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
+        offset += _SIGNATURE_BYTES
+    return tuple(opinions), offset
 
 
 def _decode_reports(payload: bytes, generation: int = 0, gateway: int = GATEWAY_ID) -> ReportBatch:
@@ -373,6 +418,12 @@ class OpenDecision:
     deadline_ms: int = 0
     """Both as in `DecisionBatch`."""
 
+    def batch(self) -> DecisionBatch:
+        """Return the batch that holds this decision."""
+        batch = decode(payloads_of(self.committed.entry)[self.part])
+        assert isinstance(batch, DecisionBatch)
+        return batch
+
 
 @dataclass(frozen=True, slots=True)
 class Applied:
@@ -397,6 +448,8 @@ class Applied:
     """The fills that one payload booked; not summed over `parts`."""
     reports: tuple[tuple[Any, ...], ...] = ()
     """The rows of REPORT_DTYPE that were counted."""
+    vetoed: tuple[tuple[OpenDecision, int], ...] = ()
+    """Accepted decisions that one payload closed as vetoed, each with its `Veto`; not summed over `parts`."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:

@@ -2,7 +2,8 @@
 
 Two nodes that applied the same entries hold the same state and the same hash. A decision is accepted or denied here and
 nowhere else: by the vetoes of the signed opinions it carries, by the limits against the replicated portfolio, and by
-what was decided before. Nothing is looked up outside the entry and this state.
+what was decided before. Nothing is looked up outside the entry and this state. In single-round execution a decision
+carries no opinions; if they veto it, the gateway's report closes it as denied.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from core.model.rules import (
     RULES_OF_GENERATIONS,
     RULES_OF_LOGGED_CUTS,
     RULES_OF_OWN_UNITS,
+    RULES_OF_SINGLE_ROUND,
     RULES_OF_STRATEGY_STATE,
     check_known,
 )
@@ -36,6 +38,7 @@ from core.state.entries import (
     REPORT_STATES,
     Applied,
     DecisionBatch,
+    LateOpinions,
     OpenDecision,
     Payload,
     PayloadError,
@@ -268,6 +271,8 @@ class SwarmState:
             return Applied(problem=str(error))
         if not self._has_rules_for(payload):
             return Applied(problem=f"rules {self.rules} do not support gateway generations")
+        if isinstance(payload, LateOpinions):
+            return Applied(payload)
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
         witnessed = not denied and not (needs_witness and self._is_critical(payload))
         if isinstance(payload, DecisionBatch):
@@ -287,6 +292,8 @@ class SwarmState:
         return self._apply_limits(payload) if isinstance(payload, LimitsChange) else self._apply_trading(payload)
 
     def _has_rules_for(self, value: Payload) -> bool:
+        if isinstance(value, LateOpinions):
+            return self.rules >= RULES_OF_SINGLE_ROUND
         if self.rules >= RULES_OF_GENERATIONS:
             return True
         return not (
@@ -436,7 +443,7 @@ class SwarmState:
         """The router: a function of the payload and of the state as it stands.
 
         What an operator signed is critical; decisions are when one of them is by
-        `core.state.limits.is_critical`; execution reports never are.
+        `core.state.limits.is_critical`; execution reports and late opinions never are.
         """
         try:
             return self._is_critical(decode(payload))
@@ -449,7 +456,7 @@ class SwarmState:
             known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
             known = known and self._bars_are_valid(value)
             return known and any(self._assess(value)[1].tolist())
-        return not isinstance(value, ReportBatch)
+        return not isinstance(value, ReportBatch | LateOpinions)
 
     def _assess(self, batch: DecisionBatch) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
         """`core.state.limits.assess` of what was decided, at its own marks."""
@@ -475,6 +482,8 @@ class SwarmState:
             return False
         if batch.cuts and self.rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
             return False
+        if batch.generation and not batch.opinions and self.rules >= RULES_OF_SINGLE_ROUND and not signatures:
+            return True  # single-round execution, for which no Byzantine voter votes
         peers = {signed.peer for signed in batch.opinions}
         if (
             len(peers) != len(batch.opinions)
@@ -616,6 +625,7 @@ class SwarmState:
         closed_trades: list[ClosedTrade] = []
         strays: list[str] = []
         fills: list[Fill] = []
+        vetoed: list[tuple[OpenDecision, int]] = []
         for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
             name = order.decode(errors="replace")
             if name == TRANSFER and self.rules >= RULES_OF_OWN_UNITS:
@@ -638,6 +648,9 @@ class SwarmState:
             if state in CLOSED_STATES:
                 portfolio.release(name)
                 del self.open_decisions[name]
+                if state is OrderState.DENIED and price and self.rules >= RULES_OF_SINGLE_ROUND:
+                    vetoed.append((decision, price))
+                    rows[at] = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
                 if self.generations.counted or self.generations.in_doubt:
                     self.generations.close(name)
@@ -648,8 +661,15 @@ class SwarmState:
                     self.generations.in_doubt[name] = decision.instrument
         self.results.traded(turnover, closed_trades)
         self.last_report += len(rows)
+        self.decisions_denied += len(vetoed)
         return Applied(
-            batch, closed_trades=tuple(closed_trades), strays=tuple(strays), fills=tuple(fills), reports=tuple(rows)
+            batch,
+            denied=len(vetoed),
+            closed_trades=tuple(closed_trades),
+            strays=tuple(strays),
+            fills=tuple(fills),
+            reports=tuple(rows),
+            vetoed=tuple(vetoed),
         )
 
 

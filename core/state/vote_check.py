@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from core.state.entries import DecisionBatch, PayloadError, ReportBatch, decode
+from core.state.entries import DecisionBatch, LateOpinions, PayloadError, ReportBatch, decode
 from core.state.generations import Candidacy
 from core.state.limits import check
 from core.state.machine import JUDGED_INDICES_MAX, SwarmState, marked
@@ -118,6 +118,8 @@ def still_matters(state: SwarmState, payload: bytes) -> bool:
         case ReportBatch():
             is_replaced = value.generation < state.generations.current.number
             return not is_replaced and bool((value.reports["sequence"] > state.last_report).any())
+        case LateOpinions():
+            return False
         case Candidacy():
             return value.succeeds == state.generations.current.number
         case TradingChange():

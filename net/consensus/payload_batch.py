@@ -31,10 +31,12 @@ def encode_payloads(payloads: Sequence[bytes]) -> bytes:
     return b"".join((struct.pack(f"<{len(payloads) + 1}I", len(payloads), *map(len, payloads)), *payloads))
 
 
-def pack(contents: Sequence[tuple[EntryKind, bytes]], payloads_at_most: int) -> list[tuple[EntryKind, bytes]]:
+def pack(
+    contents: Sequence[tuple[EntryKind, bytes]], payloads_at_most: int, bytes_max: int = BATCH_BYTES_MAX
+) -> list[tuple[EntryKind, bytes]]:
     """`contents` in their order, runs of DATA packed into BATCH contents of at most so many payloads.
 
-    A run of one stays DATA, and a batch stays below `BATCH_BYTES_MAX`; `payloads_at_most` 1 packs nothing.
+    A run of one stays DATA, and a batch stays below `bytes_max`; `payloads_at_most` 1 packs nothing.
     """
     packed: list[tuple[EntryKind, bytes]] = []
     run: list[bytes] = []
@@ -49,7 +51,7 @@ def pack(contents: Sequence[tuple[EntryKind, bytes]], payloads_at_most: int) -> 
 
     most = min(payloads_at_most, PAYLOADS_MAX)
     for kind, payload in contents:
-        if kind is not EntryKind.DATA or len(run) >= most or size + len(payload) > BATCH_BYTES_MAX:
+        if kind is not EntryKind.DATA or len(run) >= most or size + len(payload) > bytes_max:
             close()
             size = 0
         if kind is EntryKind.DATA:

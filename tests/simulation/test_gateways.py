@@ -26,12 +26,13 @@ RUNS_MAX = 300
 FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
     *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
+    *("lying leaders", "leaders lost between commit and opinions", "forgotten opinions"),
 }
 
 
 def fails_only_with(mutation: Mutation, run: int) -> bool:
     """Return whether a run shows the planted bug and passes without it. Runs alternate between the kinds."""
-    kind, seed = SEARCHED_KINDS[run % 2], run // 2
+    kind, seed = (mutation.kind, run) if mutation.kind else (SEARCHED_KINDS[run % 2], run // 2)
     with pytest.MonkeyPatch.context() as patch:
         mutation.plant(patch)
         error = run_gateway_seed(kind, seed)[1]
@@ -43,16 +44,21 @@ def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -
     output = io.StringIO()
     assert simulate("gateways", 60, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
     counts = json.loads((tmp_path / "sim.json").read_text())["total"]["counts"]
-    assert {*FAULTS, "takeovers", "takeovers by another gateway", "orders", "fills"} <= {
-        name for name, count in counts.items() if count
-    }
+    assert {
+        *FAULTS,
+        "takeovers",
+        "takeovers by another gateway",
+        "orders",
+        "fills",
+        "orders vetoed after the commit",
+    } <= {name for name, count in counts.items() if count}
 
 
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)
 def test_many_seeds_keep_every_promise(kind: str) -> None:
-    assert [(each.seed, each.error) for each in run_gateway_seeds(kind, 0, 3_334).violations] == []
+    assert [(each.seed, each.error) for each in run_gateway_seeds(kind, 0, 2_500).violations] == []
 
 
 @pytest.mark.parametrize("name", MUTATIONS)

@@ -23,6 +23,7 @@ from core.gateway.resolution import Resolutions
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
 from core.model.messages import OrderKind
+from core.model.order_ends import LATE_VETOES
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState, Severity, VenueState
 from core.model.scale import scale_of
@@ -150,7 +151,7 @@ class Term:
                 report.sequence,
                 report.instrument if report.client_order_id == TRANSFER else report.trade_id,
                 report.last_quantity,
-                report.last_price_ticks,
+                report.last_price_ticks or LATE_VETOES.get(report.reason, 0),
                 report.fee_quanta,
                 report.client_order_id.encode(),
                 REPORT_STATES.index(report.state),

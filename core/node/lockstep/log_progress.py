@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections import deque
+from collections.abc import Callable
 
 from core.state.machine import SwarmState
+
+WAITING_MAX = 256
 
 
 class LogProgress:
@@ -13,10 +18,27 @@ class LogProgress:
     def __init__(self, state: SwarmState) -> None:
         self._state = state
         self._advanced = asyncio.Event()
+        self._waiting: deque[tuple[int, float, Callable[[], None]]] = deque(maxlen=WAITING_MAX)
 
     def advanced(self) -> None:
         """Call after an entry was applied or a snapshot restored."""
         self._advanced.set()
+        for _ in range(len(self._waiting)):
+            index, until_s, act = waiter = self._waiting.popleft()
+            if index > self._state.applied_index:
+                self._waiting.append(waiter)
+            elif time.monotonic() <= until_s:
+                act()
+
+    def when_reached(self, index: int, timeout_s: float, act: Callable[[], None]) -> None:
+        """Call `act` as entry `index` is applied, unless that takes longer than `timeout_s`. It must not raise.
+
+        Unlike a task, it runs in the same turn of the event loop, so what it sends shares a packet with the vote.
+        """
+        if self._state.applied_index >= index:
+            act()
+        else:
+            self._waiting.append((index, time.monotonic() + timeout_s, act))
 
     async def reached(self, index: int, timeout_s: float) -> bool:
         """Wait until entry `index` is applied. Return False if that takes longer than `timeout_s`."""

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.gateway.reconcile import NEVER_REACHED
+from core.model.order_ends import LATE_VETOES
 from core.model.orders import PREFIX, OrderRequest, TimeInForce
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
@@ -77,7 +78,8 @@ class OrderChecks:
             self.counts["orders sent"] += 1
             if decision is None and row is not None:
                 self._order_has_decision(name, row)
-        self.counts["denied by the gateway"] += ours is not None and ours.state == S.DENIED
+        if ours is not None and ours.state == S.DENIED:
+            self.counts["vetoed after the commit" if ours.reason in LATE_VETOES else "denied by the gateway"] += 1
         if self._has_venue:
             self._venue_agrees(name, ours, at_venue[0] if at_venue else None, reported.filled if reported else None)
 

@@ -238,6 +238,11 @@ class RaftCore:
             self._leader.push_commit(now)
         return self._out.take()
 
+    def hold_commit_push(self, is_held: bool, now: float) -> list[Effect]:
+        """While held, a new commit index waits up to a heartbeat interval for the next entry. Releasing sends it."""
+        self._leader.hold_commit_push(is_held, now)
+        return self._out.take()
+
     def drop_reads(self) -> list[Effect]:
         """This core is dropped: the reads that wait here are to be asked again."""
         self._reads.refuse_waiting()

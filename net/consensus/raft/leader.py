@@ -54,6 +54,7 @@ class RaftLeader:
         self._lease_given_up = False
         self._quorum_check_at = 0.0
         self._commit_push_at: float | None = None
+        self._commit_push_delay_s = settings.commit_push_delay_s
         self._own_term_index = 0
         self._shared: AppendEntries | None = None
 
@@ -256,7 +257,7 @@ class RaftLeader:
         if index > state.commit_index and state.log.term_at(index) == state.term:
             state.commit_to(index)
             if self._progress:
-                self._commit_push_at = now + self._settings.commit_push_delay_s
+                self._commit_push_at = now + self._commit_push_delay_s
 
     # -- time ------------------------------------------------------------------------------------------------------
 
@@ -264,6 +265,14 @@ class RaftLeader:
         """Tell every follower the commit index now."""
         for progress in self._progress.values():
             self._send_append(progress, now, even_if_empty=True, push=True)
+
+    def hold_commit_push(self, is_held: bool, now: float) -> None:
+        """See `RaftCore.hold_commit_push`."""
+        settings = self._settings
+        self._commit_push_delay_s = settings.heartbeat_interval_s if is_held else settings.commit_push_delay_s
+        if not is_held and self._commit_push_at is not None and self._state.role == "leader":
+            self._commit_push_at = now
+            self.tick(now)
 
     def tick(self, now: float) -> None:
         """Step down where nobody follows; say what is due to the others."""

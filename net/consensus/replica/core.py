@@ -374,6 +374,15 @@ class Replica:
         self._ordering.submit([(EntryKind.DATA, payload) for payload in payloads], now)
         return self._finish(now)
 
+    def set_pipelined(self, is_on: bool, now: float) -> list[Effect]:
+        """Say whether this node proposes again right after each commit. While it does, as a Raft leader, the commit
+        index travels with the next entry, and small payloads that are proposed together share an entry.
+        """
+        self._cores.is_pipelined = is_on
+        if self.log.raft is not None:
+            self._cores.absorb(self.log.raft.hold_commit_push(is_on, now), now)
+        return self._finish(now)
+
     def switch_mode(self, order: SwitchOrder, now: float) -> list[Effect]:
         """End the epoch and start one of another mode, as an entry of the log. Nothing happens when that mode holds.
 

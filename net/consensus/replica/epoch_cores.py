@@ -6,11 +6,14 @@ from collections.abc import Iterator, Sequence
 
 from net.consensus.effects import Commit, Effect, EpochStarted, LeaderChanged, Refused, Send, TakeCheckpoint
 from net.consensus.epoch import Epoch
-from net.consensus.payload_batch import contents_of, pack
+from net.consensus.payload_batch import PAYLOADS_MAX, contents_of, pack
 from net.consensus.replica.log import ReplicaLog
 from net.consensus.settings import ConsensusSettings
 from net.consensus.submissions import Content, Submissions
 from net.messages import ENDS_EPOCH, Committed, ConsensusMessage, Forward
+
+PIPELINED_BATCH_BYTES = 4_096
+"""Larger payloads keep their own entries: whoever must prove one payload of an entry has to send all of them."""
 
 
 class EarlyMessages:
@@ -56,6 +59,8 @@ class EpochCores:
         self._settings = settings
         self._out = out
         self._elections_before = 0
+        self.is_pipelined = False
+        """See `Replica.set_pipelined`."""
         self.rounds = 0
         """Proposal rounds that this node led to commit."""
         self.witness_at: float | None = None
@@ -74,11 +79,16 @@ class EpochCores:
         if log.raft is None:
             self.absorb_byzantine(log.byzantine.propose_contents(contents, now), now)
         elif log.auto is None:
-            self.absorb(log.raft.propose_entries(pack(contents, self._settings.batch_payloads), now), now)
+            self.absorb(log.raft.propose_entries(self._packed(contents), now), now)
         else:
             for refused in log.auto.add(contents):
                 self.give_up(refused)
             self._pump_auto(now)
+
+    def _packed(self, contents: list[Content]) -> list[Content]:
+        if self.is_pipelined:
+            return pack(contents, PAYLOADS_MAX, PIPELINED_BATCH_BYTES)
+        return pack(contents, self._settings.batch_payloads)
 
     def give_up(self, content: Content) -> None:
         """Nobody orders `content` in this epoch: where it was submitted here, it waits no longer.
@@ -112,7 +122,7 @@ class EpochCores:
         ready = auto.ready(log.needs_witness)
         if ready:
             self.witness_at = now + self._settings.progress_timeout_s if len(auto) else None
-            self.absorb(raft.propose_entries(pack(ready, self._settings.batch_payloads), now), now)
+            self.absorb(raft.propose_entries(self._packed(ready), now), now)
 
     def ask_for_witnesses_again(self, now: float) -> None:
         """A request was lost, or the witness log's leader ignores it: everybody hears of what is waited for."""

@@ -73,6 +73,8 @@ class Core(Protocol):
 
     def propose(self, payloads: Sequence[bytes], now: float) -> list[Effect]: ...
 
+    def set_pipelined(self, is_on: bool, now: float) -> list[Effect]: ...
+
     def switch_mode(self, order: SwitchOrder, now: float) -> list[Effect]: ...
 
     def checkpoint_taken(self, index: int, state: bytes, now: float) -> list[Effect]: ...
@@ -161,6 +163,10 @@ class ReplicaShell:
     def propose(self, payloads: Sequence[bytes]) -> None:
         """Raises `TooManySubmissions`."""
         self._ask(lambda: self._core.propose(payloads, self._clock()), TooManySubmissions)
+
+    def set_pipelined(self, is_on: bool) -> None:
+        """See `Replica.set_pipelined`."""
+        self._ask(lambda: self._core.set_pipelined(is_on, self._clock()))
 
     def switch_mode(self, order: SwitchOrder) -> None:
         """Raises `SwitchError` where the order ends not the epoch that runs."""

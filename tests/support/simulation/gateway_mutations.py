@@ -1,4 +1,4 @@
-"""Planted bugs: each removes one safeguard of gateway generations, and the simulation must find it."""
+"""Planted bugs: each removes one safeguard of the order path, and the simulation must find it."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ from core.gateway.reconcile import Reconciler
 from core.gateway.storage import rows
 from core.node.execution import OrderFlow
 from core.node.leader import Leader
+from core.node.opinions import Opinions
+from core.node.optimistic.single_round import SingleRound
 from core.simulation.exchange import Exchange
 from core.simulation.faults import Faults
+from core.state import late_opinions
 from core.state.deadlines import Deadlines
 from core.state.generations import Generations
 from core.state.handover import Handover
@@ -48,6 +51,8 @@ class Mutation:
     """The only fault to inject, where the usual mix would need hundreds of runs to show the bug."""
     background: tuple[Edit, ...] = ()
     """Edits that remove a second line of defence. With these alone, the failing run must pass."""
+    kind: str = ""
+    """The only kind of simulation to search; `known_run` is then a seed."""
 
     def plant(self, patch: pytest.MonkeyPatch) -> None:
         _apply(self.edits, patch)
@@ -80,12 +85,43 @@ def _put_gateway_ahead(faults: Faults) -> None:
 TWICE, UNCOUNTED, MISCOUNTED = ("order sent twice",), ("fill uncounted",), ("fill miscounted", "books differ")
 STUCK, HALT_IGNORED = ("no recovery",), ("kill switch ignored",)
 HALT_NOT_IN_LOG = ("no recovery: a halt",)
+VETO_IGNORED, SINGLE_ROUND = ("vetoed order sent",), "gateways, single round"
 
 ANY_GENERATION: Edit = (OrderDesk._release, "refuse_other_generation(", "(")
 FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
 EARLY_BASELINE: Edit = (Reconciler._take_baseline, "(before or under_way", "(under_way")
 
 MUTATIONS = {
+    "the gateway sends an entry that comes without opinions": Mutation(
+        ((OrderDesk._release, "if not batch.opinions:", 'if "opinions" in values:'),),
+        VETO_IGNORED,
+        0,
+        kind=SINGLE_ROUND,
+    ),
+    "the gateway does not check the signatures of opinions": Mutation(
+        ((late_opinions.is_genuine, "and verifier.verifies(", "and ("),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+    ),
+    "the gateway accepts the opinions of less than a quorum": Mutation(
+        ((late_opinions.late_vetoes, "len(by_peer) + 1 >=", "len(by_peer) + 2 >="),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+    ),
+    "a node that is silent after a takeover counts as consenting": Mutation(
+        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+    ),
+    "a node that has forgotten its opinion consents": Mutation(
+        ((Opinions._recalled, "Veto.STALE_DATA", "Veto.NONE"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+    ),
+    "a node judges again when a request is repeated": Mutation(
+        ((Opinions._answer, "if key in self._given:", "if False:"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+    ),
+    "a new leader does not gather the opinions again": Mutation(
+        ((SingleRound.complete, "if place not in", "if False and place not in"),), STUCK, 0, kind=SINGLE_ROUND
+    ),
+    "the log does not count a veto that the gateway reports": Mutation(
+        ((SwarmState._apply_reports, "DENIED and price", "DENIED and False"),),
+        ("veto not recorded",),
+        0,
+        kind=SINGLE_ROUND,
+    ),
     "a successor sends its predecessor's decisions": Mutation(
         (
             ANY_GENERATION,

@@ -1,0 +1,59 @@
+"""Confirms a live step's bars before a single round, because the log takes them as agreed before any opinion arrives.
+
+When a bar closes, each follower sends the leader a digest of its own bars. They travel while the leader thinks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import Callable
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.node.opinions import OpinionKind
+from core.state.machine import SwarmState
+from net.messages import Application, Channel
+
+WAIT_S: Final = 0.05
+"""How long the leader waits for digests. Little is lost: a peer that lacks its bars cannot judge either."""
+
+
+class BarCheck:
+    """Both sides of the check in one node."""
+
+    def __init__(self, state: SwarmState, bars_at: Callable[[int], NDArray[np.void]]) -> None:
+        """`bars_at(step)` returns this node's own bars of all instruments, BAR_DTYPE."""
+        self._state = state
+        self._bars_at = bars_at
+        self._heard: dict[int, tuple[int, bytes]] = {}
+        """The latest step and digest of each peer."""
+        self._arrived = asyncio.Event()
+
+    def message(self, step: int) -> Application:
+        """Return what a follower sends to the leader when it has the bars of `step`."""
+        return Application(Channel.OPINION, OpinionKind.BARS_DIGEST, 0, step, 0, b"", self._digest(step))
+
+    def deliver(self, sender: int, message: Application) -> None:
+        if sender in self._state.membership.voters:
+            self._heard[sender] = message.step, message.body
+            self._arrived.set()
+
+    async def is_confirmed(self, step: int) -> bool:
+        """Return whether enough peers for a quorum have the same bars, and no earlier step has to be compared."""
+        if int(self._state.decided_step.min()) != step - 1:
+            return False
+        needed, own = self._state.opinion_quorum - 1, (step, self._digest(step))
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WAIT_S):
+                while len(heard := [each for each in self._heard.values() if each[0] == step]) < needed:
+                    self._arrived.clear()
+                    await self._arrived.wait()
+                return heard.count(own) == len(heard)
+        return False
+
+    def _digest(self, step: int) -> bytes:
+        return hashlib.sha256(self._bars_at(step).tobytes()).digest()

@@ -1,0 +1,160 @@
+"""The leader's side of single-round execution (toggle `o`); docs/consensus.md explains the protocol.
+
+The entry holds no opinions. They go to the gateway with the certificate, and into the log with the next entry. The
+gateway decides each order once: it sends it, or reports it as vetoed, which closes the decision in the log.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Final, Protocol
+
+from core.model.proposals import Veto, tally
+from core.model.toggles import Consensus, Toggles
+from core.node.agreement import Decided
+from core.node.opinions import Opinions
+from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, encode_late_opinions
+from core.state.late_opinions import late_vetoes
+from core.state.machine import SwarmState
+from core.tracing.tracer import CycleTracer
+from net.consensus.certificate import Verifier
+from net.consensus.payload_batch import payloads_of
+
+KEPT_MAX: Final = 4_096
+"""Batches whose opinions are kept. Opinions that are dropped are gathered again when they are needed."""
+
+Prepare = Callable[[int, int, bytes], None]
+
+
+class Log(Protocol):
+    async def agree(self, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]: ...
+
+    def set_pipelined(self, is_on: bool) -> None: ...
+
+
+class SingleRound:
+    """Decides batches in one round, and keeps their opinions for the gateway and the log."""
+
+    def __init__(self, state: SwarmState, opinions: Opinions, log: Log, tracer: CycleTracer) -> None:
+        self._state = state
+        self._opinions = opinions
+        self._log = log
+        self._tracer = tracer
+        self._is_optimistic = False
+        self._is_pipelined = False
+        self._gathered: dict[tuple[int, int], bytes] = {}
+        """Encoded `LateOpinions` by log index and part, oldest first."""
+        self._unlogged: deque[bytes] = deque(maxlen=KEPT_MAX)
+        self._vetoed = 0
+
+    def applies(self, toggles: Toggles) -> bool:
+        """Return whether the next batch may take one round, unless it is critical."""
+        return self._is_optimistic and self.is_on(toggles)
+
+    def is_on(self, toggles: Toggles) -> bool:
+        """Return whether the toggles and the log's rules allow single rounds."""
+        has_generation = self._state.generations.current.number > 0
+        return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
+
+    async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
+        """Commit `payloads`, of which the last is `batch`, while the peers judge it. Raises what `agree` raises."""
+        if not self._is_pipelined:
+            self._is_pipelined = True
+            self._log.set_pipelined(True)
+        # The peers learn from this very entry that the previous one is committed, and judge on the state after it.
+        request = self._opinions.begin(batch.step, batch.proposals, batch.bars, batch.deadline_ms, batch.judged_index)
+        try:
+            with self._tracer.span("quic_consensus"):
+                decided = await self._log.agree(payloads, prepare)
+            opinions = await request.done
+        finally:
+            self._opinions.end(request)
+        committed, applied = decided[-1]
+        if any(batch.proposals["side"].tolist()):
+            self._keep(LateOpinions(committed.entry.index, payloads_of(committed.entry).index(payloads[-1]), opinions))
+            voters = len(self._state.membership.voters)
+            vetoes = tally(batch.proposals, {each.peer: each.opinions for each in opinions}, voters).tolist()
+            late = [vetoes[each.position] for each in applied.accepted]
+            self._vetoed += len(late) - late.count(0)
+            self._learn(late)
+        return decided
+
+    def decided_in_two_rounds(self, batch: DecisionBatch) -> None:
+        """Learn from the opinions in a committed batch whether vetoes are likely."""
+        voters = len(self._state.membership.voters)
+        vetoes = tally(batch.proposals, {each.peer: each.opinions for each in batch.opinions}, voters)
+        self._learn(vetoes[batch.proposals["side"] != 0].tolist())
+
+    def _learn(self, vetoes: list[int]) -> None:
+        """Take two rounds while vetoes are likely to repeat: a vetoed order would hold its exposure for a cycle or two,
+        and the nodes would not see in the entries that the leader should resign.
+        """
+        if vetoes:
+            self._is_optimistic = 0 in vetoes and set(vetoes) <= {0, Veto.MEMORY.value}
+
+    def pause(self) -> int:
+        """Tell the peers the commit index now, because no single round follows at once.
+
+        Return the index that they may not have applied yet, or 0.
+        """
+        if not self._is_pipelined:
+            return 0
+        self._is_pipelined = False
+        self._log.set_pipelined(False)
+        return self._state.applied_index
+
+    async def start_over(self) -> None:
+        """After a takeover or a fault: return to two rounds, and gather the opinions that open decisions lack."""
+        self.pause()
+        self._is_optimistic = False
+        state, verifier = self._state, Verifier(self._state.membership.voter_keys)
+        generation, in_doubt = state.generations.current.number, state.generations.in_doubt
+        sendable = [
+            each
+            for name, each in state.open_decisions.items()
+            if each.generation == generation and name not in in_doubt
+        ]
+        for place, decision in _by_place(sendable).items():
+            if place in self._gathered:
+                try:
+                    late_vetoes(decision.batch(), self._gathered[place], [verifier])
+                except ValueError:  # the voters have changed, or a peer's signature is wrong
+                    del self._gathered[place]
+        await self.complete(sendable)
+
+    async def complete(self, decisions: Iterable[OpenDecision]) -> None:
+        """Gather the opinions on those of `decisions` that have none, in their entry or here."""
+        for place, decision in _by_place(decisions).items():
+            if place not in self._gathered and not (batch := decision.batch()).opinions:
+                verifier = Verifier(self._state.membership.voter_keys)
+                opinions = await self._opinions.recall(batch, verifier, self._state.applied_index)
+                self._keep(LateOpinions(*place, opinions, is_recalled=True))
+
+    def opinions_on(self, index: int, part: int) -> bytes | None:
+        """Return what the gateway needs with the certificate; None if the entry itself holds the opinions."""
+        return self._gathered.get((index, part))
+
+    def take_unlogged(self) -> list[bytes]:
+        """Return the opinions that the next entry should record, as payloads."""
+        payloads = list(self._unlogged)
+        self._unlogged.clear()
+        return payloads
+
+    def take_vetoed(self) -> int:
+        """Return how many accepted orders were vetoed since the last call."""
+        vetoed, self._vetoed = self._vetoed, 0
+        return vetoed
+
+    def _keep(self, late: LateOpinions) -> None:
+        gathered, decisions = self._gathered, self._state.open_decisions.values()
+        oldest = next(iter(decisions)).committed.entry.index if decisions else late.index
+        while gathered and ((first := next(iter(gathered)))[0] < oldest or len(gathered) >= KEPT_MAX):
+            del gathered[first]
+        payload = gathered[late.index, late.part] = encode_late_opinions(late, self._state.toggles.serialization)
+        self._unlogged.append(payload)
+
+
+def _by_place(decisions: Iterable[OpenDecision]) -> dict[tuple[int, int], OpenDecision]:
+    """Return one decision of each batch that names a generation. Only those can lack opinions."""
+    return {(each.committed.entry.index, each.part): each for each in decisions if each.generation}

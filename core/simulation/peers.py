@@ -1,0 +1,105 @@
+"""Carries opinions between the simulated nodes, and tells the judge which orders their proposer saw vetoed."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.messages import OrderKind, pack, unpack
+from core.model.proposals import OPINION_DTYPE, Veto
+from core.model.toggles import Serialization
+from core.node.opinions import OpinionKind, Opinions, Request, unwrapped
+from core.simulation.network import Port
+from core.simulation.world import NODES, Key, World
+from core.state.deadlines import Deadlines
+from core.state.entries import LateOpinions, SignedOpinions, decode, encode_late_opinions
+from net.messages import Application
+
+QUORUM: Final = 3
+VETOES_NEEDED: Final = 2
+LIES: Final = (
+    "withholds all opinions",
+    "withholds vetoes",
+    "erases vetoes",
+    "signs as its peers",
+    "repeats an opinion",
+)
+
+
+class Peers:
+    """The links between the nodes."""
+
+    def __init__(self) -> None:
+        self.nodes: list[Peer] = []
+        self.veto_chance = 0.0
+        """How often a node vetoes an order. It tosses the coin again whenever it is made to judge."""
+        self.delay_s = 0.0
+
+
+class Peer(Opinions):
+    """The real exchange of opinions in one node, with a random judgement."""
+
+    def __init__(self, world: World, peers: Peers, port: Port, deadlines: Deadlines) -> None:
+        super().__init__(port.id, NODES, QUORUM, self, Key(port.id).sign, self._toss, time.time_ns, deadlines)
+        self._world, self._network, self._port = world, peers, port
+        self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
+        """The deadline and the first answers of each of this node's proposals, by request id."""
+        peers.nodes.append(self)
+
+    def forget(self) -> None:
+        """Lose the memory of earlier opinions, as a restart does."""
+        self._given, self._given_bytes = {}, 0
+
+    def begin(
+        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int, after_index: int
+    ) -> Request:
+        request = super().begin(step, proposals, bars, deadline_ms, after_index)
+        self._first_answers[request.message.request_id] = deadline_ms, {}
+        return request
+
+    def broadcast(self, peer_ids: Sequence[int], message: Application, *, round_id: int = 0) -> None:
+        for peer in (self._network.nodes[each] for each in peer_ids):
+            if self._port.is_up and peer._port.is_up:
+                delay_s = 0.001 + self._world.noise.random() * (0.008 + self._network.delay_s)
+                peer._port.process.after(delay_s, peer._receive, self._node, message)
+
+    def _receive(self, sender: int, message: Application) -> None:
+        if message.kind == OpinionKind.ANSWER and message.request_id in self._first_answers:
+            deadline_ms, answers = self._first_answers[message.request_id]
+            answers[sender] = np.frombuffer(message.records, OPINION_DTYPE)
+            if len(answers) == QUORUM - 1:
+                del self._first_answers[message.request_id]
+                for rows in zip(*answers.values(), strict=True):
+                    if sum(row["veto"] != 0 for row in rows) >= VETOES_NEEDED:
+                        self._world.note(f"the peers veto instrument {rows[0]['instrument']} of step {message.step}")
+                        self._world.judge.vetoed((self._node, message.step, deadline_ms, int(rows[0]["instrument"])))
+        self.deliver(sender, unwrapped(message)[1] if message.kind == OpinionKind.REQUEST_AFTER else message)
+
+    def _toss(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void]:
+        noise, chance = self._world.noise, self._network.veto_chance
+        rows = [(step, 1.0, row[5], row[6], Veto.MEMORY * (noise.random() < chance)) for row in proposals.tolist()]
+        return np.array(rows, OPINION_DTYPE)
+
+
+def tampered(message: Application, lie: str, node: int) -> Application:
+    """Return a leader's message to the gateway with its opinions changed according to one of the `LIES`."""
+    values = unpack(message.body) if message.kind == OrderKind.EXECUTE else {}
+    if "opinions" not in values:
+        return message
+    late = decode(values.pop("opinions"))
+    assert isinstance(late, LateOpinions)
+    kept = [each for each in late.opinions if not each.opinions["veto"].any()]
+    for each in late.opinions if lie in ("erases vetoes", "signs as its peers") else ():
+        rows = each.opinions.copy()
+        rows["veto"] = 0
+        signature = each.signature if lie == "erases vetoes" else Key(node).sign(rows.tobytes())
+        kept.append(SignedOpinions(each.peer, rows, signature))
+    if lie == "repeats an opinion":
+        kept = [late.opinions[0]] * QUORUM
+    if lie != "withholds all opinions":
+        values["opinions"] = encode_late_opinions(LateOpinions(late.index, late.part, tuple(kept)), Serialization.CAPNP)
+    return Application(message.channel, message.kind, 0, message.step, 0, b"", pack(values))

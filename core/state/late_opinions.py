@@ -1,0 +1,35 @@
+"""Checks and counts the opinions that follow an entry of single-round execution."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from core.model.proposals import tally
+from core.state.entries import DecisionBatch, LateOpinions, SignedOpinions, decode, opinion_bytes
+from net.consensus.certificate import Verifier
+
+
+def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier) -> bool:
+    """Return whether a voter other than the proposer signed these opinions on exactly this batch."""
+    covered = opinion_bytes(signed.peer, batch.proposals, signed.opinions, batch.bars, batch.deadline_ms)
+    is_whole = signed.opinions.size == batch.proposals.size
+    return signed.peer != batch.proposer and is_whole and verifier.verifies(signed.peer, covered, signed.signature)
+
+
+def late_vetoes(batch: DecisionBatch, payload: bytes, electorates: Sequence[Verifier]) -> list[int]:
+    """Return a `Veto` code for each row of `batch`, from the encoded `LateOpinions` in `payload`.
+
+    Raises ValueError unless they are the genuine opinions of a quorum of one of the `electorates`.
+    """
+    late = decode(payload) if payload else None
+    if not isinstance(late, LateOpinions):
+        raise ValueError("the entry holds no opinions of other nodes, and none came with it")  # noqa: TRY004 - bad data
+    for verifier in electorates:
+        by_peer = {each.peer: each.opinions for each in late.opinions if is_genuine(each, batch, verifier)}
+        if len(by_peer) + 1 >= verifier.quorum:
+            voters = verifier.nodes
+            # A previous leader may have received the veto of a node that is silent now.
+            silent = len(set(voters) - {batch.proposer, *by_peer}) if late.is_recalled else 0
+            codes: list[int] = tally(batch.proposals, by_peer, len(voters), silent).tolist()
+            return codes
+    raise ValueError("too few of the opinions that came with the entry are signed by voting nodes")
