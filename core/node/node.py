@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
@@ -37,6 +38,7 @@ from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
+from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
@@ -46,6 +48,7 @@ from core.node.resigner import resign_when_unfit
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
+from core.runtime.hosts.own_keys import load_identity
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.remote.service import MemberService
@@ -58,8 +61,6 @@ from core.strategy.trader import Trader
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
-from net.consensus.replica.incarnation import claim_incarnation
-from net.identity import Identity
 from net.messages import Application, Channel, Committed, GossipDelta, GossipDigest, Message
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
@@ -82,16 +83,17 @@ class Node(FormerNodeMethods):
         self._node = node
         self._compiles = compiles
         self._settings = settings = session.settings(to_run=True)
-        self._identity = identity = Identity.load_or_create(session.key_file(f"node-{node}"), node)
+        self._identity = identity = load_identity(session, f"node-{node}", node)
         self._background: set[asyncio.Task[object]] = set()
         self._session = session
         self._deliver: Callable[[int, Message], None] | None = None
         folder = session.folder(f"node-{node}")
-        roster = session.roster()
+        chain = session.roster_chain()
+        roster = chain.roster
         entry = roster.get(node)
         assert entry is not None
         data = market_data(session, settings)
-        self._state = genesis_state(settings, data.spec, roster)
+        self._state = genesis_state(settings, data.spec, chain.first)
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
         self._kernels = KernelSwitch()
@@ -99,7 +101,7 @@ class Node(FormerNodeMethods):
         self._endpoint = Endpoint(
             identity,
             roster,
-            listen_address(entry, listen),
+            listen_address(entry, listen, has_joined=session.is_joined),
             transport_settings(settings),
             self._on_message,
             self._on_peer,
@@ -120,14 +122,17 @@ class Node(FormerNodeMethods):
         self._market_ns = partial(step_time_ns, data)
         self._chart = ChartHistory(data, self._state, lambda: self._trader.step, lambda: self._results.closes)
         self._log = DurableLog(folder / "log", "none" if settings.durability == "none" else "fdatasync")
-        self._lost_disk = claim_incarnation(self._log, session.started_file(f"node-{node}"))
-        self._replica = recover_replica(node, settings, self._state, self._log, identity, roster, self._faults)
+        self._members = NodeMembers(session, chain, identity, self._endpoint, self._event)
+        self._lost_disk = self._members.claim_log(self._log, session.started_file(f"node-{node}"))
+        self._replica = recover_replica(node, settings, self._state, self._log, identity, chain.first, self._faults)
+        self._members.attach(self._replica, self._claims.follow)
         self._agreement = Agreement(node, self._replica, self._endpoint)
         self._checkpoint = NodeCheckpoint(self._state, folder / "proofs", durable=settings.durability != "none")
         self._prices = self._live_prices(session, settings, data) if settings.market else None
         accusations = Accusations(folder / "evidence.jsonl")
         self._trade()
         self._follow(accusations)
+        self._observer.on_members = self._members.follow_log
         self._resignation = ResignationPolicy(node)
         self._observer.on_applied = lambda applied: self._resignation.applied(applied, time.monotonic())
         self._answer(session, accusations)
@@ -376,11 +381,23 @@ class Node(FormerNodeMethods):
             self._telemetry.add_cycle(record)
 
     async def start(self) -> None:
-        """Replay the log, bind the socket, dial everybody."""
+        """Bind the socket and take part; a node's first start on its own host waits for `take_part_when_confirmed`."""
         await self._trader.start()
         await self._endpoint.start()
         if self._settings.http_port:
             await self._http.start(self._settings.http_port + self._node)
+        self._spawn(self._members.run())
+        if self._members.disks.is_confirmed:
+            self._take_part()
+
+    async def take_part_when_confirmed(self) -> None:
+        """Complete a first start. Raises SessionError if the other nodes know this node from a disk that it lost."""
+        if not self._members.disks.is_confirmed:
+            await self._members.confirm_first_start()
+            self._take_part()
+
+    def _take_part(self) -> None:
+        """Replay the log, and dial everybody."""
         wire = EquivocatingWire(
             self._faults,
             self._node,
@@ -492,6 +509,8 @@ class Node(FormerNodeMethods):
             self._gateways.connected(peer)
             self._observer.tell_members()
             self._observer.tell_operators_words()
+        elif peer is not None and peer < GATEWAY_ID and event.kind is PeerEventKind.CONNECTED:
+            self._members.disks.announce(peer)
         elif peer is not None and event.kind is PeerEventKind.DISCONNECTED:
             if is_gateway(peer):
                 self._gateways.lost(peer)
@@ -522,6 +541,8 @@ class Node(FormerNodeMethods):
             if self._deliver is not None:
                 self._deliver(sender, message)
         elif message.channel is Channel.OPINION:
+            if self._deliver is None:  # An opinion is a vote too.
+                return
             if self._prices is not None and message.kind in _ABOUT_BARS:
                 self._prices.deliver(sender, message)
             elif message.kind == OpinionKind.REQUEST_AFTER and (self._settings.strategy or self._prices is not None):
@@ -535,6 +556,8 @@ class Node(FormerNodeMethods):
                 self._spawn(self._think_first(sender, message))
             else:
                 self._opinions.deliver(sender, message, self._recorded_bars(message))
+        elif message.channel is Channel.CONTROL and message.kind in (Control.DISK, Control.KNOWN_DISK):
+            self._members.disks.deliver(sender, message)
         elif message.channel is Channel.CONTROL and (answer := self._checkpoint.answer(message)) is not None:
             self._endpoint.send(sender, answer)
 
@@ -562,5 +585,10 @@ async def run_node_process(
     body = Node(node, session, listen, compiles=compiles)
     await body.start()
     ready()
+    confirming = asyncio.create_task(body.take_part_when_confirmed())
+    confirming.add_done_callback(lambda task: stopping.set() if task.cancelled() or task.exception() else None)
     await stopping.wait()
+    confirming.cancel()
     await body.close()
+    with contextlib.suppress(asyncio.CancelledError):
+        await confirming

@@ -101,6 +101,8 @@ class ConsensusObserver:
         self._chart = chart
         self.on_applied: Callable[[Applied], None] = lambda applied: None
         """Called for each newly committed entry, but not for those recovered from the log."""
+        self.on_members: Callable[[], None] = lambda: None
+        """Called first whenever the members may have changed."""
         self._operators_entries: dict[type, Committed] = {}
         self.progress = LogProgress(state)
         self.denials: Counter[int] = Counter()
@@ -229,6 +231,7 @@ class ConsensusObserver:
 
     def restore(self, index: int, state: bytes) -> None:
         """The log goes on from a snapshot: what was waited for may have been decided before it."""
+        self.on_members()
         self._checkpoint.restore(index, state)
         if self._results is not None:
             self._results.restore()
@@ -258,6 +261,7 @@ class ConsensusObserver:
             self.stop_leading()
 
     def epoch_started(self, epoch: int, mode: Mode, base_index: int, membership: Membership) -> None:
+        self.on_members()
         voters = ", ".join(map(str, membership.voters))
         self._event(
             Severity.INFO,

@@ -389,12 +389,18 @@ class SwarmState:
                 change = decode_change(entry.payload)
                 self.memberships_before = (*self.memberships_still_needed(), (committed.epoch, self.membership))
                 self.membership = change.membership
+                self.follow_roster()
                 self.rules = change.rules or self.rules
         except (SwitchError, MembershipError) as error:
             return Applied(problem=str(error))
         check_known(self.rules)
         self.switch_order = None
         return Applied()
+
+    def follow_roster(self) -> None:
+        """Take the operators' and gateways' keys from the membership, once the roster has changed."""
+        if (roster := self.membership.roster) is not None:
+            self.trading_keys, self.generations.keys = dict(roster.operators), dict(roster.gateways)
 
     def memberships_still_needed(self) -> tuple[tuple[int, Membership], ...]:
         """`memberships_before` as far as an open decision was decided by them: the same behind the same entries."""

@@ -171,6 +171,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.decided_step, state.marks, state.tracks = decided_step, marks, tracks
     state.parameters, state.parameters_signed_ns = parameters, parameters_signed_ns
     state.cycles_decided, state.live_bars, state.generations = cycles, bars, generations
+    state.follow_roster()
     state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)
     _put_back(state, proven)
