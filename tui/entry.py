@@ -10,6 +10,10 @@ from core.runtime.interrupts import ended_by_interrupt
 def main() -> None:
     """Run the command line."""
     with ended_by_interrupt():
+        if sys.argv[1:2] == ["kill"]:
+            from core.commands.remote.first_halt import halt_gateways
+
+            halt_gateways(sys.argv[2:])
         from tui.cli.commands import main as run_command
     try:
         run_command()

@@ -249,8 +249,6 @@ class SwarmClient(SwarmLink):
             raise SessionError(READ_ONLY)
         to_gateway = self._signed_trading(state, reason)
         committing = asyncio.create_task(self._commit_trading(state, reason))
-        gateways = self._news.gateways.known
-        is_alone = len(gateways) == 1
 
         async def tell(gateway: int) -> Any:
             deadline = time.monotonic() + GATEWAY_LINK_S
@@ -259,10 +257,15 @@ class SwarmClient(SwarmLink):
                 await asyncio.sleep(0.005)
                 reply = await self._ask(gateway, Control.TRADING, to_gateway, GATEWAY_TIMEOUT_S)
             if on_gateway is not None:
-                on_gateway(reply_text(gateway, reply, is_alone=is_alone))
+                on_gateway(reply_text(gateway, reply, is_alone=len(self._news.gateways.known) == 1))
             return reply
 
-        replies = dict(zip(gateways, await asyncio.gather(*map(tell, gateways)), strict=True))
+        told: dict[int, Any] = {}
+        while new := [each for each in self._news.gateways.known if each not in told]:  # the roster may catch up
+            told |= zip(new, await asyncio.gather(*map(tell, new)), strict=True)
+            await asyncio.wait([committing])
+        replies = {gateway: told[gateway] for gateway in self._news.gateways.known}
+        is_alone = len(replies) == 1
         sent = [int(reply["orders_sent"]) for reply in replies.values() if isinstance(reply, dict)]
         unconfirmed = tuple(gateway_name(gateway) for gateway, reply in replies.items() if not confirms(reply, state))
         swarm = await committing

@@ -31,7 +31,7 @@ from core.tracing.cycle_trace import SwarmTrace, gathered, merged
 from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
-from net.transport.loopback import IPV4, IPV6, host_port, is_loopback
+from net.transport.loopback import any_address_for, host_port
 from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.follower import RosterFollower
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
@@ -301,21 +301,21 @@ class SwarmLink:
 
     def members(self) -> list[RosterEntry]:
         """Return the nodes and gateways that should be running, by id."""
-        nodes = {node.node for node in self.snapshot().nodes if node.reachable} | self._news.members()
+        nodes = {node.node for node in self.snapshot().nodes if node.reachable}
+        nodes |= self._news.members() or self._first_peers
         return [
             each
             for each in sorted(self.roster, key=lambda each: each.id)
-            if (each.id in (nodes or self._first_peers) if each.role == "node" else each.role == "gateway")
+            if (each.id in nodes if each.role == "node" else each.role == "gateway")
         ]
 
     def _listen_host(self, roster: Roster, peers: Mapping[int, Address | None]) -> str:
         """Choose the local address, in the family of the first peer's."""
         listed = {entry.id: entry.address for entry in roster}
         hosts = [each[0] for peer, address in peers.items() if (each := address or listed.get(peer))]
-        is_local = self.session is not None and all(map(is_loopback, hosts))
-        if hosts and ":" in hosts[0]:
-            return IPV6 if is_local else "::"
-        return IPV4 if is_local else "0.0.0.0"
+        local = any_address_for(hosts)
+        # The one node that a monitor was given may be at the end of a tunnel, and the others not.
+        return local if self.session is not None else "::" if ":" in local else "0.0.0.0"
 
     def _spawn(self, work: Any) -> None:
         task: asyncio.Task[None] = asyncio.ensure_future(work)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import socket
@@ -14,6 +13,7 @@ from typing import IO, Any, Protocol
 import platformdirs
 
 from core.analysis.experiment_log import read_experiments
+from core.client.remote.seats import take_seat
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
 from core.runtime.endpoints import peer_name
@@ -26,17 +26,13 @@ from core.runtime.session import (
 )
 from core.runtime.settings import Settings
 from net.bounded import shorten
-from net.identity import MONITOR_ROLES, SEAT_STRIDE, SEATS, Identity, IdentityError, Roster, RosterEntry, parse_address
+from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry, parse_address
 from net.transport.loopback import host_port, is_loopback
 
 Address = tuple[str, int]
 
 SUPERVISOR_START_S = 10.0
 """So long what the files say of a run before this one does not count: its successor has just been started."""
-
-
-class MissingKeyError(SessionError):
-    """This host has no key of the role that a command needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,60 +104,13 @@ class LocalPlace:
 
     def open(self) -> tuple[Identity, Roster]:
         """Raises SessionError when every identity is taken by another monitor, or the session has no key for one."""
-        roster = self.session.roster()
-        keys = self._keys(roster)
-        # Further seats come last, because members of earlier releases refuse them.
-        for seat in range(SEATS if self.is_remote else 1):
-            for name, identity in keys:
-                lock = self._lock_file(f"{name}.{seat}.lock" if seat else f"{name}.lock")
-                try:
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except OSError:
-                    lock.close()
-                    continue
-                self._lock = lock
-                return Identity(identity.id + seat * SEAT_STRIDE, identity.signing_key), roster
-        role, count = "observer" if self.read_only else "operator", len(keys) * (SEATS if self.is_remote else 1)
-        raise SessionError(
-            f"all {role} keys are in use: {count} {role}s are attached to {self.session.directory}; detach one first"
-        )
-
-    def _lock_file(self, name: str) -> IO[str]:
-        return (self.session.directory / "keys" / name).open("w", encoding="utf-8")
-
-    def _keys(self, roster: Roster) -> list[tuple[str, Identity]]:
-        """Return the names and identities of the keys here that may do what is wanted. Raises SessionError for none."""
-        role = "observer" if self.read_only else "operator"
-        # A host of a spread swarm has one key, and an operator's key may read too.
-        roles = MONITOR_ROLES[::-1] if self.read_only and self.is_remote else (role,)
-        here = [entry for entry in roster if self.session.key_file(entry.name).exists()]
-        usable = [
-            (entry.name, identity)
-            for each in roles
-            for entry in here
-            if entry.role == each
-            and (identity := Identity.load_or_create(self.session.key_file(entry.name), entry.id)).public_key
-            == entry.public_key
-        ]
-        if usable:
-            return usable
-        folder = self.session.directory / "keys"
-        if not self.is_remote:
-            watch = "" if self.read_only else ", or watch with `tradetui attach --read-only`"
-            raise SessionError(f"{folder} holds no {role} key that the roster lists; restore {role}-0.key{watch}")
-        needed = "an operator's or observer's key" if self.read_only else "an operator's key"
-        held = f"only the key of {', '.join(entry.name for entry in here)}" if here else "no key that the roster lists"
-        raise MissingKeyError(
-            f"this command needs {needed}, but {folder} holds {held}; run it on an operator's machine"
-        )
+        identity, self._lock = take_seat(self.session, read_only=self.read_only, is_remote=self.is_remote)
+        return identity, self.session.roster()
 
     def first_peers(self) -> dict[int, Address | None]:
         if not self.session.is_spread():
             return dict.fromkeys((*self.session.wanted_nodes(), *self.session.gateways()))
-        members = [each for each in self.session.roster() if each.role not in MONITOR_ROLES and each.address]
-        # A session that was spread by hand still lists its spare nodes, at loopback addresses.
-        afar = [each for each in members if each.address and not is_loopback(each.address[0])]
-        return dict.fromkeys(each.id for each in afar or members)
+        return dict.fromkeys(each.id for each in spread_members(self.session.roster()))
 
     def read_news(self) -> PlaceNews:
         phase, ready = "", False
@@ -298,6 +247,12 @@ class RemotePlace:
 
     def close(self) -> None:
         """Nothing was taken."""
+
+
+def spread_members(roster: Roster) -> list[RosterEntry]:
+    """Return the nodes and gateways, without the spare ones that a session spread by hand lists on loopback."""
+    members = [each for each in roster if each.role not in MONITOR_ROLES and each.address]
+    return [each for each in members if each.address and not is_loopback(each.address[0])] or members
 
 
 def _attached_experiments() -> Path:

@@ -8,7 +8,7 @@ import signal
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, compress
 
 from rich.console import Console
 from rich.table import Table
@@ -21,14 +21,17 @@ from net.consensus.effects import ReplicaStatus
 from net.consensus.membership import Member, Membership, MembershipError
 
 TIMEOUT_S = 120.0
+LEADER_S = 15.0
 NEAR_ENTRIES = 64
 """A learner this close to the log's end is given its vote."""
 
 
 async def show_members(session: Session, console: Console) -> None:
     """Print for every member whether it votes, how far it is, and the newest rules that it knows."""
-    async with attached(session, TIMEOUT_S) as client:
+    async with attached(session, LEADER_S, read_only=session.is_remote()) as client:
         epoch = await running_epoch(client)
+        await asyncio.gather(*(client.reach(node) for node in epoch.membership.nodes))
+        await _until(lambda: client.has_heard_linked, "waiting for the nodes' reports")
         membership = epoch.membership
         table = Table("node", "part", "entry", "reachable", "knows rules")
         for member in membership.members:
@@ -54,20 +57,29 @@ async def add_node(session: Session, console: Console) -> int:
 
     Raises SessionError where there is no room, or it does not come about within `TIMEOUT_S` a step.
     """
+    _refuse_if_joined(session, "`tradetui invite`, `join` and `admit` add a host")
     async with attached(session, TIMEOUT_S) as client:
         membership = (await running_epoch(client)).membership
         without_vote = (member.node for member in membership.members if not member.voter)
         free = [each for each in range(NODES_MAX) if each not in membership.nodes]
         free.sort(key=lambda each: session.started_file(f"node-{each}").exists())
+        if client.is_remote:
+            free = await _started_by_hand(client, free)
         node = next(chain(without_vote, free), None)
+        if node is None and client.is_remote:
+            raise SessionError(
+                "cannot add a node: no further node of the roster responds; start one on its host with "
+                "`tradetui node --id N --listen HOST:PORT` first"
+            )
         entry = session.roster().get(node) if node is not None else None
         if node is None or entry is None or entry.address is None:
             raise SessionError(
                 f"cannot add a node: this session has keys for {NODES_MAX} nodes, and all are members; remove one first"
             )
-        _want(session, tuple(dict.fromkeys((*session.wanted_nodes(), node))))
-        console.print(f"node {node}: starting")
-        await _until(lambda: _runs(session, node), f"waiting for node {node} to start")
+        if not client.is_remote:
+            _want(session, tuple(dict.fromkeys((*session.wanted_nodes(), node))))
+            console.print(f"node {node}: starting")
+            await _until(lambda: _runs(session, node), f"waiting for node {node} to start")
         began = time.monotonic()
         learner = Member(node, entry.public_key, voter=False)
         await change_members(client, lambda before: _with(before, learner))
@@ -86,9 +98,10 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
 
     Raises SessionError where it is neither a member nor runs, or is needed.
     """
+    _refuse_if_joined(session, f"`tradetui revoke node-{node}` removes the node")
     async with attached(session, TIMEOUT_S) as client:
         before = (await running_epoch(client)).membership
-        if before.member(node) is None and node in session.wanted_nodes():
+        if before.member(node) is None and node in session.wanted_nodes() and not client.is_remote:
             # An earlier `add` or `remove` was left half-way.
             _dismiss(session, node)
             console.print(f"node {node} is not a member; its process is being stopped")
@@ -101,8 +114,22 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
                 "first"
             )
         await change_members(client, lambda members: _without(members, node))
-        _dismiss(session, node)
+        if not client.is_remote:
+            _dismiss(session, node)
         console.print(f"node {node} was removed; voters are {', '.join(map(str, _newest(client).voters))}")
+        if client.is_remote:
+            console.print(f"stop the process of node {node} on its host")
+
+
+def _refuse_if_joined(session: Session, remedy: str) -> None:
+    if session.is_joined:
+        raise SessionError(f"each host of this swarm has its own key, so this command does not apply; {remedy}")
+
+
+async def _started_by_hand(client: SwarmClient, nodes: list[int]) -> list[int]:
+    """Return those of `nodes` whose processes respond."""
+    responds = await asyncio.gather(*map(client.reach, nodes))
+    return list(compress(nodes, responds))
 
 
 async def begin_rules(session: Session, console: Console) -> None:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import pwd
 import time
 
 from rich.console import Console
 
 from core.client.client import SwarmClient, TradingAnswer, linked
+from core.commands.remote.first_halt import default_reason
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import TradingState
 
@@ -28,7 +27,7 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
         if state is TradingState.ACTIVE:  # a stricter state waits for nobody
             await _hear_swarm(client)
         answer = await client.change_trading(
-            state, reason or f"by {_user()}", lambda text: console.print(text, highlight=False)
+            state, reason or default_reason(), lambda text: console.print(text, highlight=False)
         )
     console.print(f"swarm: {answer.swarm}", highlight=False)
     if answer.unconfirmed and state is not TradingState.ACTIVE:
@@ -61,10 +60,3 @@ async def _hear_swarm(client: SwarmClient) -> None:
         if snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked:
             return
         await asyncio.sleep(0.02)
-
-
-def _user() -> str:
-    try:
-        return pwd.getpwuid(os.getuid()).pw_name
-    except KeyError:
-        return str(os.getuid())

@@ -29,7 +29,6 @@ from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
 from core.runtime.session_use import is_in_use
-from core.runtime.settings import Settings, read_settings, write_settings
 from core.runtime.strategy.files import copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
@@ -41,6 +40,7 @@ from net.transport.roster.chain import RosterChain
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
+    from core.runtime.settings import Settings  # `tradetui kill` must not wait for pydantic
 
 GATEWAY_ID = 100
 """Roster id of the first gateway; further gateways follow it."""
@@ -65,7 +65,8 @@ EVENTS_BYTES_MAX = 4_000_000
 EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder store no further events"
 """The last event of a full file from an earlier release, which did not rotate it."""
 
-KEPT_SESSIONS: int = Settings.model_fields["kept_sessions"].default
+KEPT_SESSIONS = 10
+"""The default of the setting `kept_sessions`; kept for programs that import it."""
 
 JSON_BYTES_MAX = 8 * MIB
 """Limit for each JSON file that describes a session; the largest lists its instruments."""
@@ -263,6 +264,8 @@ class Session:
 
     def settings(self, *, to_run: bool = False) -> Settings:
         """Return the settings that this release knows. Raises ConfigError; with `to_run`, also for unknown ones."""
+        from core.runtime.settings import read_settings
+
         return read_settings(self.settings_file, to_run=to_run)
 
     def roster(self) -> Roster:
@@ -557,6 +560,8 @@ def _fill(
     opened: Instruments | OpenedMarket | None,
     add_members: Callable[[Session], None] | None,
 ) -> None:
+    from core.runtime.settings import write_settings
+
     if add_members is None:
         _add_local_members(session, settings)
     else:

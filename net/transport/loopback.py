@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+from collections.abc import Sequence
 from functools import cache
 from typing import Final
 
@@ -23,6 +24,14 @@ def is_loopback(host: str) -> bool:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
+
+
+def any_address_for(hosts: Sequence[str]) -> str:
+    """Return the local address from which to dial `hosts`: in the first one's family, and loopback if they all are."""
+    is_local = all(map(is_loopback, hosts))
+    if hosts and ":" in hosts[0]:
+        return IPV6 if is_local else "::"
+    return IPV4 if is_local else "0.0.0.0"
 
 
 def has_address(host: str) -> bool:

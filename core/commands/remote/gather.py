@@ -65,7 +65,7 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
     Raises SessionError if no member can be asked and this host has no records of its own.
     """
     from core.client.link import UnreachableError
-    from core.client.place import MissingKeyError
+    from core.client.remote.seats import MissingKeyError
     from core.runtime.session import Session
     from core.runtime.session_use import in_use
 
@@ -96,12 +96,10 @@ def _own_records(session: Session) -> Iterator[Path]:
 
 
 def _without_members(session: Session, error: Exception) -> Gathered:
-    from net.transport.loopback import is_loopback
+    from core.client.place import spread_members
 
-    members = [each for each in session.roster() if each.role in ("node", "gateway") and each.address]
-    afar = [each for each in members if each.address and not is_loopback(each.address[0])]
     here = {path.parent.name for path in _own_records(session)}
-    names = ", ".join(each.name for each in afar or members if each.name not in here)
+    names = ", ".join(each.name for each in spread_members(session.roster()) if each.name not in here)
     return Gathered(session, (f"the records of {names}: {error}",) if names else ())
 
 

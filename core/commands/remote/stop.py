@@ -6,7 +6,7 @@ from rich.console import Console
 from rich.text import Text
 
 from core.client.client import linked
-from core.client.place import MissingKeyError
+from core.client.remote.seats import MissingKeyError
 from core.client.remote.stop import stop_members
 from core.runtime.consoles import print_error
 from core.runtime.plain_text import plain

@@ -69,7 +69,7 @@ def test_a_disk_that_fills_up_is_left_without_half_a_session(tmp_path: Path, mon
     def full(settings: object, path: Path) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    monkeypatch.setattr("core.runtime.session.write_settings", full)
+    monkeypatch.setattr("core.runtime.settings.write_settings", full)
     with pytest.raises(SessionError, match="No space left on device; choose a writable folder"):
         create_session(load_settings(), tmp_path / "one")
     assert list(tmp_path.iterdir()) == []

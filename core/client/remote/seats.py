@@ -1,0 +1,51 @@
+"""Chooses the key with which a monitor or command links to its swarm, and one of that key's seats."""
+
+from __future__ import annotations
+
+import fcntl
+from typing import IO
+
+from core.runtime.hosts.own_keys import own_identities
+from core.runtime.session import Session, SessionError
+from net.identity import SEAT_STRIDE, SEATS, Identity, RosterEntry
+
+
+class MissingKeyError(SessionError):
+    """This host has no key of the role that a command needs."""
+
+
+def take_seat(session: Session, *, read_only: bool, is_remote: bool) -> tuple[Identity, IO[str]]:
+    """Return an identity that no other process here uses, and the lock that reserves it until it is closed.
+
+    Raises MissingKeyError, and SessionError if all are in use.
+    """
+    keys, seats = _keys(session, read_only, is_remote), SEATS if is_remote else 1
+    for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
+        for identity, entry in keys:
+            name = f"{entry.name}.{seat}.lock" if seat else f"{entry.name}.lock"
+            lock = (session.directory / "keys" / name).open("w", encoding="utf-8")
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except OSError:
+                lock.close()
+                continue
+            return Identity(identity.id + seat * SEAT_STRIDE, identity.signing_key), lock
+    role = "observer" if read_only else "operator"
+    raise SessionError(
+        f"all {role} keys are in use: {len(keys) * seats} {role}s are attached to {session.directory}; detach one first"
+    )
+
+
+def _keys(session: Session, read_only: bool, is_remote: bool) -> list[tuple[Identity, RosterEntry]]:
+    # A host of a spread swarm has one key, and every key of these roles may read.
+    readers = ("recorder", "observer", "operator") if is_remote else ("observer",)
+    if keys := [key for role in (readers if read_only else ("operator",)) for key in own_identities(session, role)]:
+        return keys
+    folder = session.directory / "keys"
+    if not is_remote:
+        role, watch = ("observer", "") if read_only else ("operator", ", or watch with `tradetui attach --read-only`")
+        raise SessionError(f"{folder} holds no {role} key that the roster lists; restore {role}-0.key{watch}")
+    here = [entry.name for entry in session.roster() if session.key_file(entry.name).exists()]
+    held = f"only the key of {', '.join(here)}" if here else "no key of a current member"
+    needed = "an operator's or observer's key" if read_only else "an operator's key"
+    raise MissingKeyError(f"this command needs {needed}, but {folder} holds {held}; run it on an operator's machine")

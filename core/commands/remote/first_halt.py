@@ -1,0 +1,83 @@
+"""Sends the halt of `tradetui kill` to the gateways before the rest of the program is imported.
+
+Those imports take about as long again, and orders would leave meanwhile. The ordinary command follows: it repeats the
+halt, has the swarm commit it, and reports the outcome or any error. So nothing here prints or raises.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import os
+import pwd
+import time
+from typing import Final, NoReturn
+
+from core.client.remote.seats import take_seat
+from core.commands.session_argument import add_session_argument
+from core.model.messages import Control, application
+from core.runtime.session import Session, SessionError, find_session
+from core.state.signed_changes import TradingState, encode_trading, sign_trading
+from net.identity import Identity, member_id
+from net.messages import Channel, Message
+from net.transport.endpoint import Endpoint
+from net.transport.loopback import any_address_for
+from net.transport.settings import PeerEvent, PeerEventKind, TransportSettings
+
+WAIT_S: Final = 0.5
+"""A gateway that takes longer gets the halt from the ordinary command."""
+
+
+class _QuietParser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise ValueError(message)
+
+
+def default_reason() -> str:
+    """Return the reason for a change of the trading state that was given none."""
+    try:
+        return f"by {pwd.getpwuid(os.getuid()).pw_name}"
+    except KeyError:
+        return f"by {os.getuid()}"
+
+
+def halt_gateways(words: list[str]) -> None:
+    """Halt the gateways if `words` are valid arguments of `tradetui kill`."""
+    parser = _QuietParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--reason", default="")
+    add_session_argument(parser)
+    with contextlib.suppress(ValueError, OSError, SessionError):
+        arguments = parser.parse_args(words)
+        session = find_session(arguments.session)
+        session.must_run()
+        seat, lock = take_seat(session, read_only=False, is_remote=session.is_remote())
+        with lock:
+            asyncio.run(_halt(session, seat, arguments.reason or default_reason()))
+
+
+async def _halt(session: Session, seat: Identity, reason: str) -> None:
+    roster = session.roster()
+    waiting = {each.id: each.address for each in roster.of_role("gateway") if each.address is not None}
+    halt = sign_trading(TradingState.HALTED, time.time_ns(), member_id(seat.id), reason, seat.sign)
+    request = application(Channel.CONTROL, Control.TRADING, {"change": encode_trading(halt)})
+    all_responded = asyncio.Event()
+
+    def on_peer(event: PeerEvent) -> None:
+        if event.kind is PeerEventKind.CONNECTED and event.peer is not None:
+            endpoint.send(event.peer, request)
+
+    def on_response(gateway: int, message: Message) -> None:
+        waiting.pop(gateway, None)
+        if not waiting:
+            all_responded.set()
+
+    listen = any_address_for([host for host, _ in waiting.values()]), 0
+    endpoint = Endpoint(seat, roster, listen, TransportSettings(), on_response, on_peer)
+    await endpoint.start()
+    try:
+        for gateway in waiting:
+            endpoint.dial(gateway)
+        await asyncio.wait_for(all_responded.wait(), WAIT_S)
+    finally:
+        await endpoint.close()
