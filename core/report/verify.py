@@ -117,10 +117,8 @@ def _verify(session: Session, facts: FactsByOrder) -> Verification:
         # The swarm may have been started meanwhile, or its processes may run without a supervisor.
         running = running or session.running() is not None
         running = running or (venue is not None and venue.stat().st_mtime_ns != written_ns)
-        verdict = _Comparison(sources, longest, facts, account, start, running).run()
-        if venue is None:
-            cause = "the session trades at an outside venue" if settings.venue_address else "they are on another host"
-            verdict.unchecked.append(f"the venue's own records of orders and balances: {cause}")
+        cause = "the session trades at an outside venue" if settings.venue_address else "they are on another host"
+        verdict = _Comparison(sources, longest, facts, account, start, running).run(without_venue=cause)
         if not sources.books:
             verdict.counts["entries"] = 0
             del verdict.counts["fills that no log counts yet"]
@@ -130,7 +128,7 @@ def _verify(session: Session, facts: FactsByOrder) -> Verification:
 def _absent_log(session: Session) -> NodeBook:
     """Return a log that holds no entry and ends after every order, so that orders are checked without decisions."""
     settings = session.settings()
-    state = genesis_state(settings, market_spec(session, settings), session.roster())
+    state = genesis_state(settings, market_spec(session, settings), session.first_roster())
     state.applied_index = NEWEST
     return NodeBook(0, NEWEST, {}, {}, state, {}, {})
 
@@ -158,7 +156,8 @@ class _Comparison:
         self._has_all_reports = True
         self._verdict = Verification(parameters=longest.state.parameters)
 
-    def run(self) -> Verification:
+    def run(self, without_venue: str = "") -> Verification:
+        """`without_venue`: why the venue's records are missing, if they are."""
         self._logs_agree()
         self._facts.add(self._decisions())
         self._facts.add(self._journal_rows())
@@ -187,7 +186,7 @@ class _Comparison:
             self._found("files are intact", subject, text)
         for subject, text in self._sources.conflicts:
             self._found("copies agree", subject, text)
-        self._name_what_is_missing(checks.counts)
+        self._name_what_is_missing(checks.counts, without_venue)
         return self._verdict
 
     def _found(self, rule: str, subject: object, text: str) -> None:
@@ -338,7 +337,7 @@ class _Comparison:
             self._found("fills are in the position", "the venue's account", text)
         self._count(cash_quanta=account.cash_quanta)
 
-    def _name_what_is_missing(self, counts: Counter[str]) -> None:
+    def _name_what_is_missing(self, counts: Counter[str], without_venue: str) -> None:
         unchecked = self._verdict.unchecked
         unchecked += [f"{name}: this journal was set aside because it is damaged" for name in self._sources.unread]
         if orders := counts["orders without a journal"]:
@@ -349,6 +348,7 @@ class _Comparison:
         if orders := counts["orders of entries behind the checkpoint"]:
             unchecked.append(f"the decisions of {orders:,} orders: no node's log or history here reaches back to them")
         if self._account is None:
+            unchecked.append(f"the venue's own records of orders and balances: {without_venue}")
             if in_doubt := sorted(self._longest.state.generations.in_doubt):
                 unchecked.append(
                     f"the fills of orders in doubt ({len(in_doubt):,}, such as {in_doubt[0]}): the venue has not"

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from core.runtime.session import Session, SessionError
-from core.runtime.settings import Settings
 from net.identity import Identity, RosterEntry
+
+if TYPE_CHECKING:
+    from core.runtime.settings import Settings
 
 HOST_ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
 """What a host can join as. In the roster a recorder is an observer whose name starts with `recorder`."""
