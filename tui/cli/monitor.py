@@ -171,8 +171,9 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
             session.must_run()
         keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
         started = session.running() is None and not session.is_remote()
-        if started:
+        if session.running() is None:
             confirm_trust(session, getattr(arguments, "trust", False), console)
+        if started:
             check_data(session.settings(to_run=True), session.instruments())
             confirm_live(session.settings(to_run=True), arguments.live)
             start_swarm(session.settings(to_run=True), owned=False, session=session, live=arguments.live)
@@ -269,7 +270,7 @@ async def _show(
     from core.client.remote.seats import MissingKeyError
     from core.model.records import Severity, strategy_faults, strategy_warnings
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
-    from core.runtime.session import Session, sessions_root
+    from core.runtime.session import Session, SessionError, sessions_root
     from tui.app import MonitorApp
     from tui.keys import keys_file
     from tui.textual_mends import leave_terminal
@@ -283,6 +284,11 @@ async def _show(
             raise
         client = SwarmClient(session, owns_swarm=owns_swarm, read_only=True)  # an observer's machine
         await client.connect()
+    try:
+        await client.must_reach()
+    except SessionError:
+        await client.close()
+        raise
     if notice:
         client.add_event(Severity.WARNING, notice)
     try:

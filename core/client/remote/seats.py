@@ -23,7 +23,7 @@ def take_seat(session: Session, *, read_only: bool, is_remote: bool) -> tuple[Id
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
         for identity, entry in keys:
             name = f"{entry.name}.{seat}.lock" if seat else f"{entry.name}.lock"
-            lock = (session.directory / "keys" / name).open("w", encoding="utf-8")
+            lock = (session.directory / "keys" / name).open("a", encoding="utf-8")
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError:

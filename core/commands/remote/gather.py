@@ -64,14 +64,33 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 
     Raises SessionError if no member can be asked and this host has no records of its own.
     """
-    from core.client.link import UnreachableError
-    from core.client.remote.seats import MissingKeyError
-    from core.runtime.session import Session
-    from core.runtime.session_use import in_use
+    from core.runtime.session import SessionError
 
-    if local or not session.is_spread():
-        yield Gathered(session)
-        return
+    with contextlib.ExitStack() as stack:
+        found = Gathered(session)
+        try:
+            if not local and session.is_spread():
+                found = stack.enter_context(_from_members(session, parts, console))
+        except SessionError as error:
+            if not any(_own_records(session)):
+                raise
+            found = _without_members(session, error)
+        yield found
+
+
+@contextlib.contextmanager
+def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
+    from core.client.remote.seats import take_seat
+    from core.runtime.session import Session, SessionError
+    from core.runtime.session_use import in_use
+    from core.runtime.trust import untrusted_actions
+
+    if untrusted_actions(session):
+        raise SessionError(
+            f"{session.directory} is not a trusted session, so its members were not contacted; confirm it once with "
+            "`tradetui attach`, or move it below $TRADETUI_HOME"
+        )
+    take_seat(session, read_only=True, is_remote=True)[1].close()  # without a key, write nothing
     cache = session.folder(CACHE_FOLDER)
     with (cache / "lock").open("w", encoding="utf-8") as lock, tempfile.TemporaryDirectory(dir=cache) as scratch:
         try:
@@ -79,14 +98,8 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
         except BlockingIOError:
             remarks(console).print(f"waiting for another command that uses {cache}", style="dim", highlight=False)
             fcntl.flock(lock, fcntl.LOCK_EX)
-        try:
-            found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
-        except (MissingKeyError, UnreachableError) as error:
-            if not any(_own_records(session)):
-                raise
-            found = _without_members(session, error)
-        # `verify` allows for orders in flight in a session that is in use.
-        with contextlib.nullcontext() if found.session is session else in_use(found.session.directory):
+        found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
+        with in_use(found.session.directory):  # so `verify` allows for orders in flight
             yield found
 
 

@@ -70,7 +70,7 @@ async def read_status(session: Session) -> dict[str, Any]:
     from core.client.remote.contacts import Contact, contact_members
     from core.client.remote.status import UNKNOWN, SwarmState, member_status, swarm_state
 
-    document = {
+    document: dict[str, Any] = {
         "session": session.directory.name,
         "state": SwarmState.NOT_TRADING,
         "reason": "the swarm is not running",

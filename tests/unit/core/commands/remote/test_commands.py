@@ -103,3 +103,12 @@ def test_stop_ends_the_nodes_before_the_gateway_and_names_who_is_left(session, r
     assert code == 1
     assert "node-0: not stopped: it did not respond" in out
     assert "node-0 may still be running" in err
+
+
+def test_the_members_of_a_session_from_elsewhere_are_not_contacted(session, run):
+    roster = host_of(session, "operator-0").roster_file
+    roster.write_text(roster.read_text().replace("127.0.0.1", "desk.invalid"))
+    code, _, err = run("operator-0", "verify")
+    assert code == 2
+    assert "is not a trusted session, so its members were not contacted" in err
+    assert not (roster.parent / "fetched").exists()
