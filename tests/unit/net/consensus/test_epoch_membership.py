@@ -12,6 +12,7 @@ from net.consensus.membership import (
     Member,
     Membership,
     MembershipError,
+    RosterKeys,
     all_voters,
     decode_membership,
     encode_membership,
@@ -105,3 +106,30 @@ def test_the_hint_must_vote() -> None:
     payload = sign_change(EPOCH, WITH_LEARNER, 4, OPERATOR, signer(OPERATOR))
     with pytest.raises(MembershipError, match="is not a voter"):
         decode_change(payload)
+
+
+def with_operator(revision: int, operator: int) -> Membership:
+    return replace(MEMBERS, roster=RosterKeys(revision, ((operator, roster_of(16)[operator]),), (), b"change"))
+
+
+def test_the_operators_of_a_changed_roster_replace_the_first_ones() -> None:
+    handed_over = with_operator(1, 14)
+    assert decode_membership(encode_membership(handed_over)) == handed_over
+    with pytest.raises(MembershipError, match="only change under version 3"):
+        after(change(handed_over, OPERATOR))
+    first = first_epoch(Mode.RAFT, 0, MEMBERS, 3)
+    epoch = after(change(handed_over, OPERATOR, first), first)
+
+    assert after(change(with_operator(2, 13), 14, epoch), epoch).membership.revision == 2
+    with pytest.raises(MembershipError, match="not signed by its author"):
+        after(change(with_operator(2, OPERATOR), OPERATOR, epoch), epoch)
+    for stale in (MEMBERS, with_operator(1, 13), with_operator(3, 13)):
+        with pytest.raises(MembershipError, match="cannot follow"):
+            after(change(stale, 14, epoch), epoch)
+
+
+def test_a_node_cannot_change_the_roster_along_with_its_disk() -> None:
+    epoch = first_epoch(Mode.RAFT, 0, with_operator(1, 14), 3)
+    assert after(change(readmission(epoch.membership, 2, INCARNATION), 2, epoch), epoch).membership.revision == 1
+    with pytest.raises(MembershipError, match="not an operator"):
+        after(change(readmission(with_operator(2, 2), 2, INCARNATION), 2, epoch), epoch)
