@@ -13,7 +13,7 @@ from core.market.spec import MarketSpec
 class DecimalScale:
     """Counts of one decimal step, for example ticks of 0.01, as text and back."""
 
-    __slots__ = ("_multiple", "_places", "_unit", "step")
+    __slots__ = ("_format", "_multiple", "_places", "_unit", "step")
 
     def __init__(self, step: str | float | Decimal) -> None:
         """`step` as text or the float that prints as it. Raises ValueError unless it is positive and finite."""
@@ -28,17 +28,21 @@ class DecimalScale:
         self._places = max(0, -exponent)
         self._unit: int = 10**self._places
         self._multiple = int(self.step * self._unit)
+        self._format = f"%d.%0{self._places}d"
 
     def text(self, count: int) -> str:
         """`count` steps as plain decimal text, without an exponent."""
         value = count * self._multiple
         if not self._places:
             return str(value)
-        whole, part = divmod(abs(value), self._unit)
-        return f"{'-' if value < 0 else ''}{whole}.{part:0{self._places}d}"
+        return self._format % divmod(value, self._unit) if value >= 0 else f"-{self.text(-count)}"
 
     def count(self, text: str) -> int:
         """How many steps `text` is. Raises ValueError where it is no plain decimal or no whole multiple."""
+        digits, _, decimals = text.partition(".")
+        plain = digits + decimals
+        if self._multiple == 1 and len(decimals) == self._places and digits and plain.isascii() and plain.isdigit():
+            return int(plain)  # the form that the method `text` writes
         digits, _, decimals = text.removeprefix("-").partition(".")
         decimals = decimals.rstrip("0")
         if not (digits + decimals).isascii() or not (digits + "0" + decimals).isdigit() or not digits:

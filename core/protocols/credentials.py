@@ -17,6 +17,8 @@ from typing import Final
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.hmac import HMAC
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from net.bounded import KIB, LimitError, parse_json, read_bytes
@@ -96,7 +98,12 @@ def signature(secret: str, params: Mapping[str, object]) -> str:
 
 
 def _signed_text(params: Mapping[str, object]) -> bytes:
-    return "&".join(f"{name}={_text(params[name])}" for name in sorted(params) if name != "signature").encode()
+    pairs = []
+    for name in sorted(params):
+        value = params[name]
+        if name != "signature":
+            pairs.append(f"{name}={'true' if value is True else 'false' if value is False else value}")
+    return "&".join(pairs).encode()
 
 
 def is_ed25519(secret: str) -> bool:
@@ -106,21 +113,26 @@ def is_ed25519(secret: str) -> bool:
 
 def sign(secret: str, payload: bytes) -> str:
     """HMAC-SHA256 as hex, or Ed25519 as base64. Raises CredentialsError for a key of another kind."""
-    if is_ed25519(secret):
-        return base64.b64encode(_private_key(secret).sign(payload)).decode()
-    return hmac.digest(secret.encode(), payload, "sha256").hex()
+    key = _key(secret)
+    if not isinstance(key, HMAC):
+        return base64.b64encode(key.sign(payload)).decode()
+    mac = key.copy()
+    mac.update(payload)
+    return mac.finalize().hex()
 
 
 def is_signature(secret: str, payload: bytes, given: str) -> bool:
     """Whether `given` is the signature, compared in constant time. Of hexadecimal digits the case does not matter."""
     # Bytes: compare_digest refuses text that is not ASCII, and a request may hold any.
     right = sign(secret, payload).encode()
-    return hmac.compare_digest(right, (given if is_ed25519(secret) else given.lower()).encode())
+    return hmac.compare_digest(right, (given if secret.startswith(_PEM) else given.lower()).encode())
 
 
 @functools.lru_cache(maxsize=1)
-def _private_key(text: str) -> Ed25519PrivateKey:
-    """Raises CredentialsError, which names no part of the key."""
+def _key(text: str) -> Ed25519PrivateKey | HMAC:
+    """Prepare a secret for signing. Raises CredentialsError, which names no part of the key."""
+    if not is_ed25519(text):
+        return HMAC(text.encode(), SHA256())
     try:
         key = load_pem_private_key(text.replace("\\n", "\n").encode(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -134,12 +146,6 @@ def is_signed(secret: str, params: Mapping[str, object]) -> bool:
     """Whether `params["signature"]` is right."""
     given = params.get("signature")
     return isinstance(given, str) and is_signature(secret, _signed_text(params), given)
-
-
-def _text(value: object) -> str:
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    return str(value)
 
 
 PREFIX: Final = "/api/v3/"

@@ -3,12 +3,17 @@
 Frames are handled where they arrive, in `data_received`: no task, no queue between socket and handler, and everything
 that a handler sends in answer to one read leaves in one write. So does what is sent in one turn of the loop: the other
 side wakes once for all orders of a cycle. Text messages only; no compression.
+
+A short text message in one frame is read and written here, because the library makes a dozen calls for each frame. The
+handshake and every other frame, including every invalid one, go through the library.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
+import struct
 import time
 from typing import Final, Protocol, cast
 
@@ -19,6 +24,11 @@ from websockets.http11 import Request, Response
 from websockets.protocol import State
 from websockets.server import ServerProtocol
 
+try:
+    from websockets.speedups import apply_mask
+except ImportError:  # websockets was installed without its C extension
+    from websockets.utils import apply_mask
+
 REQUEST_BYTES_MAX: Final = 1 << 20
 """Size limit for a message to a server."""
 
@@ -27,6 +37,15 @@ ANSWER_BYTES_MAX: Final = 16 << 20
 
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
 """A peer that leaves more than this unread is cut off."""
+
+# Bits and values of a frame's first two bytes; RFC 6455, section 5.2.
+_FINAL: Final = 0x80
+_CONTROL: Final = 0x08
+_WHOLE_TEXT: Final = _FINAL | Opcode.TEXT.value
+_MASKED: Final = 0x80
+_LENGTH_16: Final = 126
+_LENGTH_64: Final = 127
+_SHORT_BYTES_MAX: Final = 0xFFFF
 
 
 class ConnectionHandler(Protocol):
@@ -65,7 +84,20 @@ class WebSocketConnection(asyncio.Protocol):
         self._also = tuple(filter(None, (also, *more)))
         self.requested_path = path
         self.requested_query = ""
-        self._bytes_max = REQUEST_BYTES_MAX if isinstance(protocol, ServerProtocol) else ANSWER_BYTES_MAX
+        self._is_server = isinstance(protocol, ServerProtocol)
+        self._bytes_max = REQUEST_BYTES_MAX if self._is_server else ANSWER_BYTES_MAX
+        # The attribute is `max_size` in websockets 15.
+        limit = getattr(protocol, "max_message_size", None) or getattr(protocol, "max_size", None) or self._bytes_max
+        self._short_bytes_max = min(limit, _SHORT_BYTES_MAX)
+        self._is_open = False
+        self._unread = b""
+        """The start of a short frame, or of any frame's header, whose rest has not arrived."""
+        self._library_bytes = 0
+        """Bytes that the library still needs of the frame that it is reading."""
+        self._is_fragmented = False
+        self._texts: list[bytes] = []
+        """Messages to send, not yet framed."""
+        self._output: list[bytes] = []
         self._transport: asyncio.Transport | None = None
         self._fragments = bytearray()
         self._delivers = False
@@ -83,35 +115,80 @@ class WebSocketConnection(asyncio.Protocol):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if isinstance(self._protocol, ClientProtocol):
             self._protocol.send_request(self._protocol.connect())
-            self._flush()
+        self._collect()
+        self._flush()
 
     def data_received(self, data: bytes) -> None:
         self.last_heard_s = time.monotonic()
-        self._protocol.receive_data(data)
         self._reading = True
         try:
-            for event in self._protocol.events_received():
-                self._take(event)
+            data, self._unread, at = self._unread + data, b"", 0
+            while at < len(data) and self._protocol.state is State.CONNECTING:
+                # Line by line, so that the library gets no byte of the first frame.
+                end = data.find(b"\n", at) + 1 or len(data)
+                self._receive(data[at:end])
+                at = end
+            self._read_frames(data, at)
             # What the handler sent leaves before it tidies up (a journal's sync must not hold the next order back).
             self._flush()
-            if self.is_open:
+            if self._is_open:
                 self._handler.drained(self)
         finally:
             self._reading = False
             self._flush()
 
+    def _read_frames(self, data: bytes, at: int) -> None:
+        size, mask_bit = len(data), _MASKED if self._is_server else 0
+        while at < size:
+            if self._library_bytes or not self._is_open:
+                end = min(at + self._library_bytes, size) if self._is_open else size
+                self._library_bytes = max(0, self._library_bytes - (end - at))
+                self._receive(data[at:end])
+                at = end
+                continue
+            if at + 2 > size:
+                break
+            first, second, start = data[at], data[at + 1], at + 2
+            length = second & ~_MASKED
+            if length >= _LENGTH_16:
+                start += 2 if length == _LENGTH_16 else 8
+                if start > size:
+                    break
+                length = int.from_bytes(data[at + 2 : start])
+            if second & _MASKED:
+                start += 4
+            is_plain = first == _WHOLE_TEXT and second & _MASKED == mask_bit and length <= self._short_bytes_max
+            if not is_plain or self._is_fragmented or not self._delivers:
+                if not first & _CONTROL:
+                    self._is_fragmented = not first & _FINAL
+                self._library_bytes = start + length - at
+                continue
+            if start + length > size:
+                break
+            at = start + length
+            text = data[start:at]
+            self._handler.message(self, apply_mask(text, data[start - 4 : start]) if mask_bit else text)
+        self._unread = data[at:]
+
+    def _receive(self, data: bytes) -> None:
+        self._protocol.receive_data(data)
+        self._collect()
+        for event in self._protocol.events_received():
+            self._take(event)
+
     def eof_received(self) -> None:
         self._protocol.receive_eof()
+        self._collect()
         self._flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._transport = None
+        self._transport, self._is_open = None, False
         reason = self._reason or (str(exc) if exc else "closed by the other side")
         self._handler.closed(self, reason)
 
     @property
     def is_open(self) -> bool:
-        return self._transport is not None and self._protocol.state is State.OPEN
+        return self._is_open
 
     @property
     def refusal(self) -> Response | None:
@@ -121,9 +198,9 @@ class WebSocketConnection(asyncio.Protocol):
 
     def send(self, data: bytes) -> None:
         """Send one text message; does nothing on a connection that is no longer open (`closed` was or will be told)."""
-        if not self.is_open:
+        if not self._is_open:
             return
-        self._protocol.send_text(data)
+        self._texts.append(data)
         if not self._reading and not self._flush_due:
             self._flush_due = True
             asyncio.get_running_loop().call_soon(self._flush)
@@ -132,6 +209,7 @@ class WebSocketConnection(asyncio.Protocol):
         """Ask for a sign of life; `last_heard` moves when it comes."""
         if self.is_open:
             self._protocol.send_ping(b"")
+            self._collect()
             self._flush()
 
     def close(self, reason: str) -> None:
@@ -140,6 +218,7 @@ class WebSocketConnection(asyncio.Protocol):
         if self.is_open:
             # A close frame has room for 123 bytes, not characters.
             self._protocol.send_close(1000, reason.encode(errors="replace")[:100].decode(errors="ignore"))
+            self._collect()
             self._flush()
         if self._transport is not None:
             self._transport.close()
@@ -158,15 +237,13 @@ class WebSocketConnection(asyncio.Protocol):
                 self._frame(event)
         elif isinstance(event, Request):
             assert isinstance(self._protocol, ServerProtocol)
-            if self._protocol.parser_exc is not None or self._protocol.close_rcvd is not None:
-                self.abort("frames before the end of the handshake")
-                return
             response = self._protocol.accept(event)
             self.requested_path, _, self.requested_query = event.path.partition("?")
             below = any(f"{self.requested_path}/".startswith(f"{path}/") for path in self._also)
             if self.requested_path != self._path and not below:
                 response = self._protocol.reject(404, f"no such path; the order interface is {self._path}\n")
             self._protocol.send_response(response)
+            self._collect()
         if not isinstance(event, Frame) and self.is_open:
             self._delivers = True
             self._handler.opened(self)
@@ -188,9 +265,33 @@ class WebSocketConnection(asyncio.Protocol):
             self._delivers = False
             self.close("binary messages are not part of this protocol")
 
+    def _collect(self) -> None:
+        """Take the library's output and state. Call it after each use of the library, to keep the order of frames."""
+        self._frame_texts()
+        self._output += self._protocol.data_to_send()
+        self._is_open = self._transport is not None and self._protocol.state is State.OPEN
+
+    def _frame_texts(self) -> None:
+        texts, self._texts = self._texts, []
+        mask_bit = 0 if self._is_server else _MASKED
+        masks = os.urandom(4 * len(texts)) if mask_bit and texts else b""
+        for at, text in enumerate(texts):
+            length, mask = len(text), masks[4 * at : 4 * at + 4]
+            if length < _LENGTH_16:
+                header = struct.pack("!BB", _WHOLE_TEXT, mask_bit | length)
+            elif length <= _SHORT_BYTES_MAX:
+                header = struct.pack("!BBH", _WHOLE_TEXT, mask_bit | _LENGTH_16, length)
+            else:
+                header = struct.pack("!BBQ", _WHOLE_TEXT, mask_bit | _LENGTH_64, length)
+            self._output.append(header + mask + (apply_mask(text, mask) if mask else text))
+
     def _flush(self) -> None:
         self._flush_due = False
-        pieces = self._protocol.data_to_send()
+        if self._texts:
+            self._frame_texts()
+        elif self._is_open and not self._output:
+            return
+        pieces, self._output = self._output, []
         transport = self._transport
         if transport is None or transport.is_closing():
             return
@@ -198,7 +299,7 @@ class WebSocketConnection(asyncio.Protocol):
             transport.write(data)
         if pieces and pieces[-1] == b"" and transport.can_write_eof():
             transport.write_eof()
-        if self._protocol.close_expected():
+        if not self._is_open and self._protocol.close_expected():
             # A message that we refused is our word, not the other side's: say which.
             cause = self._protocol.handshake_exc or self._protocol.parser_exc
             self._reason = self._reason or (f"{cause}" if cause else "closed by the other side")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from operator import mul
 
 from core.venue.events import OrderStatus
@@ -12,6 +11,7 @@ from core.venue.settings import AccountKind, Commission, ExchangeSettings
 from net.frozen import dataclass
 
 _LEVERAGE_PARTS = 1_000
+_OPEN = frozenset({OrderStatus.NEW, OrderStatus.PARTIALLY_FILLED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,18 +50,28 @@ class VenueOrder:
 
     @property
     def is_open(self) -> bool:
-        return self.status in (OrderStatus.NEW, OrderStatus.PARTIALLY_FILLED)
+        return self.status in _OPEN
 
     def after_trade(self, lots: int, price: int, fee: int, trade: int, time_ms: int) -> VenueOrder:
         executed = self.executed_lots + lots
-        return replace(
-            self,
-            executed_lots=executed,
-            value_quanta=self.value_quanta + lots * price,
-            fee_quanta=self.fee_quanta + fee,
-            status=OrderStatus.FILLED if executed == self.quantity_lots else OrderStatus.PARTIALLY_FILLED,
-            update_ms=time_ms,
-            trades=(*self.trades, trade),
+        return VenueOrder(
+            self.order_id,
+            self.client_order_id,
+            self.owner,
+            self.instrument,
+            self.side,
+            self.price_ticks,
+            self.quantity_lots,
+            self.time_in_force,
+            self.step,
+            self.time_ms,
+            time_ms,
+            OrderStatus.FILLED if executed == self.quantity_lots else OrderStatus.PARTIALLY_FILLED,
+            executed,
+            self.value_quanta + lots * price,
+            self.fee_quanta + fee,
+            (*self.trades, trade),
+            self.cancel_id,
         )
 
 
@@ -90,10 +100,10 @@ class Account:
         lots = self._open_lots[order.side]
         before = self.open_orders.get(order.order_id)
         if before is not None:
-            lots[order.instrument] -= before.leaves
-        if order.is_open:
+            lots[order.instrument] -= before.quantity_lots - before.executed_lots
+        if order.status in _OPEN:
             self.open_orders[order.order_id] = order
-            lots[order.instrument] += order.leaves
+            lots[order.instrument] += order.quantity_lots - order.executed_lots
         elif before is not None:
             del self.open_orders[order.order_id]
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgpack
+from msgspec.msgpack import encode
 
 from core.venue.account import VenueOrder
 from core.venue.events import OrderStatus, Traded
@@ -141,9 +142,9 @@ class OrderArchive:
 
     def write(self, checkpoint: Checkpoint, ended: Ended) -> None:
         """Take what ended and the checkpoint, both or neither."""
-        orders = [(o.order_id, o.owner, o.instrument, msgpack.packb(pack_order(o))) for o in ended.orders]
+        orders = [(o.order_id, o.owner, o.instrument, encode(_order_fields(o))) for o in ended.orders]
         names = [(owner, name, order_id) for (owner, name), order_id in ended.names.items()]
-        trades = [(i, at, owner, t.trade_id, msgpack.packb(_trade_fields(t))) for i, at, owner, t in ended.trades]
+        trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
         position = checkpoint.position
         with self._failing():
             self._db.execute("BEGIN IMMEDIATE")
@@ -167,7 +168,12 @@ class OrderArchive:
         """The order that `owner` ever gave this name."""
         if not client_order_id.isascii():
             return None  # no order was ever accepted under such a name, and not all of them are text to SQLite
-        found = self._one("SELECT order_id FROM names WHERE owner = ? AND client_order_id = ?", owner, client_order_id)
+        query = "SELECT order_id FROM names WHERE owner = ? AND client_order_id = ?"
+        try:
+            found = self._db.execute(query, (owner, client_order_id)).fetchone()
+        except sqlite3.Error:
+            with self._failing():  # not around the query, which runs for every new order
+                raise
         return None if found is None else int(found[0])
 
     def orders(self, owner: int) -> list[VenueOrder]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
+from operator import attrgetter
 from typing import Any, Final
 
 import msgpack
+import msgspec
 
 from net.frozen import dataclass
 
@@ -120,11 +122,12 @@ _KINDS: Final[tuple[type[Any], ...]] = (
     Credited,
 )
 _CODE: Final = {kind: code for code, kind in enumerate(_KINDS)}
+_FIELDS: Final = {kind: attrgetter(*kind.__slots__) for kind in _KINDS}
 
 
 def pack_events(events: Sequence[VenueEvent]) -> bytes:
     """Events as MessagePack rows: kind, then fields in order."""
-    return bytes(msgpack.packb([(_CODE[type(event)], *_fields(event)) for event in events]))
+    return msgspec.msgpack.encode([(_CODE[type(event)], *_FIELDS[type(event)](event)) for event in events])
 
 
 def unpack_events(data: bytes) -> list[VenueEvent]:
@@ -134,7 +137,3 @@ def unpack_events(data: bytes) -> list[VenueEvent]:
         return [_KINDS[row[0]](*row[1:]) for row in rows]
     except (ValueError, TypeError, IndexError, msgpack.UnpackException) as error:
         raise ValueError(f"invalid venue events: {data[:40]!r} ({error})") from error
-
-
-def _fields(event: VenueEvent) -> tuple[Any, ...]:
-    return tuple(getattr(event, name) for name in event.__slots__)

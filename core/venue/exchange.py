@@ -8,7 +8,7 @@ So a restart within a step renews what was taken from the house in that step, an
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -30,7 +30,7 @@ from core.venue.events import (
     VenueEvent,
 )
 from core.venue.journal import BEGINNING, VenueJournal
-from core.venue.liquidity import Level, ladder
+from core.venue.liquidity import Level, ladder, ladder_side
 from core.venue.order_book import BUY, SELL, BookTrade, Match, OrderBook, Outcome
 from core.venue.settings import ExchangeSettings
 from core.venue.state import ExchangeState
@@ -43,6 +43,7 @@ QUANTITY_LOTS_MAX: Final = 1 << 48
 NOTIONAL_QUANTA_MAX: Final = 1 << 60
 EVENTS_AT_RESTART: Final = 50_000
 """Events between checkpoints while an archive is made anew: nobody waits for an answer, and fewer are cheaper."""
+_IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
 RecordedBook = Callable[[int], tuple[Sequence[Level], Sequence[Level]]]
 """Instrument index to recorded (bids, asks), best first, as of the current step."""
@@ -102,6 +103,8 @@ class Exchange(ExchangeState):
         self._price_number, self._repriced = 0, 0
         self._quoted = [-1] * count  # the price number of the house's quotes
         self._house_quotes: list[list[int]] = [[] for _ in range(count)]
+        self._unposted: list[dict[int, Iterator[Level]]] = [{} for _ in range(count)]
+        """By instrument and side, the levels of the house's ladder that no order has needed yet."""
         self._resting = [0] * count  # orders of accounts in each book
         self._next_house_id = -1
         self._happened: list[Happened] = []
@@ -127,7 +130,7 @@ class Exchange(ExchangeState):
                 raise rejects.duplicate_order()
         self._refuse_bad(owner, new)
         instrument = new.instrument
-        self._quote(instrument, now_ms)
+        self._quote(instrument, now_ms, new if new.time_in_force in _IMMEDIATE else None)
         self._refuse_unaffordable(self.accounts[owner], new)
         order_id = self._next_order_id
         match = self._books[instrument].submit(
@@ -225,7 +228,9 @@ class Exchange(ExchangeState):
     def is_halted(self, instrument: int) -> bool:
         """Whether trading of an instrument rests at the current step."""
         halts = self.settings.halts
-        return any(halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts)
+        return bool(halts) and any(
+            halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts
+        )
 
     def depth(self, instrument: int, levels: int, now_ms: int) -> tuple[list[Level], list[Level]]:
         """Bids and asks of one book, best first."""
@@ -255,7 +260,7 @@ class Exchange(ExchangeState):
         """
         if step <= self.step:
             return False
-        if len(closes) != len(self.scale.instruments) or any(close < 1 for close in closes):
+        if len(closes) != len(self.scale.instruments) or min(closes) < 1:
             raise ValueError(
                 f"invalid closes (closing prices) {closes!r} at step {step}: must be one positive number of "
                 "ticks per instrument"
@@ -379,7 +384,7 @@ class Exchange(ExchangeState):
     def _refuse_bad(self, owner: int, new: NewOrder) -> None:
         if self._reject_rate and self._random.random() < self._reject_rate:
             raise rejects.injected_reject()
-        if new.price_ticks == 0 and new.time_in_force not in (TimeInForce.IOC, TimeInForce.FOK):
+        if new.price_ticks == 0 and new.time_in_force not in _IMMEDIATE:
             raise rejects.missing_parameter("price")
         self._refuse_bad_terms(new.instrument, new.price_ticks, new.quantity_lots)
         if not new.price_ticks and 0 < self.settings.market_lots_max < new.quantity_lots:
@@ -410,7 +415,7 @@ class Exchange(ExchangeState):
             value = new.quantity_lots * new.price_ticks
         else:
             _, value = self._books[new.instrument].cost(new.side, new.quantity_lots)
-        extra_lots = self.assets.extra_lots(account, new.instrument)
+        extra_lots = self.assets.extra_lots(account, new.instrument) if account.extra_e8 else 0
         terms = (new.instrument, new.side, new.quantity_lots, value)
         if not account.can_afford(*terms, self.closes, self.settings, extra_lots):
             raise rejects.insufficient_balance()
@@ -453,36 +458,53 @@ class Exchange(ExchangeState):
         self._next_trade_id += 1
         return trade_id
 
-    def _quote(self, instrument: int, now_ms: int) -> None:
-        """Cancel the house's quotes of an earlier price and post those of this one."""
-        if self._quoted[instrument] == self._price_number:
-            return
-        self._quoted[instrument] = self._price_number
-        book = self._books[instrument]
-        alone = not self._resting[instrument]
-        if alone:
-            book.clear()
-        else:
-            for quote in self._house_quotes[instrument]:
-                book.cancel(quote)
-        quotes = self._house_quotes[instrument] = []
-        bids, asks = self._house_levels(instrument)
-        # Else what is left of an order could not be ordered.
+    def _quote(self, instrument: int, now_ms: int, taker: NewOrder | None = None) -> None:
+        """Cancel the house's quotes of an earlier price and post those of this one.
+
+        For `taker`, an order that cannot rest, it is enough to post the levels of a ladder that can fill it.
+        """
+        book, unposted = self._books[instrument], self._unposted[instrument]
+        if self._quoted[instrument] != self._price_number:
+            self._quoted[instrument] = self._price_number
+            if self._resting[instrument]:
+                for quote in self._house_quotes[instrument]:
+                    book.cancel(quote)
+            else:
+                book.clear()
+            self._house_quotes[instrument] = []
+            unposted.clear()
+            if self._resting[instrument] or self._recorded_book is not None or self.is_halted(instrument):
+                for side, levels in zip((BUY, SELL), self._house_levels(instrument), strict=True):
+                    self._post(instrument, side, levels, now_ms)
+                return
+            for side in (BUY, SELL):
+                unposted[side] = ladder_side(
+                    -side, self.closes[instrument], self._quantum_value, self.settings.liquidity
+                )
+        for side, remaining in unposted.items():
+            if taker is None or taker.side != side:
+                self._post(instrument, side, remaining, now_ms, 0 if taker is None else taker.quantity_lots)
+
+    def _post(self, instrument: int, side: int, levels: Iterable[Level], now_ms: int, enough_lots: int = 0) -> None:
+        """Post the house's quotes at these levels; with `enough_lots`, only until they offer that quantity."""
+        book, posted = self._books[instrument], 0
+        # Whole multiples only: otherwise the rest of a partly filled order could not be ordered.
         least = self.scale.order_lots[instrument]
-        for side, levels in ((BUY, bids), (SELL, asks)):
-            for price, offered in levels:
-                lots = int(offered) // least * least
-                if not lots:
-                    continue
-                quote = self._next_house_id
-                quotes.append(quote)
-                self._next_house_id -= 1
-                if alone and self._recorded_book is None:  # a ladder never crosses itself
-                    book.rest(quote, HOUSE, side, price, lots)
-                    continue
-                match = book.submit(quote, HOUSE, side, int(price), lots, TimeInForce.GTC)
-                for trade in match.trades:
+        for price, offered in levels:
+            lots = int(offered) // least * least
+            if not lots:
+                continue
+            quote = self._next_house_id
+            self._house_quotes[instrument].append(quote)
+            self._next_house_id -= 1
+            if self._unposted[instrument]:  # a ladder never crosses itself, and no account has an order in this book
+                book.rest(quote, HOUSE, side, price, lots)
+            else:
+                for trade in book.submit(quote, HOUSE, side, int(price), lots, TimeInForce.GTC).trades:
                     self._maker_traded(instrument, trade, self._number(instrument, trade, side, now_ms), now_ms)
+            posted += lots
+            if 0 < enough_lots <= posted:
+                return
 
     def _house_levels(self, instrument: int) -> tuple[list[Level], list[Level]]:
         """What the house quotes at the price of now."""

@@ -41,6 +41,8 @@ class FaultSource:
 
     def fate(self) -> Fate:
         """The fate of the next request."""
+        if not self.injection.drop_rate and not self.injection.disconnect_rate:
+            return UNHARMED
         lost, cut = self._draw(self.injection.drop_rate), self._draw(self.injection.disconnect_rate)
         if not lost and not cut:
             return UNHARMED
@@ -62,7 +64,7 @@ class FaultSource:
 
     def is_late(self) -> bool:
         """Whether the next order is taken late."""
-        return self._draw(self.injection.late_rate)
+        return self.injection.late_rate > 0 and self._draw(self.injection.late_rate)
 
     def _draw(self, rate: float) -> bool:
         return rate > 0 and self._random.random() < rate

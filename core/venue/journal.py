@@ -1,8 +1,8 @@
 """The venue's append-only event file, written before each response so that a killed venue recovers fully.
 
 Layout: an 8-byte magic, then frames of length (uint32), CRC-32 of the body (uint32), body. A frame holds all events of
-one request, so that half a request never comes back. A torn tail, as a crash during a write leaves it, is cut at the
-last whole frame; damage with whole bytes after it refuses to open. So nothing is written after a write that failed.
+one or more requests, so that half a request never comes back. A torn tail, as a crash during a write leaves it, is cut
+at the last whole frame; damage with whole bytes after it refuses to open. So nothing is written after a failed write.
 
 A large file moves to the folder `archive` and is compressed there. Its successor starts with another magic and the
 position at which it continues. Positions count as if all files were one.
@@ -146,7 +146,7 @@ class VenueJournal:
         self.position = Position(end + len(frame), zlib.crc32(frame, checksum))
 
     def append(self, events: Sequence[VenueEvent]) -> None:
-        """Write the events of one request as one frame, safe from the death of this process once it returns.
+        """Write the events of whole requests as one frame, safe from the death of this process once it returns.
 
         Raises JournalError if the write fails, and on every later call: the journal then lacks events.
         """

@@ -189,7 +189,8 @@ class OrderBook:
 
     def clear(self) -> None:
         """Take all orders out."""
-        self._sides = {BUY: _BookSide(BUY), SELL: _BookSide(SELL)}
+        for side in self._sides.values():
+            side.prices, side.levels, side.totals = [], {}, {}
         self._orders.clear()
 
     def _take(

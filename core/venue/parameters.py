@@ -36,18 +36,22 @@ def integer(params: Params, name: str, default: int | None = None) -> int:
 
 def moment_ms(params: Params, name: str) -> int:
     """A time in milliseconds or microseconds that must be there."""
-    value = integer(params, name)
+    value = params.get(name)
+    if type(value) is not int:
+        value = integer(params, name)
     return value // 1_000 if value >= _MICROSECONDS_FROM else value
 
 
 def window_ms(params: Params, default: int) -> float:
     """`recvWindow`: milliseconds with at most three decimals."""
     value = params.get("recvWindow", default)
+    if type(value) is int:
+        return value
     if isinstance(value, str):
         whole, _, part = value.partition(".")
         if (whole + "0" + part).isascii() and (whole + "0" + part).isdecimal() and len(whole) < 20 and len(part) <= 3:
             return float(value)
-    elif isinstance(value, int | float) and not isinstance(value, bool) and round(value, 3) == value:
+    elif isinstance(value, float) and round(value, 3) == value:
         return float(value)
     raise rejects.missing_parameter("recvWindow")
 

@@ -216,7 +216,7 @@ class ExchangeState:
         return self._put(order)
 
     def _apply_trade(self, event: Traded) -> VenueOrder:
-        order = self._known(event.order_id)
+        order = self._orders.get(event.order_id) or self._known(event.order_id)
         lots, price = event.quantity_lots, event.price_ticks
         rows = self._trades[order.instrument]
         place = self._trades_archived[order.instrument] + len(rows)
@@ -238,7 +238,7 @@ class ExchangeState:
     @property
     def is_checkpoint_due(self) -> bool:
         """So seldom, too, that writing the open orders anew each time costs no more than the events did."""
-        if self._archive is None:
+        if self._archive is None or self.events_total - self._archived_events < self._archive.events_between:
             return False
         still_open = sum(len(account.open_orders) for account in self.accounts.values())
         return self._events_since_checkpoint >= self._archive.events_between + still_open
@@ -256,7 +256,7 @@ class ExchangeState:
             raise ValueError("cannot write a checkpoint: the exchange was created without an archive")
         still_open = {number: order for number, order in self._orders.items() if order.is_open}
         ended = Ended(
-            [order for order in self._orders.values() if not order.is_open],
+            [order for number, order in self._orders.items() if number not in still_open],
             self._by_client,
             [
                 (instrument, place, owner, trade)

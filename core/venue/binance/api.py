@@ -5,14 +5,19 @@ Source: Binance Spot API documentation, "WebSocket API". A request is `{"id", "m
 connection has logged on with an Ed25519 key. `replay.advance` and `replay.times` are ours and exist only on a replaying
 venue: the one moves the recorded price, the other tells when which order was handled. An exchange with a `PublicMarket`
 has neither.
+
+A session's own venue also takes `omitResponded` in a subscription to the user stream. It then pushes no event that a
+FULL response to `order.place` on the same connection contains, and journals the requests of one read together.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
+
+import msgspec
 
 from core.model.orders import TimeInForce, is_client_order_id
 from core.model.scale import DecimalScale
@@ -25,7 +30,8 @@ from core.venue.binance.responses import Answers, as_json
 from core.venue.exchange import Exchange, NewOrder
 from core.venue.order_book import BUY, SELL
 from core.venue.order_times import OrderTimes
-from core.venue.parameters import Params, flag, instrument, limit, moment_ms, texts, window_ms
+from core.venue.parameters import Params, flag, limit, moment_ms, texts, window_ms
+from core.venue.parameters import instrument as instrument_of
 from core.venue.parameters import integer as _integer
 from core.venue.parameters import text as _text
 from core.venue.rate_limits import RateLimits, weight_of
@@ -42,6 +48,8 @@ RECV_WINDOW_MS_MAX: Final = 60_000
 STEP_MAX: Final = 1 << 53
 
 _SIDES: Final = {"BUY": BUY, "SELL": SELL}
+_IN_FORCE: Final = {"GTC": TimeInForce.GTC, "IOC": TimeInForce.IOC, "FOK": TimeInForce.FOK}
+_ID_TYPES: Final = (str, int, type(None))
 _CONDITIONAL: Final = ("STOP_LOSS", "STOP_LOSS_LIMIT", "TAKE_PROFIT", "TAKE_PROFIT_LIMIT")
 
 _RESPONSES: Final = ("ACK", "RESULT", "FULL")
@@ -67,6 +75,10 @@ class ApiSession:
     api_key: str | None = None
     """The API key that the connection logged on with, if any."""
     authorized_ms: int | None = None
+    omits_responded: bool = False
+    """Whether the connection subscribed with `omitResponded`."""
+    responded: dict[int, int] = field(default_factory=dict)
+    """By order id, the number of the last event that a response contains. The server empties it after pushing."""
 
 
 class SpotApi:
@@ -131,18 +143,14 @@ class SpotApi:
         answer: dict[str, Any]
         try:
             request = _parse(text)
-            answer = {"status": 200, "result": self._dispatch(request, session, now_ms)}
+            answer = {"id": request.get("id"), "status": 200, "result": self._dispatch(request, session, now_ms)}
         except VenueReject as reject:
-            answer = {"status": reject.status, "error": error_of(reject, now_ms)}
-        return as_json({"id": request.get("id")} | answer | self._used_limits(request, session, now_ms))
-
-    def _used_limits(self, request: Mapping[str, Any], session: ApiSession, now_ms: int) -> dict[str, Any]:
-        """`rateLimits` of an answer, unless the client wants none."""
+            answer = {"id": request.get("id"), "status": reject.status, "error": error_of(reject, now_ms)}
         params = request.get("params")
-        wanted = params.get("returnRateLimits", session.shows_limits) if isinstance(params, dict) else True
-        if self.limits is None or not wanted:
-            return {"rateLimits": []} if wanted else {}
-        return {"rateLimits": self.limits.used(request.get("method") in ORDER_METHODS, now_ms)}
+        if not isinstance(params, dict) or params.get("returnRateLimits", session.shows_limits):
+            limits = self.limits
+            answer["rateLimits"] = [] if limits is None else limits.used(request.get("method") in ORDER_METHODS, now_ms)
+        return as_json(answer)
 
     def charge(self, method: str, params: Params, now_ms: int) -> None:
         """Count a request. Raises VenueReject for one too many."""
@@ -156,7 +164,13 @@ class SpotApi:
         if not isinstance(method, str):
             raise rejects.missing_parameter("method")
         method = method.removeprefix("v3/")
-        self.charge(method, params, now_ms)
+        if self.limits is not None:
+            self.charge(method, params, now_ms)
+        if (signed := self._signed.get(method)) is not None:
+            result = signed(params, self._signer(params, session, now_ms), now_ms)
+            if session.omits_responded and method == "order.place" and "fills" in result and "duplicate" not in result:
+                session.responded[result["orderId"]] = self.exchange.events_total
+            return result
         if self.is_public(method):
             return self.public(method, params, now_ms)
         if method in ("session.logon", "session.logout", "session.status"):
@@ -168,6 +182,7 @@ class SpotApi:
                 owner = self._signer(params, session, now_ms)
             if session.subscribed is not None and self.exchange.settings.as_documented:
                 raise VenueReject(rejects.SUBSCRIBED, "User Data Stream subscription already active.")
+            session.omits_responded = not self.exchange.settings.as_documented and flag(params, "omitResponded", False)
             session.subscribed = owner
             return {"subscriptionId": 0}
         if method in ("userDataStream.unsubscribe", "session.subscriptions"):
@@ -176,9 +191,7 @@ class SpotApi:
                 return active
             session.subscribed = None
             return {}
-        if method not in self._signed:
-            raise VenueReject(rejects.UNSUPPORTED, "This operation is not supported.")
-        return self.signed(method, params, self._signer(params, session, now_ms), now_ms)
+        raise VenueReject(rejects.UNSUPPORTED, "This operation is not supported.")
 
     def _authenticate(self, method: str, params: Params, session: ApiSession, now_ms: int) -> Any:
         if method == "session.logon":
@@ -267,14 +280,14 @@ class SpotApi:
         }
 
     def _new_order(self, params: Params, now_ms: int) -> NewOrder:
-        instrument = self._instrument(params)
+        scale = self.exchange.scale
+        instrument = instrument_of(params, scale)
         side = _SIDES.get(_text(params, "side"))
         if side is None:
             raise VenueReject(rejects.SIDE, "Invalid side.")
         client_order_id = params.get("newClientOrderId") or f"auto-{self.exchange.events_total + 1}"
         if not is_client_order_id(client_order_id):
             raise rejects.illegal_parameter("newClientOrderId")
-        scale = self.exchange.scale
         kind = _text(params, "type")
         if kind in _CONDITIONAL:
             raise rejects.unsupported_order(kind)
@@ -293,10 +306,10 @@ class SpotApi:
             return NewOrder(client_order_id, instrument, side, price, quantity, TimeInForce.POST_ONLY)
         if kind != "LIMIT":
             raise VenueReject(rejects.ORDER_TYPE, "Invalid orderType.")
-        in_force = _text(params, "timeInForce")
-        if in_force not in ("GTC", "IOC", "FOK"):
+        in_force = _IN_FORCE.get(_text(params, "timeInForce"))
+        if in_force is None:
             raise VenueReject(rejects.TIME_IN_FORCE, "Invalid timeInForce.")
-        return NewOrder(client_order_id, instrument, side, price, quantity, TimeInForce(in_force))
+        return NewOrder(client_order_id, instrument, side, price, quantity, in_force)
 
     def _lots_worth(self, params: Params, instrument: int, side: int, now_ms: int) -> int:
         """How many lots `quoteOrderQty` buys, or has to be sold for it, by the book of now."""
@@ -436,15 +449,18 @@ class SpotApi:
         return None, _text(params, "origClientOrderId")
 
     def _instrument(self, params: Params) -> int:
-        return instrument(params, self.exchange.scale)
+        return instrument_of(params, self.exchange.scale)
 
 
 def _parse(text: bytes) -> dict[str, Any]:
     try:
-        request = json.loads(text)
+        try:
+            request = msgspec.json.decode(text)
+        except ValueError:
+            request = json.loads(text)  # slower, but it also takes a byte order mark, NaN and lone surrogates
     except (ValueError, RecursionError):
         raise VenueReject(rejects.UNKNOWN_ERROR, "Request is not valid JSON.") from None
-    if not isinstance(request, dict) or not isinstance(request.get("id"), str | int | None):
+    if not isinstance(request, dict) or not isinstance(request.get("id"), _ID_TYPES):
         raise VenueReject(rejects.MISSING_PARAMETER, "Request must be an object with id, method and params.")
     return request
 

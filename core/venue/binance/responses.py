@@ -26,6 +26,7 @@ _PREVENTION_NONE = "NONE"
 _EVERY_PERMISSION: Final = "every permission"
 _PERMISSIONS: Final = msgspec.json.encode([["SPOT", "MARGIN", *(f"TRD_GRP_{number:03d}" for number in range(2, 320))]])
 """A permission list as long as Binance's for each symbol; it makes up most of the response."""
+_PERMISSIONS_PLACEHOLDER: Final = f'"permissionSets":"{_EVERY_PERMISSION}"'.encode()
 
 
 def as_json(value: Any) -> bytes:
@@ -36,7 +37,9 @@ def as_json(value: Any) -> bytes:
         # The client's own id, which it gets back whatever it is: of more than 64 bits, or half a character.
         text = json.dumps(value, separators=(",", ":")).encode()
     # Written once, not for each of thousands of symbols, which would hold up everybody else for a second.
-    return text.replace(f'"permissionSets":"{_EVERY_PERMISSION}"'.encode(), b'"permissionSets":' + _PERMISSIONS)
+    if _PERMISSIONS_PLACEHOLDER in text:
+        return text.replace(_PERMISSIONS_PLACEHOLDER, b'"permissionSets":' + _PERMISSIONS)
+    return text
 
 
 def order_type(order: VenueOrder) -> str:
@@ -65,14 +68,15 @@ class Answers:
         """The fields that every answer about an order has."""
         scale = self.scale
         lot = scale.lots[order.instrument]
+        quantity = lot.text(order.quantity_lots)
         return {
             "symbol": scale.instruments[order.instrument],
             "orderId": order.order_id,
             "orderListId": -1,
-            "clientOrderId": order.name,
+            "clientOrderId": order.cancel_id or order.client_order_id,
             "price": scale.ticks[order.instrument].text(order.price_ticks),
-            "origQty": lot.text(order.quantity_lots),
-            "executedQty": lot.text(order.executed_lots),
+            "origQty": quantity,
+            "executedQty": quantity if order.executed_lots == order.quantity_lots else lot.text(order.executed_lots),
             "origQuoteOrderQty": "0",
             "cummulativeQuoteQty": scale.quantum.text(order.value_quanta),
             "status": str(order.status),
@@ -93,7 +97,8 @@ class Answers:
                 "transactTime": order.update_ms,
             }
         else:
-            result = self.order(order) | {"transactTime": order.update_ms, "workingTime": order.time_ms}
+            result = self.order(order)
+            result["transactTime"], result["workingTime"] = order.update_ms, order.time_ms
         if response == "FULL":
             result["fills"] = [self._fill(order.instrument, trade) for trade in trades]
         if duplicate:
@@ -101,19 +106,20 @@ class Answers:
         return result
 
     def _fill(self, instrument: int, trade: Traded) -> dict[str, Any]:
+        commission, asset = self._commission(trade)
         return {
             "price": self.scale.ticks[instrument].text(trade.price_ticks),
             "qty": self.scale.lots[instrument].text(trade.quantity_lots),
-            "commission": self._commission(trade),
-            "commissionAsset": self._commission_asset(trade),
+            "commission": commission,
+            "commissionAsset": asset,
             "tradeId": trade.trade_id,
         }
 
-    def _commission(self, trade: Traded) -> str:
-        return _e8_text(trade.commission_e8) if trade.commission_e8 else self.scale.quantum.text(trade.fee_quanta)
-
-    def _commission_asset(self, trade: Traded) -> str:
-        return self._asset(trade.commission_asset) if trade.commission_e8 else self.scale.quote_asset
+    def _commission(self, trade: Traded) -> tuple[str, str]:
+        """Return the amount and the asset of a trade's commission."""
+        if trade.commission_e8:
+            return _e8_text(trade.commission_e8), self._asset(trade.commission_asset)
+        return self.scale.quantum.text(trade.fee_quanta), self.scale.quote_asset
 
     def status(self, order: VenueOrder) -> dict[str, Any]:
         """The result of order.status, and a row of openOrders.status."""
@@ -295,6 +301,9 @@ class Answers:
     def _filters(self, instrument: int) -> list[dict[str, Any]]:
         scale, settings = self.scale, self._settings
         tick, lot, least = scale.ticks[instrument], scale.lots[instrument], scale.order_lots[instrument]
+        # Clients with fixed-point numbers, such as NautilusTrader, reject a symbol whose limits are larger.
+        amount_max = 10**13 if settings.as_documented else NOTIONAL_QUANTA_MAX
+        lots_max = min(QUANTITY_LOTS_MAX, int(amount_max / lot.step))
         filters: list[dict[str, Any]] = [
             {
                 "filterType": "PRICE_FILTER",
@@ -305,14 +314,14 @@ class Answers:
             {
                 "filterType": "LOT_SIZE",
                 "minQty": lot.text(least),
-                "maxQty": lot.text(QUANTITY_LOTS_MAX // least * least),
+                "maxQty": lot.text(lots_max // least * least),
                 "stepSize": lot.text(least),
             },
             {
                 "filterType": "NOTIONAL",
                 "minNotional": scale.quantum.text(settings.notional_min_quanta),
                 "applyMinToMarket": True,
-                "maxNotional": scale.quantum.text(NOTIONAL_QUANTA_MAX),
+                "maxNotional": scale.quantum.text(min(NOTIONAL_QUANTA_MAX, int(amount_max / scale.quantum.step))),
                 "applyMaxToMarket": False,
                 "avgPriceMins": 0,
             },
@@ -324,7 +333,7 @@ class Answers:
             {
                 "filterType": "MARKET_LOT_SIZE",
                 "minQty": "0.00000000",
-                "maxQty": lot.text(settings.market_lots_max or QUANTITY_LOTS_MAX),
+                "maxQty": lot.text(settings.market_lots_max or lots_max),
                 "stepSize": "0.00000000",
             }
         )
@@ -358,6 +367,7 @@ class Answers:
         trade = event if isinstance(event, Traded) else None
         kind = execution_type(event, order)
         cancel_id = event.cancel_client_order_id if isinstance(event, OrderEnded) else ""
+        commission, asset = self._commission(trade) if trade else (scale.quantum.text(0), None)
         return {
             "e": "executionReport",
             "E": event.time_ms,
@@ -379,8 +389,8 @@ class Answers:
             "l": lot.text(trade.quantity_lots if trade else 0),
             "z": lot.text(order.executed_lots),
             "L": tick.text(trade.price_ticks if trade else 0),
-            "n": self._commission(trade) if trade else scale.quantum.text(0),
-            "N": self._commission_asset(trade) if trade else None,
+            "n": commission,
+            "N": asset,
             "T": event.time_ms,
             "t": trade.trade_id if trade else -1,
             "I": event.number,

@@ -12,11 +12,12 @@ import msgspec
 from websockets.server import ServerProtocol
 
 from core.protocols.websocket import PATH, REQUEST_BYTES_MAX, WebSocketConnection
+from core.venue.account import VenueOrder
 from core.venue.binance.api import ApiSession, SpotApi, is_new_order, timed_out
 from core.venue.binance.public_market import PublicMarket
 from core.venue.binance.streams import MarketStreams
 from core.venue.exchange import Happened
-from core.venue.faults import CUT_REASON, FaultSource
+from core.venue.faults import CUT_REASON, UNHARMED, FaultSource
 from core.venue.journal import JournalError, VenueJournal
 from core.venue.settings import ConnectionRules
 
@@ -42,6 +43,8 @@ class _Client:
         )
         writer = faults.delayed(connection.send, connection.abort)
         self.send, self._stop = writer.send, writer.stop
+        self.responses: list[bytes] = []
+        """Responses that wait for the journal."""
         self.timers: list[asyncio.TimerHandle] = []
         self.pinging: asyncio.TimerHandle | None = None
         self.second, self.messages = 0, 0
@@ -153,8 +156,12 @@ class VenueServer:
             for listener in self._listeners:
                 listener(happened)
             subscribers = [client for client in self._clients.values() if client.session.subscribed is not None]
-            for item in happened if subscribers else ():
-                self._push(item, subscribers)
+            for client in subscribers:
+                owner, responded = client.session.subscribed, client.session.responded
+                for item in happened:
+                    order = item.order
+                    if order and order.owner == owner and item.event.number > responded.get(order.order_id, 0):
+                        self._push(item, order, client)
         self._api.times.journalled()  # of a request that changed nothing, such as an order that was refused
         if self._loop is not None and self._api.exchange.is_checkpoint_due:
             self._loop.call_soon(self._checkpoint)  # behind the answer, which need not wait for it
@@ -185,21 +192,12 @@ class VenueServer:
         for connection in list(self._connections):
             connection.abort(reason)
 
-    def _push(self, item: Happened, subscribers: list[_Client]) -> None:
-        report = self._api.answers.execution_report(item)
-        if report is None or item.order is None:
-            return
-        data = msgspec.json.encode({"subscriptionId": 0, "event": report})
-        exchange, more = self._api.exchange, b""
+    def _push(self, item: Happened, order: VenueOrder, client: _Client) -> None:
+        answers, exchange = self._api.answers, self._api.exchange
+        client.send(msgspec.json.encode({"subscriptionId": 0, "event": answers.execution_report(item)}))
         if exchange.settings.as_documented:
-            account = exchange.accounts[item.order.owner]
-            position = self._api.answers.account_position(account, item.order.instrument, item.event.time_ms)
-            more = msgspec.json.encode({"subscriptionId": 0, "event": position})
-        for client in subscribers:
-            if client.session.subscribed == item.order.owner:
-                client.send(data)
-                if more:
-                    client.send(more)
+            position = answers.account_position(exchange.accounts[order.owner], order.instrument, item.event.time_ms)
+            client.send(msgspec.json.encode({"subscriptionId": 0, "event": position}))
 
     # ConnectionHandler
 
@@ -241,7 +239,13 @@ class VenueServer:
                 client.send(self.streams.message(client, data))
             return
         fate = self._faults.fate()
-        if fate.acts and self._faults.is_late() and is_new_order(data):
+        is_late = fate.acts and self._faults.is_late() and is_new_order(data)
+        if client.session.omits_responded and fate is UNHARMED and not is_late and self._api.limits is None:
+            self._api.times.request()
+            client.responses.append(self._api.handle(data, client.session, self._clock_ms()))
+            return
+        self._respond(client)
+        if is_late:
             self._take_late(client, data)
         elif fate.acts:
             answer = self._take(client, data, None)
@@ -255,8 +259,18 @@ class VenueServer:
     def _take(self, client: _Client, data: bytes, arrived_ms: int | None) -> bytes:
         self._api.times.request()
         answer = self._api.handle(data, client.session, self._clock_ms(), arrived_ms)
+        client.session.responded.clear()  # this response may be withheld, so its events are pushed
         self.publish()
         return answer
+
+    def _respond(self, client: _Client) -> None:
+        """Journal the requests that a client's responses wait for, and send those."""
+        if client.responses:
+            responses, client.responses = client.responses, []
+            self.publish()
+            client.session.responded.clear()
+            for response in responses:
+                client.send(response)
 
     def _take_late(self, client: _Client, data: bytes) -> None:
         """Have the matching engine take an order long after it came; its client may have given up, or be gone."""
@@ -274,12 +288,15 @@ class VenueServer:
         loop.call_later(late_s, take)
 
     def drained(self, connection: WebSocketConnection) -> None:
-        """Nothing waits for the end of a read: each answer is sent by its own request."""
+        if (client := self._clients.get(connection)) is not None:
+            self._respond(client)
 
     def closed(self, connection: WebSocketConnection, reason: str) -> None:
         self._connections.discard(connection)
         client = self._clients.pop(connection, None)
         if client is not None:
+            with contextlib.suppress(JournalError):  # the venue ends, and has been told why
+                self._respond(client)
             client.stop()
             self.streams.forget(client)
             if client.session.subscribed is not None:

@@ -157,7 +157,7 @@ class FixServer:
 
     def published(self, happened: list[Happened]) -> None:
         """Tell the owners' sessions what happened (it is in the journal); one without a link gets it at its next."""
-        for item in happened:
+        for item in happened if self._clients else ():
             clients = [each for each in self._clients.values() if item.order and each.owner == item.order.owner]
             pairs = self._reports.happened(item) if clients else None
             if pairs is None or item.order is None:

@@ -69,6 +69,19 @@ def test_the_ladder_is_never_crossed_and_never_below_a_tick(close: int, spread: 
     assert all(p <= close for p, _ in bids)
 
 
+def test_orders_trade_the_same_whether_or_not_the_whole_ladder_was_posted() -> None:
+    def trade(looks_first: bool) -> tuple[object, ...]:
+        venue = exchange()
+        if looks_first:
+            venue.place(ME, new("rests", price=1, terms=T.GTC), 1)
+            venue.cancel(ME, None, "rests", "cancel", 1)
+        orders = [new("a", lots=30), new("b", lots=90), new("c", SELL, 0, 150), new("d", lots=200, terms=T.FOK)]
+        results = [venue.place(ME, order, 2)[0] for order in (*orders, new("e", lots=170, terms=T.FOK))]
+        return [(order.executed_lots, order.value_quanta) for order in results], venue.depth(0, 10, 3)
+
+    assert trade(looks_first=False) == trade(looks_first=True)
+
+
 def test_a_trade_moves_exactly_lots_times_ticks_and_the_rounded_fee() -> None:
     venue = exchange()
     order, duplicate = venue.place(ME, new("a", lots=10), 5)
