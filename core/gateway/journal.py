@@ -2,7 +2,8 @@
 
 The database holds open orders and the latest reports. Everything older moves to a compressed archive
 (`core.gateway.storage`), which lookups also search, so opening a journal takes the same time at any age. Every row has
-a checksum, which is checked on opening and on every read.
+a checksum, which is checked on opening and on every read. Orders are stored in the order of their log entries, and an
+index in memory finds them by client order id.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from core.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, TRADE_IDS, 
 from core.gateway.storage.archiver import SEGMENT_REPORTS, Archiver, archived_totals
 from core.gateway.storage.rows import FORMAT as FORMAT
 from core.gateway.storage.rows import JOURNAL_NAME as JOURNAL_NAME
-from core.gateway.storage.rows import PUT_META, REPORTS_BEFORE, SET_ASIDE_NOTE, Row, sealed
+from core.gateway.storage.rows import PUT_META, REPORTS_BEFORE, SET_ASIDE_NOTE, Row, all_sealed
 from core.gateway.storage.rows import Cost as Cost
 from core.gateway.storage.rows import JournalDamagedError as JournalDamagedError
 from core.model.orders import FINAL, OPEN, ExecutionReport, Order, OrderRequest
@@ -37,6 +38,8 @@ from net.storage.files import SQLITE_FULL_SYNC, sync_folder
 
 FREE_PAGES_MAX: Final = 8_192
 """A database with more unused pages is rewritten on opening. They remain after a large journal has been archived."""
+PAGE_BYTES: Final = 1_024
+"""Page size of a new database. A commit writes whole pages, and changes only a few rows of each."""
 
 _PUT_ORDER: Final = f"INSERT OR REPLACE INTO orders VALUES ({', '.join('?' * 18)})"
 _PUT_REPORT: Final = f"INSERT INTO reports VALUES ({', '.join('?' * 16)})"
@@ -78,6 +81,8 @@ class OrderJournal:
         self._archiving: threading.Thread | None = None
         self._is_closing = False
         self._archive: JournalArchive | None = None
+        self._entries: dict[str, int] = {}
+        """The log index of each order in the database, by client order id: together they are its key."""
         self._lock = os.open(directory / "orders.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -101,17 +106,22 @@ class OrderJournal:
         if (note := self._directory / SET_ASIDE_NOTE).exists():
             raise JournalDamagedError(note.read_text(encoding="utf-8", errors="replace").strip())
         self._db.execute(SQLITE_FULL_SYNC)
+        if not self._db.execute("PRAGMA page_count").fetchone()[0]:
+            self._db.execute(f"PRAGMA page_size = {PAGE_BYTES}")
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute(f"PRAGMA synchronous = {synchronous}")
         if self._db.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
             self._db.execute("VACUUM")
         if (problem := self._db.execute("PRAGMA integrity_check(1)").fetchone()[0]) != "ok":
             raise JournalDamagedError(" ".join(problem.split()))
-        if not rows.has_checksums(self._db):
-            with self._transaction():
+        self._db.execute("BEGIN IMMEDIATE")
+        with self._db:
+            if not rows.has_checksums(self._db):
                 rows.upgrade(self._db)
-        found = {row[0]: row[1] for row in rows.checked(self._db.execute("SELECT * FROM meta"))}.get("format")
-        if found != str(FORMAT):
+            found = {row[0]: row[1] for row in rows.checked(self._db.execute("SELECT * FROM meta"))}.get("format")
+            if found == "2":
+                rows.rekey(self._db)
+        if found not in ("2", str(FORMAT)):
             raise GatewayJournalError(
                 f"{self._directory}: the journal has format {found}, but this release writes format {FORMAT};"
                 " use the release that wrote it"
@@ -123,6 +133,7 @@ class OrderJournal:
             cursor = self._db.execute(f"SELECT * FROM {table}")
             while page := cursor.fetchmany(1_000):
                 rows.checked(page)
+        self._entries.update(self._db.execute("SELECT client_order_id, entry FROM orders"))
         totals, last = deepcopy(self._archived), self._archived.sequence
         reports = self._db.execute("SELECT * FROM reports WHERE sequence > ? AND trade_id > 0", (last,))
         totals.add(reports, self._db.execute(_UNARCHIVED_COSTS, (last,)))
@@ -153,36 +164,30 @@ class OrderJournal:
             meta["baseline"] = [baseline.cash_quanta, *baseline.base_lots]
         if seen_trades is not None:
             meta["seen_trades"] = sorted(seen_trades.items())
-        report_rows = [sealed(rows.report_row(report)) for report in reports]
-        cost_rows = [sealed(rows.cost_row(cost)) for cost in costs]
+        order_rows, report_rows = all_sealed(map(rows.order_row, orders)), all_sealed(map(rows.report_row, reports))
+        cost_rows = all_sealed(map(rows.cost_row, costs)) if costs else []
+        meta_rows = [(name, json.dumps(value)) for name, value in meta.items() if value is not None]
         statements = (
-            (_PUT_ORDER, [sealed(rows.order_row(order)) for order in orders]),
+            (_PUT_ORDER, order_rows),
             (_PUT_REPORT, report_rows),
-            (_PUT_DECIDED, [sealed((r.instrument, r.index, r.step)) for r in decided]),
+            (_PUT_DECIDED, all_sealed(map(rows.decided_row, decided)) if decided else []),
             (_PUT_COST, cost_rows),
-            (PUT_META, [sealed((name, json.dumps(value))) for name, value in meta.items() if value is not None]),
+            (PUT_META, all_sealed(meta_rows) if meta_rows else []),
         )
-        with self._mutex, self._transaction():
-            for statement, parameters in statements:
-                if parameters:
-                    self._db.executemany(statement, parameters)
+        with self._mutex:
+            self._db.execute("BEGIN IMMEDIATE")
+            # The connection commits, or rolls back after any error: a transaction left open would block all others.
+            with self._db:
+                for statement, parameters in statements:
+                    if parameters:
+                        self._db.executemany(statement, parameters)
+            self._entries.update(map(rows.order_key, order_rows))
         self._totals.add(report_rows, cost_rows)
         if values and REPORTS_BEFORE in values:
             self._totals.sequence = max(self._totals.sequence, self.read_value(REPORTS_BEFORE))
         self._reports_until_archiving -= len(report_rows)
-        self._archive_if_due()
-
-    @contextlib.contextmanager
-    def _transaction(self) -> Iterator[None]:
-        self._db.execute("BEGIN IMMEDIATE")
-        try:
-            yield
-            self._db.execute("COMMIT")
-        except BaseException:
-            # A number that SQLite cannot hold is an OverflowError; a transaction left open would block all others.
-            if self._db.in_transaction:
-                self._db.execute("ROLLBACK")
-            raise
+        if self._reports_until_archiving <= 0:
+            self._archive_if_due()
 
     def read_value(self, name: str, default: Any = None) -> Any:
         """Return a value stored with `write(values=...)`, or `default`."""
@@ -192,15 +197,25 @@ class OrderJournal:
     def order(self, client_order_id: str) -> Order | None:
         """Return the order as last written, or None."""
         with self._mutex:
-            found = self._select("orders WHERE client_order_id = ?", client_order_id)
-            if found:
+            if (entry := self._entries.get(client_order_id)) is not None:
+                found = self._select("orders WHERE entry = ? AND client_order_id = ?", entry, client_order_id)
+                if not found:
+                    self._fail(JournalDamagedError(f"the row of order {client_order_id} is missing"))
                 return self._order(found[0])
             row = self._search_archive(lambda archive: archive.order(client_order_id))
         return None if row is None else rows.order_of(row, row[TRADE_IDS])
 
+    def orders(self, client_order_ids: Sequence[str]) -> dict[str, Order]:
+        """Return those of these orders that the journal holds, by id. If all are new, this takes at most one query."""
+        with self._mutex:
+            is_any_known = not self._entries.keys().isdisjoint(client_order_ids)
+            if not is_any_known and not self._search_archive(lambda archive: archive.holds_any(client_order_ids)):
+                return {}
+            return {name: order for name in client_order_ids if (order := self.order(name)) is not None}
+
     def order_of_venue_id(self, venue_order_id: int) -> Order | None:
         """Return the order that the venue knows by this id, or None."""
-        found = self._select("orders WHERE venue_order_id = ? LIMIT 1", venue_order_id)
+        found = self._select("orders WHERE venue_order_id = ? AND venue_order_id != 0 LIMIT 1", venue_order_id)
         name = found[0][0] if found else self._search_archive(lambda archive: archive.name_of_venue_id(venue_order_id))
         return None if name is None else self.order(name)
 
@@ -306,7 +321,8 @@ class OrderJournal:
             self._fail(error)
 
     def _order(self, row: Row) -> Order:
-        fills = self._select("reports WHERE client_order_id = ? AND trade_id > 0", row[0])
+        key = (row[rows.ORDER_ENTRY], row[rows.ORDER_POSITION], row[0])
+        fills = self._select("reports WHERE entry = ? AND position = ? AND client_order_id = ? AND trade_id > 0", *key)
         archived = self._search_archive(lambda archive: archive.order(row[0]))
         earlier = () if archived is None else archived[TRADE_IDS]
         return rows.order_of(row, (*earlier, *(fill[rows.REPORT_TRADE_ID] for fill in fills)))
@@ -344,7 +360,10 @@ class OrderJournal:
             self._archived = totals
 
         try:
-            with self._detecting_damage(), closing(Archiver(self._directory, self._mutex, on_archived)) as archiver:
+            with (
+                self._detecting_damage(),
+                closing(Archiver(self._directory, self._mutex, on_archived, self._entries)) as archiver,
+            ):
                 archiver.run(self._segment_reports, lambda: self._is_closing)
         except (JournalDamagedError, sqlite3.Error, OSError) as error:
             self.on_error(f"settled orders could not be archived and stay in the journal for now: {error}")

@@ -67,7 +67,8 @@ class Totals:
 
     def add(self, reports: Iterable[Row], costs: Iterable[Row]) -> None:
         """Include these reports and commissions."""
-        self.cash_quanta += sum(cost[COST_ASIDE] for cost in costs)
+        for cost in costs:
+            self.cash_quanta += cost[COST_ASIDE]
         for sequence, _, _, trade_id, lots, price, fee, _, _, _, instrument, side, *_ in reports:
             self.sequence = max(self.sequence, sequence)
             if trade_id > 0:
@@ -174,6 +175,12 @@ class JournalArchive:
         """Return the newest segment that holds the order, or 0."""
         found = self._db.execute("SELECT segment FROM names WHERE hash = ?", (_hash(client_order_id),)).fetchone()
         return 0 if found is None else int(found[0])
+
+    def holds_any(self, client_order_ids: Iterable[str]) -> bool:
+        """Return whether any of these orders is archived."""
+        hashes = msgspec.json.encode(list(map(_hash, client_order_ids))).decode()
+        query = "SELECT 1 FROM json_each(?) AS wanted CROSS JOIN names ON names.hash = wanted.value LIMIT 1"
+        return self._db.execute(query, (hashes,)).fetchone() is not None
 
     def order(self, client_order_id: str) -> Row | None:
         """Return the newest archived version of an order, or None."""

@@ -18,6 +18,7 @@ from typing import Final
 from core.gateway.storage.archive import ARCHIVE_FOLDER, EARLIER_SEGMENT, TRADE_IDS, JournalArchive, Segment, Totals
 from core.gateway.storage.rows import (
     JOURNAL_NAME,
+    ORDER_ENTRY,
     ORDER_STATE,
     PUT_META,
     REPORT_INSTRUMENT,
@@ -36,6 +37,7 @@ SEGMENT_REPORTS: Final = 8_192
 """Reports per segment. The journal itself keeps between one and two times as many."""
 ROWS_PER_DELETE: Final = 64
 
+_DELETE: Final = "DELETE FROM orders WHERE entry = ? AND client_order_id = ? AND checksum = ?"
 _FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 
 
@@ -48,8 +50,14 @@ def archived_totals(db: sqlite3.Connection) -> Totals:
 class Archiver:
     """One run of archiving, on connections of its own."""
 
-    def __init__(self, directory: Path, lock: threading.RLock, on_archived: Callable[[Totals], None]) -> None:
-        """`lock` guards the journal; `on_archived` is called with it held, whenever the archive has grown."""
+    def __init__(
+        self, directory: Path, lock: threading.RLock, on_archived: Callable[[Totals], None], entries: dict[str, int]
+    ) -> None:
+        """`lock` guards the journal; `on_archived` is called with it held, whenever the archive has grown.
+
+        `entries` has a key for each order in the journal; those of deleted orders are removed.
+        """
+        self._entries = entries
         self._lock = lock
         self._on_archived = on_archived
         self._archive = JournalArchive(directory / ARCHIVE_FOLDER)
@@ -106,17 +114,19 @@ class Archiver:
     def _delete(self, segment: Segment) -> None:
         """Delete a segment's rows from the journal, except orders that are open or have later reports."""
         settled = sorted(
-            (name, checksum(row[:TRADE_IDS]))
+            (row[ORDER_ENTRY], name, checksum(row[:TRADE_IDS]))
             for name, row in segment.orders.items()
             if row[ORDER_STATE] in _FINAL_STATES
         )
         needed: set[str] = set()
         seen = self._note_orders_after(segment.reports[-1][0], needed)
         for chunk in _chunks(settled):
-            with self._lock, self._db:
-                seen = self._note_orders_after(seen, needed)
-                unneeded = [row for row in chunk if row[0] not in needed]
-                self._db.executemany("DELETE FROM orders WHERE client_order_id = ? AND checksum = ?", unneeded)
+            with self._lock:
+                with self._db:
+                    seen = self._note_orders_after(seen, needed)
+                    deleted = [key for key in chunk if key[1] not in needed and self._db.execute(_DELETE, key).rowcount]
+                for _, name, _ in deleted:
+                    self._entries.pop(name, None)
         for chunk in _chunks(segment.reports):
             fills = [(report[REPORT_INSTRUMENT], report[REPORT_TRADE_ID]) for report in chunk if segment.costs]
             with self._lock, self._db:

@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from decimal import Decimal
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 import msgspec
@@ -21,8 +21,8 @@ from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
 from core.model.records import OrderState
 
 JOURNAL_NAME: Final = "orders.sqlite"
-FORMAT: Final = 2
-"""Format 1 has no checksums, deadlines or archive; `upgrade` converts it."""
+FORMAT: Final = 3
+"""Format 1 has no checksums, deadlines or archive. Format 2 has the rows of format 3, with other keys and indexes."""
 REPORTS_BEFORE: Final = "reports_before"
 """Name of a stored value: the number of reports that earlier journals hold. This one's numbering continues from it."""
 SET_ASIDE_NOTE: Final = "reason.txt"
@@ -60,9 +60,23 @@ CREATE TABLE costs (
 CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID
 """
 """The tables of format 1. `upgrade` adds the newer columns, to new journals too."""
+_KEYS_OF_FORMAT_3: Final = """
+INSERT INTO new_orders SELECT * FROM orders;
+DROP TABLE orders;
+ALTER TABLE new_orders RENAME TO orders;
+CREATE INDEX orders_venue ON orders (venue_order_id) WHERE venue_order_id != 0;
+DROP INDEX reports_trades;
+CREATE UNIQUE INDEX reports_trades ON reports (trade_id, instrument) WHERE trade_id > 0;
+DROP INDEX reports_orders;
+CREATE INDEX reports_orders ON reports (entry, position) WHERE trade_id > 0
+"""
+"""Every key rises with time, so a commit writes only the last page of each table and index. Keyed by client order id,
+which is a hash, each order would change several pages of its own."""
 PUT_META: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?, ?)"
 
 # Column indexes.
+ORDER_ENTRY: Final = 8
+ORDER_POSITION: Final = 9
 ORDER_STATE: Final = 10
 ORDER_VENUE_ID: Final = 14
 REPORT_NAME: Final = 1
@@ -104,6 +118,11 @@ def sealed(row: Row) -> Row:
     return (*row, zlib.crc32(_encode(row)))
 
 
+def all_sealed(rows: Iterable[Row]) -> list[Row]:
+    """Return `sealed` of each row."""
+    return [(*row, zlib.crc32(_encode(row))) for row in rows]
+
+
 def is_intact(stored: Row) -> bool:
     """Return whether a row from the database matches its checksum."""
     return bool(zlib.crc32(_encode(stored[:-1])) == stored[-1])
@@ -132,7 +151,7 @@ def has_checksums(db: sqlite3.Connection) -> bool:
 
 
 def upgrade(db: sqlite3.Connection) -> None:
-    """Create the missing tables of an empty or format 1 journal, and add checksums. Needs an open transaction."""
+    """Convert an empty or format 1 journal to format 2, which adds checksums. Needs an open transaction."""
     for statement in SCHEMA.split(";"):
         db.execute(statement.replace("TABLE ", "TABLE IF NOT EXISTS ").replace("INDEX ", "INDEX IF NOT EXISTS "))
     db.execute("ALTER TABLE orders ADD COLUMN deadline_ms INTEGER NOT NULL DEFAULT 0")
@@ -141,6 +160,15 @@ def upgrade(db: sqlite3.Connection) -> None:
         columns = ", ".join(f'"{column[1]}"' for column in db.execute(f"PRAGMA table_info({table})"))
         db.execute(f"ALTER TABLE {table} ADD COLUMN checksum INTEGER NOT NULL DEFAULT 0")
         db.execute(f"UPDATE {table} SET checksum = row_checksum({columns})")
+    db.execute(PUT_META, sealed(("format", "2")))
+
+
+def rekey(db: sqlite3.Connection) -> None:
+    """Convert a journal of format 2 to format 3. Rows keep their checksums. Needs an open transaction."""
+    columns = ", ".join(f"{name} {kind} NOT NULL" for _, name, kind, *_ in db.execute("PRAGMA table_info(orders)"))
+    db.execute(f"CREATE TABLE new_orders ({columns}, PRIMARY KEY (entry, client_order_id)) WITHOUT ROWID")
+    for statement in _KEYS_OF_FORMAT_3.split(";"):
+        db.execute(statement)
     db.execute(PUT_META, sealed(("format", str(FORMAT))))
 
 
@@ -154,6 +182,8 @@ report_row: Final = attrgetter(
     *("sequence", "client_order_id", "state._value_", "trade_id", "last_quantity", "last_price_ticks", "fee_quanta"),
     *("cumulative_quantity", "reason", "ts_ns", "instrument", "side", "epoch", "index", "position"),
 )
+decided_row: Final = attrgetter("instrument", "index", "step")
+order_key: Final = itemgetter(0, ORDER_ENTRY)
 
 
 def cost_row(cost: Cost) -> Row:

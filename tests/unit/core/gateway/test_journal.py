@@ -134,6 +134,22 @@ def test_a_journal_without_checksums_opens_whole(tmp_path: Path) -> None:
             assert (journal.order("tt-a"), journal.reports_since(0, 10), journal.fence()) == (ORDER, [REPORT], (3, 4))
 
 
+def test_a_journal_of_format_2_opens_whole_and_keeps_its_checksums(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
+        rows.upgrade(db)
+        db.execute(f"INSERT INTO orders VALUES ({', '.join('?' * 18)})", rows.sealed(rows.order_row(ORDER)))
+        db.execute(f"INSERT INTO reports VALUES ({', '.join('?' * 16)})", rows.sealed(rows.report_row(REPORT)))
+    damaged = tmp_path / "damaged"
+    damaged.mkdir()
+    (damaged / JOURNAL_NAME).write_bytes((tmp_path / JOURNAL_NAME).read_bytes().replace(b"because", b"becauze"))
+    for _ in range(2):
+        with closing(OrderJournal(tmp_path)) as journal:
+            assert (journal.orders(["tt-b", "tt-a"]), journal.order_of_venue_id(9)) == ({"tt-a": ORDER}, ORDER)
+            assert (journal.reports_since(0, 10), journal.trade_owner(1, 7)) == ([REPORT], "tt-a")
+    with pytest.raises(JournalDamagedError, match="does not match its checksum"):
+        OrderJournal(damaged)
+
+
 def test_a_new_journal_continues_the_numbering_of_the_log(tmp_path: Path) -> None:
     with closing(OrderJournal(tmp_path)) as journal:
         journal.write(values={"reports_before": 40})

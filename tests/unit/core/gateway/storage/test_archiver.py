@@ -40,6 +40,7 @@ def trade(journal: OrderJournal) -> None:
 def answers(journal: OrderJournal, folder: Path) -> list[object]:
     return [
         [(journal.order(f"tt-{n}"), journal.order_of_venue_id(n + 1)) for n in range(ORDERS + 1)],
+        [journal.orders(["new", f"tt-{n}"]) for n in range(ORDERS + 1)],
         [journal.trade_owner(instrument, n) for n in range(ORDERS + 4) for instrument in (0, 1)],
         [journal.reports_since(n, 10) for n in range(2 * ORDERS + 5)],
         [read_reports(folder / JOURNAL_NAME, f"tt-{n}") for n in (0, 1, 3, ORDERS)],
