@@ -12,7 +12,7 @@ import contextlib
 import sys
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, Generic
 
 from core.gateway.connector import Answer, Connector, EncodedOrder
@@ -203,7 +203,8 @@ class Gateway(Generic[CertificateT]):
         GatewayFull, ValueError (`in_flight`), sqlite3.Error (the journal cannot be written).
         """
         self._refuse_release(authority, in_flight)
-        return self._release([self._known(name) for name in client_order_ids], authority, in_flight)
+        fresh = self._release([self._known(name) for name in client_order_ids], authority, in_flight)
+        return Release([self._placement.outcome(name, name not in fresh) for name in client_order_ids])
 
     async def execute(
         self, requests: Sequence[OrderRequest], authority: Authority[CertificateT], in_flight: int = 1
@@ -227,6 +228,18 @@ class Gateway(Generic[CertificateT]):
 
         Raises as both, except that what others prepared leaves these no less room.
         """
+        fresh = self.send(requests, authority, in_flight, journalled)
+        names = [request.client_order_id for request in requests]
+        return Release([self._placement.outcome(name, name not in fresh) for name in names])
+
+    def send(
+        self,
+        requests: Sequence[OrderRequest],
+        authority: Authority[CertificateT],
+        in_flight: int = 1,
+        journalled: Callable[[], object] = lambda: None,
+    ) -> Collection[str]:
+        """Do what `submit` does, for a caller that follows the reports. Return the ids of the orders that were new."""
         self._refuse_release(authority, in_flight)
         return self._release(self._orders(requests), authority, in_flight, journalled)
 
@@ -305,13 +318,17 @@ class Gateway(Generic[CertificateT]):
         """How an order stands, or None."""
         return self._ledger.get(client_order_id)
 
+    def orders(self, client_order_ids: Sequence[str]) -> list[Order | None]:
+        """Return `order` for each id, with at most one search of the journal."""
+        return self._ledger.get_all(client_order_ids)
+
     def open_orders(self) -> list[Order]:
         """Every order that is not final, oldest first."""
         return self._ledger.unfinished()
 
     def reports_since(self, sequence: int, limit: int = REPORTS_PAGE) -> list[ExecutionReport]:
         """Reports numbered above `sequence`, in order, at most `limit`: what a new leader missed."""
-        return self._journal.reports_since(sequence, limit)
+        return self._ledger.reports_since(sequence, limit)
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
         """Instrument, log index and step of the newest order of each that a Byzantine quorum decided."""
@@ -361,15 +378,15 @@ class Gateway(Generic[CertificateT]):
     def _orders(self, requests: Sequence[OrderRequest]) -> list[Order]:
         """Each order as it stands, or as a new one; nothing is staged. Raises InvalidOrder, OtherTerms."""
         found: dict[str, Order] = {}
-        for request in requests:
-            name = request.client_order_id
-            known = found.get(name) or self._ledger.get(name)
-            if known is not None and known.request != request:
-                raise OtherTerms(f"order {name} already exists with different terms: {known.request}")
+        names = [request.client_order_id for request in requests]
+        for name, request, stored in zip(names, requests, self._ledger.get_all(names), strict=True):
+            known = found.get(name) or stored
             if known is None:
                 self._refuse_bad(request)
+            elif known.request != request:
+                raise OtherTerms(f"order {name} already exists with different terms: {known.request}")
             found[name] = known or initialise(request)
-        return [found[request.client_order_id] for request in requests]
+        return [found[name] for name in names]
 
     def _known(self, name: str) -> Order:
         """The order as it stands, or as it was prepared. Raises UnknownOrder."""
@@ -383,9 +400,8 @@ class Gateway(Generic[CertificateT]):
         authority: Authority[CertificateT],
         in_flight: int,
         journalled: Callable[[], object] = lambda: None,
-    ) -> Release:
-        names = [order.request.client_order_id for order in orders]
-        fresh = {n: o for n, o in zip(names, orders, strict=True) if o.state is OrderState.INITIALISED}
+    ) -> Collection[str]:
+        fresh = {order.request.client_order_id: order for order in orders if order.state is OrderState.INITIALISED}
         if len(fresh) > self._placement.room():
             raise GatewayFull(
                 f"the gateway's queue is full: {self.settings.queued_max} orders wait for the venue; slow down trading"
@@ -394,14 +410,13 @@ class Gateway(Generic[CertificateT]):
         encoded = [self._preparations.encoded(request) or self._connector.encode(request) for request in requests]
         reports = self._journal_submitted(list(fresh.values()), authority)
         self._raise_fence(authority)
-        for name in fresh:
-            self._preparations.drop(name)
-            self._placement.await_answer(name)
-        outcomes = [self._placement.outcome(name, name not in fresh) for name in names]
+        if fresh:
+            self._preparations.drop(*fresh)
+            self._placement.await_answer(*fresh)
         journalled()
         self._placement.put(encoded, min(in_flight, self.settings.in_flight_max))
         self._placement.tell(reports)
-        return Release(outcomes)
+        return fresh
 
     def _journal_submitted(self, fresh: Sequence[Order], authority: Authority[CertificateT]) -> list[ExecutionReport]:
         """On disk when this returns; where it raises, no later commit writes them either."""
@@ -450,12 +465,17 @@ class Preparations:
 
     def encoded(self, request: OrderRequest) -> EncodedOrder | None:
         """The order with exactly these terms, if somebody prepared it."""
-        return next((order for order in self.find(request.client_order_id) if order.request == request), None)
-
-    def drop(self, client_order_id: str) -> None:
-        """It was released or denied: nobody needs it any more."""
         for mine in self._of.values():
-            mine.pop(client_order_id, None)
+            order = mine.get(request.client_order_id)
+            if order is not None and (order.request is request or order.request == request):
+                return order
+        return None
+
+    def drop(self, client_order_id: str, *more: str) -> None:
+        """Forget orders that were released or denied."""
+        for mine in self._of.values():
+            for name in (client_order_id, *more):
+                mine.pop(name, None)
 
     def __len__(self) -> int:
         return sum(map(len, self._of.values()))

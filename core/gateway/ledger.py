@@ -22,6 +22,8 @@ from core.state.generations import CountedFills
 
 RECENT_MAX: Final = 4_096
 """Finished orders kept in memory; older ones are read from the journal."""
+REPORTS_KEPT: Final = 4_096
+"""The least number of the latest reports that are kept in memory, for the leader's requests."""
 
 
 class OrderLedger:
@@ -43,6 +45,8 @@ class OrderLedger:
         self._unknown: set[str] = set()
         """Looked for in the journal, and not there: a new order is asked for as it is prepared, checked and sent."""
         self._reports: list[ExecutionReport] = []
+        self._latest: list[ExecutionReport] = []
+        """The last journalled reports, with consecutive numbers."""
         self._traded: dict[tuple[int, int], str] = {}
         """Whose the staged trades are, by instrument and trade id."""
         self._last_trade: dict[int, int] = {}
@@ -60,12 +64,27 @@ class OrderLedger:
         order = self._open.get(client_order_id) or self._recent.get(client_order_id)
         if order is not None or client_order_id in self._unknown:
             return order
-        order = self._journal.order(client_order_id)
-        if order is None:
-            if len(self._unknown) >= RECENT_MAX:
-                self._unknown.clear()
-            self._unknown.add(client_order_id)
-        return order
+        return self.get_all([client_order_id])[0]
+
+    def get_all(self, names: Sequence[str]) -> list[Order | None]:
+        """Return `get` of each order, with one search of the journal for those that are not in memory."""
+        found, missing = [], []
+        for name in names:
+            found.append(order := self._open.get(name) or self._recent.get(name))
+            if order is None and name not in self._unknown:
+                missing.append(name)
+        if not missing:
+            return found
+        stored = self._journal.orders(missing)
+        if len(self._unknown) >= RECENT_MAX:
+            self._unknown.clear()
+        self._unknown.update(set(missing).difference(stored))
+        return [order or stored.get(name) for name, order in zip(names, found, strict=True)] if stored else found
+
+    def reports_since(self, sequence: int, limit: int) -> list[ExecutionReport]:
+        """Return the journalled reports numbered above `sequence`, in order, at most `limit`."""
+        first = sequence + 1 - self._latest[0].sequence if self._latest else -1
+        return self._latest[first : first + limit] if first >= 0 else self._journal.reports_since(sequence, limit)
 
     def expected(self, instruments: int) -> Balances:
         """What the account holds by the journal, as far as the baseline is known."""
@@ -126,29 +145,25 @@ class OrderLedger:
         if order is None:
             raise KeyError(update.client_order_id)
         skipped = 0
-        counted = self.counted.get(update.client_order_id, {})
+        request, trades, counted = order.request, update.trades, self.counted.get(update.client_order_id, {})
         if update.value_quanta is not None:
             # This venue reports only totals, so the counted fills cannot be recognised by their trade ids.
             order = self._with_counted(order, counted, update)
-        for trade in (*update.trades, *_untold(order, update)):
-            if self._is_taken(order, trade):
+            trades = (*trades, *_untold(order, update))
+        for trade in trades:
+            trade_id, instrument = trade.trade_id, request.instrument
+            if trade_id in order.trade_ids:
+                continue
+            if instrument not in self._last_trade:
+                self._last_trade[instrument] = self._journal.last_trade_id(instrument)
+            if trade_id <= self._last_trade[instrument] and self._is_taken(order, trade):
                 skipped += trade.quantity_lots
                 continue
-            after = _filled(order, trade, update.venue_order_id)
-            if after is not None:
-                request = order.request
-                is_counted = trade.trade_id in counted
-                lots, fee = (0, 0) if is_counted else self._holdings.book(request.instrument, request.side, trade)
-                order = replace(after, fee_quanta=after.fee_quanta + fee)
-                self.stage(order)
-                self._traded[request.instrument, trade.trade_id] = request.client_order_id
-                last = self._last_trade[request.instrument]
-                self._last_trade[request.instrument] = max(last, trade.trade_id)
-                self._report(order, trade.ts_ns, trade.trade_id, lots, trade.price_ticks, fee)
-                if trade.settlement is not None and not is_counted:
-                    self._costs.append(Cost(request.instrument, trade.trade_id, trade.fee_quanta, trade.settlement))
+            order = self._book(order, trade, update.venue_order_id, trade_id in counted)
         if update.cumulative_quantity - skipped > order.cumulative_quantity:
             return order
+        if order.state is S.FILLED:
+            return None
         state, reason = self._next_state(order, update, asked), update.reason
         if update.state is S.FILLED and order.state not in FINAL:
             # Else it would stay open for ever: no fill that we may count is left.
@@ -160,6 +175,25 @@ class OrderLedger:
             self.stage(after)
             self._report(after, update.ts_ns)
         return None
+
+    def _book(self, order: Order, trade: VenueTrade, venue_order_id: int, is_counted: bool) -> Order:
+        """Stage and report a trade that is new to the order, and return the order. Raises RefusedTransition."""
+        request, trade_id = order.request, trade.trade_id
+        lots, fee = (0, 0) if is_counted else (trade.quantity_lots, trade.fee_quanta)
+        if trade.settlement is None:
+            after = fill(order, trade_id, trade.quantity_lots, trade.price_ticks, fee, venue_order_id)
+        else:
+            after = _filled(order, trade, venue_order_id)
+        assert after is not None
+        if trade.settlement is not None and not is_counted:
+            lots, fee = self._holdings.book(request.instrument, request.side, trade)
+            after = replace(after, fee_quanta=after.fee_quanta + fee)
+            self._costs.append(Cost(request.instrument, trade_id, trade.fee_quanta, trade.settlement))
+        self.stage(after)
+        self._traded[request.instrument, trade_id] = request.client_order_id
+        self._last_trade[request.instrument] = max(self._last_trade[request.instrument], trade_id)
+        self._report(after, trade.ts_ns, trade_id, lots, trade.price_ticks, fee)
+        return after
 
     def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
         """Return the order with the fills that the log has booked, and report those that the journal lacks."""
@@ -173,12 +207,6 @@ class OrderLedger:
     def _is_taken(self, order: Order, trade: VenueTrade) -> bool:
         """Whether the trade is another order's: an instrument's trade counts once, and the journal refuses it twice."""
         place, name = (order.request.instrument, trade.trade_id), order.request.client_order_id
-        if trade.trade_id in order.trade_ids:
-            return False
-        if place[0] not in self._last_trade:
-            self._last_trade[place[0]] = self._journal.last_trade_id(place[0])
-        if trade.trade_id > self._last_trade[place[0]]:
-            return False
         owner = self._traded.get(place) or self._journal.trade_owner(*place)
         if owner is None or owner == name:
             return False
@@ -210,6 +238,9 @@ class OrderLedger:
         rests = self._holdings.rests if self._costs else None
         self._journal.write(self._dirty.values(), self._reports, fence, None, decided, costs=self._costs, rests=rests)
         told, self._reports, self._costs = self._reports, [], []
+        self._latest += told
+        if len(self._latest) > 2 * REPORTS_KEPT:
+            del self._latest[:-REPORTS_KEPT]
         self._dirty.clear()
         self._traded.clear()
         # Only now: an order that is not in the journal yet must not be read back from it.
@@ -224,31 +255,29 @@ class OrderLedger:
         request = order.request
         self._reports.append(
             ExecutionReport(
-                client_order_id=request.client_order_id,
-                state=order.state,
-                trade_id=trade_id,
-                last_quantity=quantity,
-                last_price_ticks=price,
-                fee_quanta=fee,
-                cumulative_quantity=order.cumulative_quantity,
-                reason=order.reason,
-                ts_ns=ts_ns,
-                sequence=self._sequence,
-                instrument=request.instrument,
-                side=request.side,
-                epoch=request.epoch,
-                index=request.index,
-                position=request.position,
+                request.client_order_id,
+                order.state,
+                trade_id,
+                quantity,
+                price,
+                fee,
+                order.cumulative_quantity,
+                order.reason,
+                ts_ns,
+                self._sequence,
+                request.instrument,
+                request.side,
+                request.epoch,
+                request.index,
+                request.position,
             )
         )
 
 
 def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | None:
-    """The order after a trade, or None where that was counted already."""
-    if trade.quantity_lots or trade.settlement is None:
+    """Return the order after a new trade at an exchange, without its fee."""
+    if trade.quantity_lots:
         return fill(order, trade.trade_id, trade.quantity_lots, trade.price_ticks, 0, venue_order_id)
-    if trade.trade_id in order.trade_ids:
-        return None
     # Of less than a lot: a later one completes it.
     trade_ids = order.trade_ids | {trade.trade_id}
     return replace(order, trade_ids=trade_ids, venue_order_id=venue_order_id or order.venue_order_id)

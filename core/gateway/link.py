@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from typing import Final
 
 from core.gateway.connector import Connector, ConnectorError, VenueUpdate
 from core.gateway.placement import Placement
@@ -12,6 +13,9 @@ from core.gateway.reconcile import Reconciler
 from core.gateway.settings import GatewaySettings
 from core.model.records import VenueState
 from core.runtime.process_care import essential
+
+COMMIT_DELAY_S: Final = 0.005
+"""While more orders wait to be sent, the venue's responses are collected for this long, to share one sync to disk."""
 
 
 class VenueLink:
@@ -41,6 +45,7 @@ class VenueLink:
         self._wake = asyncio.Event()
         self._connected = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._commit_timer: asyncio.TimerHandle | None = None
 
     @property
     def is_connected(self) -> bool:
@@ -67,6 +72,7 @@ class VenueLink:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
         await self._connector.close()
+        self._cancel_commit()
 
     def reconcile_soon(self) -> None:
         """Compare journal and venue now, not at the next interval: a new leader has taken over."""
@@ -142,7 +148,19 @@ class VenueLink:
         self._placement.updated(update)
 
     def drained(self) -> None:
-        """One commit for everything that one read brought. Where it fails, all of it waits for the next one."""
+        """Commit everything that one read brought. If that fails, all of it waits for the next commit."""
+        if not self._placement.has_queued:
+            self._commit()
+        elif self._commit_timer is None:
+            self._commit_timer = asyncio.get_running_loop().call_later(COMMIT_DELAY_S, self._commit)
+
+    def _cancel_commit(self) -> None:
+        if self._commit_timer is not None:
+            self._commit_timer.cancel()
+            self._commit_timer = None
+
+    def _commit(self) -> None:
+        self._cancel_commit()
         try:
             self._placement.commit()
         except Exception as error:

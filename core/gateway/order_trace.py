@@ -33,7 +33,8 @@ class OrderTrace:
     """
 
     def __init__(self) -> None:
-        self._intervals: deque[OrderInterval] = deque(maxlen=INTERVALS_KEPT)
+        self._intervals: deque[tuple[Stage, int, int, int, tuple[str, ...], str, str]] = deque(maxlen=INTERVALS_KEPT)
+        """The fields of each `OrderInterval`."""
 
     def add(self, stage: Stage, start_ns: int, step: int, orders: Sequence[str] = ()) -> None:
         """Something that ends now, and went well."""
@@ -56,15 +57,15 @@ class OrderTrace:
         self, stage: Stage, start_ns: int, step: int, orders: tuple[str, ...], error_type: str, problem: str
     ) -> None:
         end_ns, words = time.perf_counter_ns(), problem[:PROBLEM_CHARACTERS_MAX]
-        self._intervals.append(OrderInterval(stage, start_ns, end_ns, step, orders, error_type, words))
+        self._intervals.append((stage, start_ns, end_ns, step, orders, error_type, words))
 
     def between(self, after_ns: int, until_ns: int) -> list[OrderInterval]:
         """What ended after the one and not after the other."""
-        return [each for each in self._intervals if after_ns < each.end_ns <= until_ns]
+        return [OrderInterval(*each) for each in self._intervals if after_ns < each[2] <= until_ns]
 
     def of(self, client_order_id: str) -> list[OrderInterval]:
         """What is kept of one order."""
-        return [each for each in self._intervals if client_order_id in each.orders]
+        return [OrderInterval(*each) for each in self._intervals if client_order_id in each[4]]
 
 
 class TracedVenue(Protocol):

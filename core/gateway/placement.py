@@ -84,11 +84,13 @@ class Placement:
         self.cancels_sent = 0
         self.cancels_all_for = ""
         """While not empty, whatever the venue comes to hold is cancelled, for this reason."""
+        self._queued_max = queued_max
         self._outbox = Outbox(self._send, queued_max)
         self._cancelling: set[str] = set()
         self._cancel_pauses_s: dict[str, float] = {}
         """For each open order with a failed cancel, the pause after the next failure."""
-        self._waiters: dict[str, asyncio.Future[Outcome]] = {}
+        self._waiters: dict[str, asyncio.Future[Outcome] | None] = {}
+        """The released orders without a response. An order has a future only once its outcome is requested."""
         self._settled: list[str] = []
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -118,6 +120,11 @@ class Placement:
         """How many more orders the queue takes."""
         return self._outbox.room()
 
+    @property
+    def has_queued(self) -> bool:
+        """Whether orders wait for their turn."""
+        return self._outbox.room() < self._queued_max
+
     def put(self, encoded: list[EncodedOrder], in_flight: int) -> None:
         """Queue journalled orders; the first leave at once."""
         self._outbox.put(encoded, in_flight)
@@ -135,15 +142,15 @@ class Placement:
         except ConnectorError as error:
             fail(moved, error)
 
-    def await_answer(self, name: str) -> None:
-        """From now on `outcome` waits for the venue's word on this order."""
-        self._waiters[name] = asyncio.get_running_loop().create_future()
+    def await_answer(self, name: str, *more: str) -> None:
+        """Let `outcome` wait for the venue's response to these orders."""
+        self._waiters.update(dict.fromkeys((name, *more)))
 
     def outcome(self, name: str, duplicate: bool) -> asyncio.Future[Outcome] | Outcome:
         """How an order stands, or the future of it while the venue has not answered."""
-        waiter = self._waiters.get(name)
-        if waiter is None:
+        if name not in self._waiters:
             return self._outcome(name, duplicate)
+        waiter = self._waiters[name] = self._waiters[name] or asyncio.get_running_loop().create_future()
         if not duplicate:
             return waiter
         follower: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
@@ -197,7 +204,7 @@ class Placement:
 
     def forget_waiters(self) -> None:
         """Nobody will be told any more."""
-        for waiter in self._waiters.values():
+        for waiter in filter(None, self._waiters.values()):
             waiter.cancel()
 
     def known(self, client_order_id: str) -> Order:
@@ -368,10 +375,8 @@ def _pass_on(to: asyncio.Future[int], done: asyncio.Future[int]) -> None:
         to.set_result(done.result())
 
 
-@dataclass(frozen=True, slots=True)
-class _Waiting:
-    order: EncodedOrder
-    limit: int
+_Waiting = tuple[EncodedOrder, int]
+"""An order, and how many orders may be in flight with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -403,12 +408,12 @@ class Outbox:
 
     def names(self) -> set[str]:
         """Client order ids that wait for their turn or for the venue's answer."""
-        queued = {each.order.request.client_order_id for each in self._queue if isinstance(each, _Waiting)}
+        queued = {each[0].request.client_order_id for each in self._queue if isinstance(each, tuple)}
         return queued | self._in_flight.keys()
 
     def put(self, orders: list[EncodedOrder], limit: int) -> None:
         """Queue orders; each waits until fewer than `limit` are in flight. Sends at once what may go."""
-        self._queue += [_Waiting(order, limit) for order in orders]
+        self._queue += [(order, limit) for order in orders]
         self.pump()
 
     def then(self, act: Callable[[], object], forget: Callable[[], object]) -> None:
@@ -422,7 +427,8 @@ class Outbox:
         instrument = self._in_flight.pop(client_order_id, None)
         if instrument is not None:
             self._busy.discard(instrument)
-            self.pump()
+            if self._queue:
+                self.pump()
 
     def pump(self) -> None:
         """Send what may go. An order whose instrument is busy is passed by others; its instrument's order is kept."""
@@ -435,16 +441,17 @@ class Outbox:
                 del self._queue[0]
                 waiting.act()
                 continue
-            if len(self._in_flight) >= waiting.limit:
+            order, limit = waiting
+            if len(self._in_flight) >= limit:
                 return
-            request = waiting.order.request
+            request = order.request
             if request.instrument in self._busy:
                 position += 1
                 continue
             del self._queue[position]
             self._busy.add(request.instrument)
             self._in_flight[request.client_order_id] = request.instrument
-            self._send(waiting.order)
+            self._send(order)
 
     def drop_queued(self) -> list[EncodedOrder]:
         """Forget the orders that were not sent yet, and return them; those in flight go on."""
@@ -464,5 +471,5 @@ class Outbox:
 
     def _take_queue(self) -> tuple[list[EncodedOrder], list[_Turn]]:
         queue, self._queue = self._queue, []
-        orders = [each.order for each in queue if isinstance(each, _Waiting)]
+        orders = [each[0] for each in queue if isinstance(each, tuple)]
         return orders, [each for each in queue if isinstance(each, _Turn)]

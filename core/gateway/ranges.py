@@ -9,22 +9,24 @@ from core.gateway.connector import AccountTrade, Balances, VenueTrade, VenueUpda
 from core.market.live.responses import INTEGER_BOUND, integer_of
 
 
+def _check_integers(least: int, *values: int) -> None:
+    for value in values:
+        if type(value) is not int or not least <= value < INTEGER_BOUND:
+            integer_of(value, least)  # raises
+
+
 def checked_update(update: VenueUpdate) -> VenueUpdate:
     if type(update.client_order_id) is not str:
         raise ValueError(f"invalid report from the venue: {update.client_order_id!r:.40} is not an order id")
-    integer_of(update.venue_order_id, -1)  # Binance reports -1 for a rejected order
-    integer_of(update.cumulative_quantity)
-    integer_of(update.ts_ns)
+    _check_integers(-1, update.venue_order_id)  # Binance reports -1 for a rejected order
+    _check_integers(0, update.cumulative_quantity, update.ts_ns)
     return update
 
 
 def checked_trade(trade: VenueTrade) -> VenueTrade:
-    integer_of(trade.trade_id)
-    integer_of(trade.quantity_lots)
-    integer_of(trade.price_ticks, -INTEGER_BOUND)
-    integer_of(trade.price_ticks * trade.quantity_lots, -INTEGER_BOUND)
-    integer_of(trade.fee_quanta, -INTEGER_BOUND)
-    integer_of(trade.ts_ns)
+    _check_integers(0, trade.trade_id, trade.quantity_lots, trade.ts_ns)
+    _check_integers(-INTEGER_BOUND, trade.price_ticks, trade.fee_quanta)
+    _check_integers(-INTEGER_BOUND, trade.price_ticks * trade.quantity_lots)
     if trade.settlement is not None:
         integer_of(trade.settlement.aside_quanta, -INTEGER_BOUND)
         if type(trade.settlement.fee_asset) is not str:

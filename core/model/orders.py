@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import base64
+import binascii
 import hashlib
 import re
 import struct
 from dataclasses import field
 from enum import StrEnum
+from operator import attrgetter
 from typing import Final
 
 from core.model.records import OrderState
@@ -149,19 +150,21 @@ class InvalidOrder(ValueError):
     """An order's terms make no sense; the text names the field."""
 
 
+_COUNTS: Final = ("quantity_lots", "limit_ticks", "step", "epoch", "index", "position")
+_counts_of: Final = attrgetter(*_COUNTS)
+
+
 def initialise(request: OrderRequest) -> Order:
-    """A new order. Raises InvalidOrder that names the bad field."""
+    """Return a new order. Raises InvalidOrder that names the bad field."""
     if request.side not in (-1, 1):
         raise InvalidOrder(f"order {request.client_order_id}: side {request.side}; must be 1 (buy) or -1 (sell)")
     if request.quantity_lots < 1:
         raise InvalidOrder(f"order {request.client_order_id}: quantity {request.quantity_lots} lots; must be >= 1")
     if request.limit_ticks < 0:
         raise InvalidOrder(f"order {request.client_order_id}: limit {request.limit_ticks} ticks; must be >= 0")
-    for name in ("quantity_lots", "limit_ticks", "step", "epoch", "index", "position"):
-        if not 0 <= getattr(request, name) <= NUMBER_MAX:
-            raise InvalidOrder(
-                f"order {request.client_order_id}: {name} {getattr(request, name)} is out of the journal's range"
-            )
+    for name, count in zip(_COUNTS, _counts_of(request), strict=False):
+        if not 0 <= count <= NUMBER_MAX:
+            raise InvalidOrder(f"order {request.client_order_id}: {name} {count} is out of the journal's range")
     if request.limit_ticks == 0 and request.time_in_force not in (TimeInForce.IOC, TimeInForce.FOK):
         raise InvalidOrder(
             f"order {request.client_order_id}: a market order must be IOC or FOK, not {request.time_in_force}"
@@ -222,13 +225,13 @@ def fill(
         raise RefusedTransition(name, order.state, state, detail)
     return Order(
         order.request,
-        state=state,
-        cumulative_quantity=cumulative,
-        value_quanta=order.value_quanta + quantity * price_ticks,
-        fee_quanta=order.fee_quanta + fee_quanta,
-        trade_ids=order.trade_ids | {trade_id},
-        venue_order_id=venue_order_id or order.venue_order_id,
-        reason=order.reason,
+        state,
+        cumulative,
+        order.value_quanta + quantity * price_ticks,
+        order.fee_quanta + fee_quanta,
+        order.trade_ids | {trade_id},
+        venue_order_id or order.venue_order_id,
+        order.reason,
     )
 
 
@@ -243,6 +246,7 @@ CLIENT_ORDER_ID: Final = re.compile(r"[.A-Z:/a-z0-9_-]{1,36}")
 """What Binance Spot accepts as newClientOrderId."""
 
 _PLACE = struct.Struct("<QQI")
+_URL_SAFE: Final = bytes.maketrans(b"+/", b"-_")
 
 PREFIX: Final = "tt-"
 """Marks an order as ours among those of the account."""
@@ -266,7 +270,7 @@ def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str
             f"cannot build a client order id from epoch {epoch}, index {index}, position {position}: {error}"
         ) from None
     hashed = hashlib.sha256(b"tradetui order" + place + digest).digest()[:24]
-    return PREFIX + base64.urlsafe_b64encode(hashed).decode()
+    return PREFIX + binascii.b2a_base64(hashed, newline=False).translate(_URL_SAFE).decode()
 
 
 def is_client_order_id(text: object) -> bool:

@@ -142,5 +142,5 @@ class RequestBudget:
 
     def paused_ms(self, now_ms: int, kind: Counted | None = None) -> int:
         """How long nothing of a kind may be asked; 0: it may."""
-        until_ms = max(self._paused_until_ms.get(each, 0) for each in (None, kind))
-        return max(0, until_ms - now_ms)
+        paused = self._paused_until_ms
+        return max(0, paused.get(None, 0) - now_ms, paused.get(kind, 0) - now_ms) if paused else 0

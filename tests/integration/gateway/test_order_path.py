@@ -9,6 +9,7 @@ import time
 from collections.abc import Awaitable
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from websockets.asyncio.client import connect
@@ -123,6 +124,22 @@ def test_the_venue_tells_when_it_had_each_order_in_hand(tmp_path: Path, protocol
                 assert await times.after(found[-1][2]) == []
 
     run(work())
+
+
+def test_a_batch_takes_one_write_at_the_venue_and_one_report_for_each_order(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work() -> None:
+        async with running_venue(tmp_path) as (venue, port), running_gateway(tmp_path, port) as trader:
+            append = Mock(wraps=venue.journal.append)
+            monkeypatch.setattr(venue.journal, "append", append)
+            orders = [request(1, position) for position in range(INSTRUMENTS)]
+            await trader.gateway.execute(orders, authority(), in_flight=8)
+            assert append.call_count == 1
+            assert [report.state for report in trader.reports] == [S.FILLED] * INSTRUMENTS
+
+    run(work())
+    assert check_agreement(tmp_path) == (INSTRUMENTS, 0)
 
 
 def test_nothing_leaves_before_release(tmp_path: Path) -> None:

@@ -88,7 +88,7 @@ class BinanceClient:
 
     def clock_ms(self) -> int:
         """The exchange's clock, as far as we know it."""
-        return now_ms() + round(self.clock_skew_ms)
+        return time.time_ns() // 1_000_000 + round(self.clock_skew_ms)
 
     # Connections
 
@@ -200,17 +200,14 @@ class BinanceClient:
         """
         if params is None:
             return msgspec.json.encode({"method": method})[1:]
-        sent = self._signed(dict(params), timestamp_ms or now_ms()) if is_signed else params
-        return msgspec.json.encode({"method": method, "params": sent})[1:]
-
-    def _signed(self, params: dict[str, Any], timestamp_ms: int) -> dict[str, Any]:
-        if self._credentials is None:
-            raise ConnectorError("cannot sign the request: no credentials yet, because the venue was never reached")
-        params["apiKey"] = self._credentials.api_key
-        params["timestamp"] = timestamp_ms
-        params.setdefault("recvWindow", self._settings.recv_window_ms)
-        params["signature"] = signature(self._credentials.secret, params)
-        return params
+        if is_signed:
+            keys = self._credentials
+            if keys is None:
+                raise ConnectorError("cannot sign the request: no credentials yet, because the venue was never reached")
+            params = {**params, "apiKey": keys.api_key, "timestamp": timestamp_ms or now_ms()}
+            params.setdefault("recvWindow", self._settings.recv_window_ms)
+            params["signature"] = signature(keys.secret, params)
+        return msgspec.json.encode({"method": method, "params": params})[1:]
 
     def send(self, body: bytes, answered: Callable[[Reply], None], *, is_order: bool = False) -> None:
         """Send at once; see `BinanceWire.send`."""

@@ -10,7 +10,6 @@ import asyncio
 import time
 from asyncio import Future
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -34,6 +33,8 @@ TOO_MANY_ORDERS: Final = -1015
 _PAUSE_MS: Final = {TOO_MANY: 60_000}
 _BAN_MS: Final = 120_000
 """Where a refusal does not say until when: the shortest ban that is documented."""
+_TIMER_SLACK_S: Final = 0.001
+"""An event loop may run a timer this much too early."""
 
 UNREADABLE: Final = (msgspec.DecodeError, *MALFORMED)
 """What reading a message that is none raises."""
@@ -41,11 +42,8 @@ UNREADABLE: Final = (msgspec.DecodeError, *MALFORMED)
 Reply = dict[str, Any] | NoAnswer
 
 
-@dataclass(frozen=True, slots=True)
-class _Pending:
-    answered: Callable[[Reply], None]
-    timer: asyncio.TimerHandle
-    is_order: bool
+_Pending = tuple[Callable[[Reply], None], float, bool]
+"""A request without a response: its callback, when it times out (monotonic clock), and whether it is an order."""
 
 
 class WireOwner(Protocol):
@@ -75,6 +73,8 @@ class BinanceWire:
         self._connection: WebSocketConnection | None = None
         self._opened: Future[None] = asyncio.get_running_loop().create_future()
         self._pending: dict[int, _Pending] = {}
+        self._timeout: asyncio.TimerHandle | None = None
+        """One timer serves all requests, because they time out in the order in which they were sent."""
         self._next_id = 1
         self._heartbeat: asyncio.TimerHandle | None = None
         self._missed = 0
@@ -126,12 +126,12 @@ class BinanceWire:
         self._end(reason)
 
     def _end(self, reason: str) -> None:
-        if self._heartbeat is not None:
-            self._heartbeat.cancel()
+        for timer in (self._heartbeat, self._timeout):
+            if timer is not None:
+                timer.cancel()
         pending, self._pending = self._pending, {}
-        for each in pending.values():
-            each.timer.cancel()
-            each.answered(NoAnswer(reason, link_lost=True))
+        for answered, _, _ in pending.values():
+            answered(NoAnswer(reason, link_lost=True))
 
     # Requests and answers
 
@@ -147,9 +147,10 @@ class BinanceWire:
             )
         request_id = self._next_id
         self._next_id += 1
-        loop = asyncio.get_running_loop()
-        timer = loop.call_later(self._settings.answer_timeout_ms / 1e3, self._timed_out, request_id)
-        self._pending[request_id] = _Pending(answered, timer, is_order)
+        timeout_s = self._settings.answer_timeout_ms / 1e3
+        self._pending[request_id] = (answered, time.monotonic() + timeout_s, is_order)
+        if self._timeout is None:
+            self._timeout = asyncio.get_running_loop().call_later(timeout_s, self._time_out)
         connection.send(b'{"id":%d,%b' % (request_id, body))
 
     async def reply(self, body: bytes) -> Reply:
@@ -158,10 +159,18 @@ class BinanceWire:
         self.send(body, lambda reply: None if future.done() else future.set_result(reply))
         return await future
 
-    def _timed_out(self, request_id: int) -> None:
-        self._pending.pop(request_id).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
-        self._owner.drained()
-        self._close_if_done()
+    def _time_out(self) -> None:
+        now_s, self._timeout = time.monotonic(), None
+        overdue = [number for number, (_, due_s, _) in self._pending.items() if due_s <= now_s + _TIMER_SLACK_S]
+        callbacks = [self._pending.pop(number)[0] for number in overdue]
+        if self._pending:
+            _, due_s, _ = next(iter(self._pending.values()))
+            self._timeout = asyncio.get_running_loop().call_later(due_s - now_s, self._time_out)
+        for answered in callbacks:
+            answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
+        if callbacks:
+            self._owner.drained()
+            self._close_if_done()
 
     def _close_if_done(self) -> None:
         if self._is_retired and not self._pending:
@@ -172,7 +181,7 @@ class BinanceWire:
         now_ms = self._clock_ms()
         if limits := reply.get("rateLimits"):
             # Orders that were sent and not answered are not in the exchange's count.
-            under_way = sum(each.is_order for each in self._pending.values() if each is not answered)
+            under_way = sum([each[2] for each in self._pending.values() if each is not answered])
             self._budget.learn(limits, now_ms, under_way)
         status = reply.get("status")
         if status in _REFUSED_FOR_A_WHILE:
@@ -199,17 +208,17 @@ class BinanceWire:
             if event is not None:
                 self._owner.told(event)
                 return
-            _check_envelope(value)
             # The request stays pending until all has been read, so that a lost link still answers it.
             found = self._pending.get(value.get("id"))
-            self._note_limits(value, found)
+            if value.get("status") != 200 or "result" not in value or value.get("rateLimits"):
+                _check_envelope(value)
+                self._note_limits(value, found)
         except UNREADABLE as error:
             connection.abort(f"the venue sent a malformed message: {shorten(repr(error))}")
             return
         if found is not None:
             del self._pending[value["id"]]
-            found.timer.cancel()
-            found.answered(value)
+            found[0](value)
 
     def drained(self, connection: WebSocketConnection) -> None:
         """Every message of one read was handed over."""

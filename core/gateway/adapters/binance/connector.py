@@ -56,6 +56,7 @@ _NO_SUCH_ORDER: Final = -2013
 _ARCHIVED: Final = -2026
 """Ended without a fill over 90 days ago; the exchange tells no more of it."""
 _NO_SUCH_SYMBOL: Final = -1121
+_HELD_OPEN: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.PENDING_CANCEL})
 _FEE_ASSET: Final = "BNB"
 """What commissions may be paid in beside the assets of a trade."""
 
@@ -130,7 +131,9 @@ class BinanceConnector:
                 f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
             )
         await self._check_market(wire)
-        await self._client.ask("userDataStream.subscribe.signature", {}, wire)
+        # Our own venue can leave out the events that its responses repeat: two of an order's three messages.
+        options = {"omitResponded": True} if self.replays else {}
+        await self._client.ask("userDataStream.subscribe.signature", options, wire)
 
     async def _check_market(self, wire: BinanceWire | None = None) -> None:
         reply = await self._symbols(self._scale.instruments, wire)
@@ -231,7 +234,8 @@ class BinanceConnector:
         window_ms = window_until_ms(request.deadline_ms, signed_ms, self._settings.recv_window_ms)
         if not window_ms:
             return EncodedOrder(request, signed_ms, b"")
-        params = self._messages.place_params(request) | {"recvWindow": window_ms}
+        params = self._messages.place_params(request)
+        params["recvWindow"] = window_ms
         return EncodedOrder(request, signed_ms, self._client.body("order.place", params, timestamp_ms=signed_ms))
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
@@ -322,7 +326,7 @@ class BinanceConnector:
             return self._noted(self._messages.status(result | {"clientOrderId": name}, trades))
 
     def _noted(self, update: VenueUpdate) -> VenueUpdate:
-        if update.state in (OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.PENDING_CANCEL):
+        if update.state in _HELD_OPEN:
             self._open_ids[update.client_order_id] = update.venue_order_id
         else:
             self._open_ids.pop(update.client_order_id, None)

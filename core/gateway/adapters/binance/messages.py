@@ -82,11 +82,12 @@ class BinanceMessages:
             "newOrderRespType": "FULL",
         }
         if request.limit_ticks == 0:
-            return params | {"type": "MARKET"}
-        params["price"] = price
-        if request.time_in_force is TimeInForce.POST_ONLY:
-            return params | {"type": "LIMIT_MAKER"}
-        return params | {"type": "LIMIT", "timeInForce": str(request.time_in_force)}
+            params["type"] = "MARKET"
+        elif request.time_in_force is TimeInForce.POST_ONLY:
+            params.update(price=price, type="LIMIT_MAKER")
+        else:
+            params.update(price=price, type="LIMIT", timeInForce=str(request.time_in_force))
+        return params
 
     def name_params(self, request: OrderRequest) -> dict[str, Any]:
         """Parameters that name an order, unsigned."""
@@ -98,11 +99,11 @@ class BinanceMessages:
     def order_result(self, result: dict[str, Any], request: OrderRequest) -> VenueUpdate:
         """The result of order.place or order.cancel."""
         ts_ns = _ts_ns(result["transactTime"])
-        fills = result.get("fills", ())
-        trades = tuple(
-            self._trade(row["tradeId"], request.instrument, request.side, row, ts_ns, before=before)
-            for row, before in _with_filled(fills)
-        )
+        trades, before = [], _NOTHING
+        for row in result.get("fills", ()):
+            trades.append(self._trade(row["tradeId"], request.instrument, request.side, row, ts_ns, before=before))
+            if self._rules:
+                before += decimal_of(row["qty"])
         return checked_update(
             VenueUpdate(
                 request.client_order_id,
@@ -110,7 +111,7 @@ class BinanceMessages:
                 request.instrument,
                 _STATES[result["status"]],
                 self._filled(request.instrument, result["executedQty"]),
-                trades,
+                tuple(trades),
                 _REASONS.get(result["status"], ""),
                 ts_ns,
             )
@@ -139,7 +140,7 @@ class BinanceMessages:
     def execution_report(self, event: Mapping[str, Any]) -> VenueUpdate | None:
         """An event of the user stream; None for another symbol than ours."""
         scale = self._scale
-        if not self.is_ours(event["s"]):
+        if event["s"] not in scale.index:
             return None
         instrument, trades = scale.index[event["s"]], tuple[VenueTrade, ...]()
         if event["x"] == "TRADE":
@@ -196,11 +197,12 @@ class BinanceMessages:
         before: Decimal = _NOTHING,
     ) -> VenueTrade:
         scale, asset = self._scale, row.get("commissionAsset")
-        price, fee, pair = decimal_of(row["price"]), decimal_of(row["commission"]), self._pairs[instrument]
-        quanta = fee_quanta(scale, fee, asset, pair, price)
-        lot, tick = scale.lots[instrument], scale.ticks[instrument]
+        lot, tick, pair = scale.lots[instrument], scale.ticks[instrument], self._pairs[instrument]
         if not self._rules:
+            quanta = self._fee_quanta(row, pair)
             return checked_trade(VenueTrade(trade_id, lot.count(row["qty"]), tick.count(row["price"]), quanta, ts_ns))
+        price, fee = decimal_of(row["price"]), decimal_of(row["commission"])
+        quanta = fee_quanta(scale, fee, asset, pair, price)
         quantity, (base, quote) = decimal_of(row["qty"]), pair
         aside = 0
         if fee and asset not in (base, quote):
@@ -218,6 +220,15 @@ class BinanceMessages:
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
         return checked_trade(VenueTrade(trade_id, lots, ticks, quanta + aside, ts_ns, settlement))
+
+    def _fee_quanta(self, row: Mapping[str, Any], pair: tuple[str, str]) -> int:
+        fee, asset = row["commission"], row.get("commissionAsset")
+        try:
+            if asset == pair[1] != pair[0] and type(fee) is str:
+                return self._scale.quantum.count(fee)
+        except ValueError:
+            pass  # Not a whole number of quanta.
+        return fee_quanta(self._scale, decimal_of(fee), asset, pair, decimal_of(row["price"]))
 
 
 def _ts_ns(time_ms: object) -> int:

@@ -162,6 +162,15 @@ def test_old_finished_orders_leave_memory_and_are_still_found(tmp_path: Path, mo
     assert ledger.get(NAME).cumulative_quantity == 7  # type: ignore[union-attr]
 
 
+def test_reports_from_memory_are_those_of_the_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ledger_module, "REPORTS_KEPT", 2)
+    ledger, journal = submitted(tmp_path, count=10)
+    for order in ledger.unfinished():
+        ledger.mark(order, S.EXPIRED, "done")
+        assert [ledger.reports_since(n, 2) for n in range(12)] == [journal.reports_since(n, 2) for n in range(12)]
+        ledger.commit()
+
+
 def encoded(name: str, instrument: int) -> EncodedOrder:
     return EncodedOrder(replace(REQUEST, client_order_id=name, instrument=instrument), 0, b"")
 

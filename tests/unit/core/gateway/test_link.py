@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -96,5 +97,24 @@ def test_a_trade_told_of_two_orders_is_shown_and_counted_once(tmp_path: Path) ->
         assert gateway.order("tt-b").state is S.EXPIRED  # type: ignore[union-attr]
         assert [(each.kind, each.journal) for each in trader.differences] == [("repeated trade", "a fill of tt-a")]
         assert gateway.state is VenueState.CONNECTED
+
+    run(tmp_path, work)
+
+
+def test_responses_share_a_commit_while_orders_wait_but_do_not_wait_for_those(tmp_path: Path) -> None:
+    async def work(trader: FakeTrader) -> None:
+        def expire(name: str) -> None:
+            trader.connector.answers[name](VenueUpdate(name, 1, 0, S.EXPIRED, 0, (), "", 0))
+            trader.gateway._link.drained()
+
+        await trader.gateway.start()
+        trader.gateway.send([request(name) for name in "abcd"], authority())
+        expire("a")
+        expire("b")
+        assert not trader.reports
+        while len(trader.reports) < 2:
+            await asyncio.sleep(0.001)
+        expire("c")
+        assert [report.client_order_id for report in trader.reports] == ["a", "b", "c"]
 
     run(tmp_path, work)
