@@ -1,110 +1,75 @@
-"""Sends new alerts to the command or webhook named by `on_alert`.
+"""Sends alerts to the command or webhook named by `on_alert`, at least once each, and calls `heartbeat_url`.
 
-The recorder does this: there is one of it, whether monitors are open or not. `AlertWatch` and `Allowance` decide,
-without I/O; `Alerter` sends.
+The recorder does this, whether or not a monitor is open. The decisions are made without I/O in `core.client.notify`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import html
 import json
 import os
-import re
 import shlex
 import signal
 import time
-import urllib.request
 from collections import Counter, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from http.client import HTTPException, HTTPMessage
-from typing import IO, Final
+from pathlib import Path
+from typing import Final
 
-from core.analysis.drift import DriftTracker
-from core.client.alerts import FAILED, HALTED, Alert, alerts
-from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
-from core.runtime.masking import mask_text
+from core.client.alerts import Alert
+from core.client.notify.files import ForgivingSession, current_settings, load_queue, queue_file, save_queue
+from core.client.notify.ledger import (
+    KINDS_MAX,
+    RECENT_LOOKS,
+    SAME_OCCURRENCE_S,
+    AlertLedger,
+    Entry,
+    LedgerState,
+    alert_id,
+)
+from core.client.notify.peers import RecorderPeers
+from core.client.notify.watch import AS_ORDERED as AS_ORDERED
+from core.client.notify.watch import AT_ONCE as AT_ONCE
+from core.client.notify.watch import ORDERS_KNOWN as ORDERS_KNOWN
+from core.client.notify.watch import REFUSED as REFUSED
+from core.client.notify.watch import STANDS_LOOKS as STANDS_LOOKS
+from core.client.notify.watch import AlertWatch as AlertWatch
+from core.client.notify.webhooks import TIMEOUT_S as TIMEOUT_S
+from core.client.notify.webhooks import Outcome, alert_request, heartbeat_request, send
+from core.model.records import OrderRow, Severity, SwarmSnapshot
+from core.runtime.disk_trouble import explained
 from core.runtime.module_command import environment_of
-from core.runtime.plain_text import one_line, plain
+from core.runtime.plain_text import one_line
+from core.runtime.process_care import essential
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError
 from core.runtime.web_request import post_request
 
-STANDS_LOOKS: Final = 3
-"""A node that is killed is back within a second or two: what is over by the third look calls nobody."""
-AT_ONCE: Final = frozenset({FAILED, HALTED})
-REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
-AS_ORDERED: Final = ("trading is halted", "trading is reducing")
-"""Reasons that have an alert of their own. Told for each order again, they would crowd out all others."""
-ORDERS_KNOWN: Final = 8_192
-"""Twice what a gateway tells anew when its link is back."""
 MINUTE_S: Final = 60.0
-WAITING_MAX: Final = 16
-TIMEOUT_S: Final = 10.0
-"""So long a command may run, and a web address may take to answer."""
+WAITING_MAX: Final = KINDS_MAX
 LAST_WORD_S: Final = 3.0
-"""So long a recorder that ends waits until the last alerts are out; a supervisor kills it after 5 s."""
-
-
-class AlertWatch:
-    """Finds what is new since the last look."""
-
-    def __init__(self) -> None:
-        self._drift = DriftTracker()
-        self._stood: Counter[str] = Counter()
-        """In how many looks without a break, by kind."""
-        self._refused: dict[str, None] | None = None
-
-    def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], now_ns: int) -> list[Alert]:
-        """What a person must be told now. `changed`: orders since the last look; at the first one, all known ones."""
-        refused = self._look_at_orders(changed)
-        if snapshot.phase.startswith(("stopping", "stopped")):  # whoever stops it sees its processes go
-            self._stood.clear()
-            return []
-        found = {each.kind: each for each in alerts(snapshot, now_ns, self._drift.update(snapshot.cycles)) if each.kind}
-        if FAILED in found:  # all else follows from that
-            found = {FAILED: found[FAILED]}
-        self._stood = Counter({kind: self._stood[kind] + 1 for kind in found})
-        return [
-            *(each for kind, each in found.items() if self._stood[kind] == (1 if kind in AT_ONCE else STANDS_LOOKS)),
-            *refused,
-        ]
-
-    def _look_at_orders(self, changed: Sequence[OrderRow]) -> list[Alert]:
-        refused = {
-            order.client_order_id: order
-            for order in changed
-            if order.state in REFUSED and not order.reason.startswith(AS_ORDERED)
-        }
-        if self._refused is None:  # of the time before
-            self._refused = dict.fromkeys(refused)
-            return []
-        fresh = [order for name, order in refused.items() if name not in self._refused]
-        self._refused |= dict.fromkeys(refused)
-        for name in list(self._refused)[: max(0, len(self._refused) - ORDERS_KNOWN)]:
-            del self._refused[name]
-        if not fresh:
-            return []
-        last = fresh[-1]
-        count = "an order was" if len(fresh) == 1 else f"{len(fresh):,} orders were"
-        terms = f"{last.side} {last.quantity:,g} {last.instrument}"
-        text = f"{count} refused: {plain(terms)}: {plain(last.reason) or 'no reason given'}"
-        return [Alert(Severity.WARNING, text, "refused orders")]
+"""How long a stopping recorder tries to send the last alerts; a supervisor kills it after 5 s."""
+GAP_S: Final = 1.0
+"""Time between two messages, which is Slack's limit. After each failure it doubles, up to `RETRY_S_MAX`."""
+RETRY_S_MAX: Final = 30.0
+ATTEMPTS_PER_TURN: Final = 3
+HEARTBEAT_S: Final = 30.0
+POLL_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What leaves this machine."""
+    """An alert that the rate limit lets through."""
 
     alert: Alert
     left_out: int = 0
-    """Alerts since the last message that were not told."""
+    """Alerts since the last message that were not sent."""
 
 
 class Allowance:
-    """So many messages a minute. What is beyond is counted, and the count is told with the next one."""
+    """Limits the messages per minute."""
 
     def __init__(self, minute_max: int) -> None:
         self._sent_s: deque[float] = deque(maxlen=minute_max)
@@ -115,132 +80,270 @@ class Allowance:
         """Return the alerts that the rate limit allows now; once it has room again, also the last suppressed one."""
         messages = []
         for alert in found:
-            if self._is_full(now_s):
+            if self.is_full(now_s):
                 self._left_out, self._last = self._left_out + 1, alert
             else:
                 messages.append(self._message(alert, now_s))
-        if self._last is not None and not self._is_full(now_s):
-            self._left_out -= 1  # it is told itself
+        if self._last is not None and not self.is_full(now_s):
+            self._left_out -= 1  # It is sent after all.
             messages.append(self._message(self._last, now_s))
         return messages
 
-    def _is_full(self, now_s: float) -> bool:
+    def is_full(self, now_s: float) -> bool:
         return len(self._sent_s) == self._sent_s.maxlen and now_s - self._sent_s[0] < MINUTE_S
 
-    def _message(self, alert: Alert, now_s: float) -> Message:
+    def count(self, now_s: float) -> None:
+        """Count a message that was sent."""
         self._sent_s.append(now_s)
+
+    def _message(self, alert: Alert, now_s: float) -> Message:
+        self.count(now_s)
         message = Message(alert, self._left_out)
         self._left_out, self._last = 0, None
         return message
 
 
 class Alerter:
-    """Sends one message after another; a receiver that is slow or down delays no one else."""
+    """Queues alerts, and sends one after another until each is accepted. A slow receiver or disk delays no look."""
 
-    def __init__(self, target: str, minute_max: int, session: str, fail: Callable[[str], None]) -> None:
-        """`target`: as the setting `on_alert`. `fail` is told in a sentence what went wrong, once until it changes."""
-        self._target = target
+    def __init__(
+        self, target: str, minute_max: int, session: str, fail: Callable[[str], None], file: Path | None = None
+    ) -> None:
+        """`target` is the setting `on_alert`. `fail` is called once for each new failure. `file` stores the queue."""
         self._session = session
         self._fail = fail
-        self._failure = ""
-        self._watch = AlertWatch()
-        self._allowance = Allowance(minute_max)
-        self._waiting: asyncio.Queue[Message] = asyncio.Queue(WAITING_MAX)
-        self._task = asyncio.create_task(self._send_forever())
+        self._file = file
+        self._target, self._format = "", "auto"
+        self._held: deque[Alert] = deque(maxlen=KINDS_MAX)
+        self._refusals: Counter[str] = Counter()
+        self._wake, self._look = asyncio.Event(), asyncio.Event()
+        self._saved: LedgerState | None = None
+        self._is_closing = False
+        self.watch = AlertWatch()
+        self.ledger = AlertLedger(time.time())
+        self.peers: RecorderPeers | None = None
+        """The other recorders; None if this is the only one."""
+        self.failure = ""
+        """Why the last attempt to send failed; empty if it succeeded."""
+        self.configure(target, minute_max)
+        self._load()
+        self._sending = essential(self._send_forever())
+        self._saving = essential(self._save_forever())
 
-    def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> None:
-        """Once a second, and a last time when the swarm has stopped."""
-        found = self._watch.look(snapshot, changed, time.time_ns())
-        for message in self._allowance.take(found, time.monotonic()):
-            try:
-                self._waiting.put_nowait(message)
-            except asyncio.QueueFull:
-                self._say(f"{WAITING_MAX} alerts are queued for on_alert: {message.alert.text} was not sent")
+    @property
+    def sends(self) -> bool:
+        return bool(self._target)
+
+    def configure(self, target: str, minute_max: int, alert_format: str = "auto") -> None:
+        """Apply changed settings. Waiting alerts go to the new target, without waiting for a retry."""
+        if not self._target:  # Conditions that began while alerts were off are reported now.
+            self.watch = AlertWatch()
+        self._target, self._format = target, alert_format
+        self._allowance = Allowance(minute_max)
+        self._failures, self._next_s = 0, 0.0
+
+    def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], more: Iterable[Alert] = ()) -> None:
+        """Call once a second, and a last time when the swarm has stopped. The arguments are `AlertWatch.look`'s."""
+        found = self.watch.look(snapshot, changed, time.time_ns(), more)
+        self.ledger.tick(self.watch.standing)
+        self.tell(found)
+
+    def tell(self, found: Iterable[Alert]) -> None:
+        """Queue alerts without waiting for their cause to persist."""
+        self._held.extend(found if self._target else ())
+        if self._is_closing or self.peers is None or not self.peers.is_listening:
+            while self._held:
+                self.ledger.add(self._held.popleft(), time.time())
+        while self.ledger.dropped:
+            self._fail(
+                f"on_alert: {KINDS_MAX} alerts are waiting, so this one was dropped: {self.ledger.dropped.pop()}"
+            )
+        self._wake.set()
+        self._look.set()
 
     async def close(self) -> None:
-        """Give the last messages a moment to leave."""
+        """Give the last messages a moment to leave, and store the rest for the next start."""
+        self._is_closing = True
+        self.tell(())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LAST_WORD_S):
-                await self._waiting.join()
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
+                while self._next() is not None and not self.failure:
+                    await asyncio.sleep(POLL_S)
+        self._sending.cancel()
+        await asyncio.gather(self._sending, return_exceptions=True)
+        self._look.set()
+        await self._saving
+
+    def _next(self) -> tuple[str, Entry] | None:
+        """Return the alert to send next. One that the receiver refused does not hold up the others."""
+        if not self._target or (self.peers is not None and not self.peers.may_send):
+            return None
+        is_full = self._allowance.is_full(time.monotonic())
+        waiting = [(kind, entry) for kind, entry in self.ledger.waiting() if kind in AT_ONCE or not is_full]
+        return min(waiting, key=lambda each: self._refusals[each[0]], default=None)
 
     async def _send_forever(self) -> None:
+        attempts = 0
         while True:
-            message = await self._waiting.get()
-            try:
-                body = self._body(message)
-                if is_web_address(self._target):
-                    failure = await post(self._target, body | {"text": chat_text(str(body["text"]))})
+            self._wake.clear()
+            if (wait_s := self._next_s - time.monotonic()) > 0:
+                await asyncio.sleep(min(wait_s, GAP_S))
+            elif (item := self._next()) is None:
+                await self._wake.wait()
+            elif attempts >= ATTEMPTS_PER_TURN and self.peers is not None:
+                attempts = 0
+                self.peers.pass_turn()
+            else:
+                attempts = 0 if await self._attempt(*item) else attempts + 1
+
+    async def _attempt(self, kind: str, entry: Entry) -> bool:
+        outcome = await deliver(self._target, alert_body(self._session, kind, entry), self._format)
+        if outcome.failure:
+            self._failures += 1
+            self._refusals[kind] += outcome.is_refusal
+            if outcome.failure != self.failure:
+                self._fail(f"on_alert: {outcome.failure}")
+        else:
+            self._failures = 0
+            self._refusals.pop(kind, None)
+            self._allowance.count(time.monotonic())
+            self.ledger.delivered(kind, entry)
+            self._look.set()
+        self.failure = outcome.failure
+        backoff_s = min(GAP_S * 2 ** min(max(self._failures - 1, 0), 16), RETRY_S_MAX)
+        self._next_s = time.monotonic() + max(backoff_s, outcome.retry_after_s)
+        return not outcome.failure
+
+    def _load(self) -> None:
+        if self._file is None:
+            return
+        try:
+            state, age_s = load_queue(self._file)
+        except FileNotFoundError:
+            return
+        except (OSError, ValueError) as error:
+            text = f"the alert queue {self._file} is damaged ({error}) and was reset: earlier alerts may be lost"
+            self._fail(text)
+            self._held.append(Alert(Severity.WARNING, text, "damaged alert queue"))
+            return
+        # After a quick restart, a condition that persists is not reported again.
+        self.ledger.merge(state, 2 * RECENT_LOOKS if age_s < SAME_OCCURRENCE_S else 0)
+
+    async def _save_forever(self) -> None:
+        """Store the queue when it changes, and refresh the file's age while a condition persists."""
+        failure, saved_s, is_last = "", 0.0, False
+        while self._file is not None and not is_last:
+            await self._look.wait()
+            self._look.clear()
+            state, is_last = self.ledger.state(), self._sending.done()
+            is_aging = bool(state.standing) and time.monotonic() > saved_s + SAME_OCCURRENCE_S / 4
+            if state.entries and (state != self._saved or is_aging):
+                try:
+                    await asyncio.to_thread(save_queue, self._file, state)
+                except OSError as error:
+                    if failure != (failure := explained(error)):
+                        self._fail(f"waiting alerts are kept in memory only, and are still sent: {failure}")
                 else:
-                    failure = await run(self._target, body)
-                self._say(f"on_alert: {failure}" if failure else "")
-            finally:
-                self._waiting.task_done()
-
-    def _say(self, failure: str) -> None:
-        if failure and failure != self._failure:
-            self._fail(failure)
-        self._failure = failure
-
-    def _body(self, message: Message) -> dict[str, object]:
-        """`text` first and by that name: chat programs show it."""
-        alert = message.alert
-        more = f" ({message.left_out:,} more alerts before it)" if message.left_out else ""
-        return {
-            "text": one_line(mask_text(f"tradetui {self._session}: {alert.text}{more}")),
-            "severity": str(alert.severity),
-            "session": self._session,
-            "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
-            "left_out": message.left_out,
-        }
+                    failure, saved_s, self._saved = "", time.monotonic(), state
 
 
 class SessionAlerter:
-    """An `Alerter` as the session's settings have it at the moment: whom to tell may change while the swarm trades."""
+    """An `Alerter` and the heartbeat, following the session's settings while the swarm trades."""
 
     def __init__(self, session: Session, fail: Callable[[str], None]) -> None:
         self._session = session
         self._fail = fail
         self._changed_ns = 0
-        self._wanted = ("", 0)
+        self._wanted = ("", 1, "auto")
+        self._bad_settings = ""
+        self._heartbeat_url = ""
+        self._beat: asyncio.Task[None] | None = None
+        self._beat_s = -HEARTBEAT_S
+        self._beat_failure = ""
         self._alerter: Alerter | None = None
 
-    async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> None:
-        """Pass the snapshot to `Alerter.look`, applying changed alert settings first."""
-        try:
-            await self._follow_settings()
-        except (ConfigError, OSError) as error:
-            self._fail(f"alerts go on as before: {error}")
-        if self._alerter is not None:
-            self._alerter.look(snapshot, changed)
+    @property
+    def alerter(self) -> Alerter:
+        """Return the alerter with the current settings. The first call creates it, and needs an event loop."""
+        if self._alerter is None:
+            self._alerter = Alerter("", 1, self._session.directory.name, self._fail, queue_file(self._session))
+        self._follow_settings(self._alerter)
+        return self._alerter
 
-    async def _follow_settings(self) -> None:
-        file = self._session.settings_file
-        changed_ns = file.stat().st_mtime_ns if file.exists() else self._changed_ns
+    async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], more: Iterable[Alert] = ()) -> None:
+        """Pass the arguments to `Alerter.look`, and call the heartbeat URL if it is due."""
+        alerter = self.alerter
+        if self._bad_settings:
+            text = f"the settings are invalid, so no process on this host can restart: {self._bad_settings}"
+            more = (*more, Alert(Severity.ERROR, text, "invalid settings"))
+        if alerter.sends or self._heartbeat_url:
+            alerter.look(snapshot, changed, more)
+        if self._heartbeat_url and alerter.watch.is_trading and time.monotonic() >= self._beat_s + HEARTBEAT_S:
+            self._beat_s = time.monotonic()
+            self._beat = essential(self._call_heartbeat(self._heartbeat_url))
+
+    async def _call_heartbeat(self, url: str) -> None:
+        failure = (await send(heartbeat_request(url), url)).failure
+        if failure and failure != self._beat_failure:
+            self._fail(f"heartbeat_url: the request failed: {failure}")
+        self._beat_failure = failure
+
+    def _follow_settings(self, alerter: Alerter) -> None:
+        changed_ns = -1
+        with contextlib.suppress(OSError):
+            changed_ns = self._session.settings_file.stat().st_mtime_ns
         if changed_ns == self._changed_ns:
             return
-        self._changed_ns = changed_ns
-        settings = self._session.settings()
-        wanted = (settings.on_alert, settings.alert_rate_max_minute)
-        if wanted != self._wanted:
-            await self.close()
+        self._changed_ns, self._bad_settings = changed_ns, ""
+        try:
+            settings = current_settings(self._session)
+        except ConfigError as error:
+            self._bad_settings = str(error)
+            self._fail(f"alerts go on as before: {error}")
+            if alerter.sends:
+                return
+            try:
+                settings = ForgivingSession(self._session.directory).settings()
+            except ConfigError:
+                return
+        self._heartbeat_url = settings.heartbeat_url
+        if self._wanted != (wanted := (settings.on_alert, settings.alert_rate_max_minute, settings.alert_format)):
             self._wanted = wanted
-            self._alerter = Alerter(*wanted, self._session.directory.name, self._fail) if settings.on_alert else None
+            alerter.configure(*wanted)
 
     async def close(self) -> None:
-        """Close the current `Alerter`, if there is one."""
+        if self._beat is not None:
+            self._beat.cancel()
         if self._alerter is not None:
             await self._alerter.close()
 
 
-def chat_text(text: str) -> str:
-    """Escape `text` so that Slack, Mattermost and Discord find no mention, disguised link or image in it.
+def alert_body(session: str, kind: str, entry: Entry) -> dict[str, object]:
+    """Return an alert's JSON. Chat programs show only `text`."""
+    raised = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(entry.raised_s))
+    more = f" ({entry.left_out:,} more alerts before it)" if entry.left_out else ""
+    late = f" (delayed: raised at {raised})" if time.time() > entry.raised_s + MINUTE_S else ""
+    return {
+        "text": one_line(f"tradetui {session}: {entry.text}{more}{late}"),
+        "severity": str(entry.severity),
+        "session": session,
+        "time": raised,
+        "left_out": entry.left_out,
+        "id": alert_id(kind, entry),
+        "kind": kind,
+    }
 
-    `&`, `<` and `>` become entities, as Slack requires. Mentions and Markdown links have no escape that all three
-    accept, so a zero-width space breaks them.
-    """
-    return re.sub(r"@(?=\w)|\](?=[(\[:])", "\\g<0>\u200b", html.escape(text, quote=False))
+
+async def deliver(target: str, body: dict[str, object], alert_format: str = "auto") -> Outcome:
+    """Make one attempt to send an alert to the command or URL `target`."""
+    if not is_web_address(target):
+        return Outcome(await run(target, body), is_refusal=True)
+    try:
+        outcome = await send(alert_request(target, body, alert_format), target)
+    except ValueError as error:
+        return Outcome(str(error))
+    failure = outcome.failure and f"the webhook request failed: {outcome.failure}"
+    return Outcome(failure, outcome.retry_after_s, outcome.is_refusal)
 
 
 def is_web_address(target: str) -> bool:
@@ -248,8 +351,9 @@ def is_web_address(target: str) -> bool:
 
 
 async def run(command: str, body: dict[str, object]) -> str:
-    """Run it without a shell, with `body` as JSON on its standard input and the text as ALERT_TEXT; why it failed,
-    empty where it did not. Its errors go where ours go.
+    """Run a command without a shell, and return why it failed, or an empty string.
+
+    It gets `body` as JSON on standard input and the text as ALERT_TEXT, and shares this process's standard error.
     """
     words = shlex.split(command)
     try:
@@ -260,8 +364,8 @@ async def run(command: str, body: dict[str, object]) -> str:
             env=environment_of("recorder") | {"ALERT_TEXT": str(body["text"])},
             start_new_session=True,
         )
-    except OSError as error:
-        return f"{words[0]} cannot be run: {error.strerror}"
+    except (OSError, ValueError) as error:
+        return f"{words[0]} cannot be run: {getattr(error, 'strerror', error)}"
     try:
         async with asyncio.timeout(TIMEOUT_S):
             await process.communicate(json.dumps(body).encode() + b"\n")
@@ -273,29 +377,10 @@ async def run(command: str, body: dict[str, object]) -> str:
                 os.killpg(process.pid, signal.SIGKILL)
             await process.wait()
     code = process.returncode
-    return f"{words[0]} exited with code {code}; its output is in log/recorder.log" if code else ""
-
-
-class _NoDetour(urllib.request.HTTPRedirectHandler):
-    """No answer decides where the next alert goes."""
-
-    def redirect_request(
-        self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: HTTPMessage, newurl: str
-    ) -> None:
-        return None
+    return f"{words[0]} exited with code {code}; its errors are in the recorder's log" if code else ""
 
 
 async def post(address: str, body: dict[str, object]) -> str:
-    """POST `body` as JSON to this address and no other, redirects and proxies included; why that failed, or nothing."""
-    opener = urllib.request.build_opener(_NoDetour, urllib.request.ProxyHandler({}))
-
-    def send() -> None:
-        request = post_request(address, json.dumps(body).encode(), "application/json")
-        with opener.open(request, timeout=TIMEOUT_S) as answer:
-            answer.read(1)
-
-    try:
-        await asyncio.to_thread(send)
-    except (OSError, HTTPException, ValueError) as error:
-        return f"the webhook request failed: {mask_text(str(error), address) or type(error).__name__}"
-    return ""
+    """POST `body` as JSON without following redirects, and return why that failed, or an empty string."""
+    failure = (await send(post_request(address, json.dumps(body).encode(), "application/json"), address)).failure
+    return failure and f"the webhook request failed: {failure}"

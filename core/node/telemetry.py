@@ -27,6 +27,7 @@ from core.node.results import NodeResults
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
+from core.runtime.service.systemd import journal
 from core.runtime.session import OPERATOR_ID, is_gateway
 from core.runtime.settings import Settings
 from core.state.machine import SwarmState
@@ -108,6 +109,7 @@ class NodeTelemetry:
     def event(self, severity: Severity, text: str, source: str | None = None) -> None:
         """Add a line to the event log that monitors show."""
         text = mask_text(text)
+        journal(severity, text)
         self._event_number += 1
         self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
 

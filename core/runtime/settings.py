@@ -222,9 +222,9 @@ class Settings(BaseSettings):
     """Delay before the supervisor restarts a process that died."""
     on_alert: Annotated[str, Field(exclude=True, repr=False)] = ""
     """Where alerts go: a command, run without a shell, that receives the alert as JSON on standard input, or a webhook
-    URL to which it is posted; see docs/operations.md."""
+    URL to which it is posted; see docs/alerts.md."""
     alert_rate_max_minute: Annotated[int, Field(ge=1, le=60)] = 6
-    """Maximum number of alerts per minute sent to `on_alert`; the rest are only counted."""
+    """Maximum number of alerts per minute sent to `on_alert`; the rest wait. Halts and failures never wait."""
     keys: Annotated[str, Field(exclude=True)] = ""
     """Your own key bindings in the monitor: `inject_fault=F,next_row=down n`; docs/monitor.md lists the names."""
     kept_sessions: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 10
@@ -257,6 +257,13 @@ class Settings(BaseSettings):
     order_lifetime_s: Annotated[float, Field(ge=3, le=600)] = 8.0
     """An order that has not reached the venue this long after its decision, plus 10 ms per instrument, expires. Raise
     it if a slow venue makes orders queue; an order in doubt then blocks its instrument for longer."""
+    alert_format: Annotated[Literal["auto", "json", "discord", "telegram", "teams", "ntfy"], Field(exclude=True)] = (
+        "auto"
+    )
+    """How an alert is posted to the URL in `on_alert`. `json` suits Slack and Mattermost; `auto` chooses by the URL's
+    host."""
+    heartbeat_url: Annotated[str, Field(exclude=True, repr=False)] = ""
+    """URL that each recorder requests every 30 s while the swarm trades, so that an outside service notices silence."""
 
     @field_validator("venue_fee_bps")
     @classmethod
@@ -396,6 +403,13 @@ class Settings(BaseSettings):
         # Every process must find the same file, whatever its working directory.
         return str(absolute_path(value)) if value and value not in SHIPPED_MARKETS else value
 
+    @field_validator("heartbeat_url")
+    @classmethod
+    def _heartbeat_is_url(cls, value: str) -> str:
+        if value and not _is_webhook(value):
+            raise ValueError("expected https://HOST/PATH, the address that your monitoring service gave you")
+        return value
+
     @field_validator("on_alert")
     @classmethod
     def _alert_target(cls, value: str) -> str:
@@ -403,6 +417,8 @@ class Settings(BaseSettings):
 
     @model_validator(mode="after")
     def _alerts_have_a_sender(self) -> Settings:
+        if self.heartbeat_url and not self.recording_mb_max:
+            raise ValueError("heartbeat_url is called by the recorder: set recording_mb_max above 0")
         if self.on_alert and not self.recording_mb_max:
             raise ValueError(
                 "the setting on_alert needs recording to be on, because the recorder sends the alerts: set "
@@ -564,7 +580,7 @@ def _item(value: Any) -> str:
 
 def shown_value(name: str, value: Any) -> Any:
     """Return the value of setting `name` with its secrets masked. An alert command is masked entirely."""
-    if name == "on_alert" and value:
+    if name in ("on_alert", "heartbeat_url") and value:
         is_url = isinstance(value, str) and re.match(r"https?://", value)
         return mask_url(value, whole_path=True) if is_url else MASK
     return mask_url(value) if isinstance(value, str) else value

@@ -61,7 +61,7 @@ def write_changes(path: Path, changes: Mapping[str, object]) -> None:
     after = _edited(before, changes)
     _check(path, before, after, changes)
     path.parent.mkdir(parents=True, exist_ok=True)
-    holds_secret = bool(tomllib.loads(after).get("on_alert")) or mask_text(after) != after
+    holds_secret = any(map(tomllib.loads(after).get, ("on_alert", "heartbeat_url"))) or mask_text(after) != after
     mode = path.stat().st_mode & 0o777 if path.exists() and not holds_secret else PRIVATE
     write_private(path, after, mode, check=load_settings)
 

@@ -24,6 +24,14 @@ def add_doctor_command(commands: Commands) -> None:
         action="store_true",
         help="check that the exchange at venue_address would accept orders; nothing is traded",
     )
+    doctor.add_argument(
+        "--alert",
+        nargs="?",
+        const="",
+        metavar="SESSION",
+        help="send a test message to on_alert, and check nothing else; on_alert is SESSION's, or else that of "
+        "--config or the environment, or else the newest session's",
+    )
     add_settings_flags(doctor)
     doctor.set_defaults(run=_doctor)
 
@@ -35,6 +43,10 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
         warm(console)
         return 0
     settings = settings_of(arguments)
+    if arguments.alert is not None:
+        from core.commands.unattended.alert_check import check_alerts
+
+        return 0 if check_alerts(settings, arguments.alert, console, has_file=arguments.config is not None) else 1
     if arguments.venue:
         from core.commands.doctor_venue import doctor_venue
 

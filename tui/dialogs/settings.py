@@ -22,7 +22,7 @@ from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
 
 NAME_CELLS = 30
-ALERTS = ("on_alert", "alert_rate_max_minute")
+ALERTS = ("on_alert", "alert_rate_max_minute", "alert_format", "heartbeat_url")
 """Settings that a running swarm applies without a restart."""
 
 

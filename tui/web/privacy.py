@@ -29,7 +29,7 @@ PAGE_SETTINGS: Final = frozenset(
 """The settings that a page may see and edit. A new setting is withheld until it is listed here. List none that can
 hold a secret, names code, a file or an address, opens a port, silences alerts or deletes records."""
 
-_ALERT_FAILURES: Final = ("on_alert", "alerts go on as before")
+_ALERT_FAILURES: Final = ("on_alert", "heartbeat_url", "alerts go on as before")
 """Prefixes of the recorder's events that can quote the alert command or its address."""
 
 

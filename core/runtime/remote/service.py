@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from core.model.messages import Control, application, unpack
 from core.runtime.remote.records import Part, Snapshot
+from core.runtime.service.note_board import NoteBoard
 from net.identity import MONITOR_ROLES, RosterEntry, member_id, verify_signature
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
@@ -32,7 +33,7 @@ BYTES_PER_S: Final = 2_000_000
 SNAPSHOTS_MAX: Final = 4
 SNAPSHOT_IDLE_S: Final = 60.0
 
-_KINDS: Final = frozenset({Control.MEMBER, Control.STOP, Control.FILES, Control.READ, Control.RELAY})
+_KINDS: Final = frozenset({Control.MEMBER, Control.STOP, Control.FILES, Control.READ, Control.RELAY, Control.RECORDER})
 _PARTS_OF_ROLE: Final = {"node": (Part.LOG,), "gateway": (Part.VENUE, Part.JOURNAL)}
 
 
@@ -66,6 +67,7 @@ class MemberService:
         self._snapshots: dict[int, tuple[Snapshot, asyncio.TimerHandle]] = {}
         self._next_page_s = 0.0
         self._recorders: set[int] = set()
+        self._notes = NoteBoard()
         self._relayed: dict[tuple[int, int], int] = {}
         """The id of the request that awaits a response, by recorder and asker."""
 
@@ -94,7 +96,9 @@ class MemberService:
         number = message.request_id
         try:
             values = dict(unpack(message.body))
-            if message.kind != Control.RELAY:
+            if message.kind == Control.RECORDER:
+                self._send(sender, Control.REPLY, self._notes.exchange(sender, values["note"]), number)
+            elif message.kind != Control.RELAY:
                 self._start(
                     sender, message.kind, values, lambda reply: self._send(sender, Control.REPLY, reply, number)
                 )

@@ -50,11 +50,12 @@ async def feed_watchdog() -> None:
         await asyncio.sleep(interval_s)
 
 
-def journal(severity: Severity, text: str) -> None:
-    """Write an event to standard error with its priority, if standard error goes to the journal."""
+def journal(severity: Severity, text: str) -> bool:
+    """If standard error goes to the journal, write an event there with its priority and return True."""
     if _writes_to_journal():
         with contextlib.suppress(OSError):
             print(f"<{_PRIORITY[severity]}>{one_line(text)}", file=sys.stderr, flush=True)
+    return _writes_to_journal()
 
 
 @functools.cache

@@ -1,0 +1,206 @@
+"""Decides from one snapshot per second which alerts are new, and whether the swarm really trades. No I/O.
+
+Durations are counted in snapshots ("looks"), so neither a clock jump nor a frozen recorder raises an alert.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from core.analysis.drift import DriftTracker
+from core.client.alerts import FAILED, HALTED, UNHEARD_S, Alert, alerts, market_of, quorum, voters
+from core.client.pushes import LAG_ENTRIES_MAX
+from core.market.pace import parse_pace
+from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot
+from core.runtime.plain_text import plain
+from net.identity import RosterEntry
+from net.transport.loopback import host_port
+
+STANDS_LOOKS: Final = 3
+"""A condition must last this long, because a node that is killed is back within a second or two."""
+AT_ONCE: Final = frozenset({FAILED, HALTED})
+REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
+AS_ORDERED: Final = ("trading is halted", "trading is reducing")
+"""Reasons that have an alert of their own, and are not reported again for each order."""
+ORDERS_KNOWN: Final = 8_192
+"""Twice as many as a gateway resends when its link is back."""
+IDLE_LOOKS: Final = 30
+"""A swarm that completes no cycle for this long, plus two market steps, is not trading."""
+REFUSED_LOOKS: Final = 10
+"""If orders are refused in this many looks and none reaches the venue in between, no order can leave."""
+MISSED_LOOKS: Final = 60
+"""Missed steps that are less than this far apart raise one alert."""
+
+_PLACED: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.FILLED, OrderState.EXPIRED})
+_PAUSES: Final = frozenset({HALTED, "silence", "venue", "gateway", "no leader"})
+"""Kinds of alert that explain why no cycle runs."""
+_NO_SPARE: Final = "the swarm can lose no further voter"
+
+
+class AlertWatch:
+    """Finds what is new since the last look."""
+
+    def __init__(self) -> None:
+        self._drift = DriftTracker()
+        self._stood: Counter[str] = Counter()
+        """Consecutive looks in which each kind of alert was present."""
+        self._refused: dict[str, None] | None = None
+        self._refused_looks = 0
+        self._cycles: int | None = None
+        self._idle_looks = 0
+        self._has_advanced = False
+        self._missed: int | None = None
+        self._missed_looks = 0
+        self.is_trading = False
+        """Whether cycles complete and orders can reach the venue."""
+
+    @property
+    def standing(self) -> set[str]:
+        """The kinds of alert that were raised and whose cause persists."""
+        return {kind for kind, looks in self._stood.items() if looks >= _looks_needed(kind)}
+
+    def look(
+        self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], now_ns: int, more: Iterable[Alert] = ()
+    ) -> list[Alert]:
+        """Return the alerts to send now.
+
+        `changed` are the orders that changed since the last look; at the first look, all known orders. `more` are
+        conditions that the snapshot does not show.
+        """
+        refused = self._look_at_orders(changed) if snapshot.gateway_connected or changed else []
+        if snapshot.phase.startswith(("stopping", "stopped")):  # Whoever stops the swarm needs no alert.
+            self._stood.clear()
+            self.is_trading = False
+            return []
+        found = {each.kind: each for each in alerts(snapshot, now_ns, self._drift.update(snapshot.cycles)) if each.kind}
+        found |= _spare_voters(snapshot, found)
+        found |= {each.kind: each for each in (*self._look_at_progress(snapshot, found), *more)}
+        if FAILED in found and snapshot.leader is None:  # Everything else follows from the failure.
+            found = {kind: each for kind, each in found.items() if kind in AT_ONCE}
+        self._stood = Counter({kind: self._stood[kind] + 1 for kind in found})
+        return [*(each for kind, each in found.items() if self._stood[kind] == _looks_needed(kind)), *refused]
+
+    def _look_at_orders(self, changed: Sequence[OrderRow]) -> list[Alert]:
+        refused = {
+            order.client_order_id: order
+            for order in changed
+            if order.state in REFUSED and not order.reason.startswith(AS_ORDERED)
+        }
+        if self._refused is None:  # These were refused before the recorder started.
+            self._refused = dict.fromkeys(refused)
+            return []
+        fresh = [order for name, order in refused.items() if name not in self._refused]
+        self._refused |= dict.fromkeys(refused)
+        for name in list(self._refused)[: max(0, len(self._refused) - ORDERS_KNOWN)]:
+            del self._refused[name]
+        is_placed = any(order.state in _PLACED for order in changed)
+        self._refused_looks = 0 if is_placed else self._refused_looks + bool(fresh)
+        if not fresh:
+            return []
+        last = fresh[-1]
+        count = "an order was" if len(fresh) == 1 else f"{len(fresh):,} orders were"
+        terms = f"{last.side} {last.quantity:,g} {last.instrument}"
+        text = f"{count} refused: {plain(terms)}: {plain(last.reason) or 'no reason given'}"
+        return [Alert(Severity.WARNING, text, "refused orders")]
+
+    def _look_at_progress(self, snapshot: SwarmSnapshot, found: dict[str, Alert]) -> list[Alert]:
+        """Update `is_trading`, and return alerts about a swarm that runs but misses steps or sends no order."""
+        leader = _leader(snapshot)
+        activity = leader.activity if leader is not None else ""
+        is_paused = bool(_PAUSES & found.keys()) or activity.startswith("done")
+        step_s = _step_s(snapshot) if activity.startswith("leading") else 0.0
+        has_advanced = self._cycles is not None and snapshot.cycles_total > self._cycles
+        self._cycles = snapshot.cycles_total if snapshot.nodes else None
+        self._idle_looks = 0 if has_advanced or is_paused else self._idle_looks + 1
+        self._has_advanced = (self._has_advanced or has_advanced) and not is_paused
+        raised = self._look_at_steps(snapshot, is_halted=HALTED in found, has_advanced=has_advanced)
+        cause = ""
+        if self._idle_looks > IDLE_LOOKS + 2 * step_s:
+            cause = f"no cycle completes; the leader's state is: {plain(activity)}"
+            if leader is None:
+                cause = "there is no leader" if snapshot.nodes else "no node has responded since this recorder started"
+        elif self._refused_looks >= REFUSED_LOOKS and not is_paused:
+            cause = "every recent order was refused by the gateway or the venue"
+        # With long steps, a recorder that has just started must not wait for the next cycle.
+        is_moving = self._has_advanced or step_s >= IDLE_LOOKS
+        self.is_trading = is_moving and not (cause or is_paused or "denied cycles" in found)
+        return [*raised, Alert(Severity.ERROR, f"no order can leave: {cause}", "not trading")] if cause else raised
+
+    def _look_at_steps(self, snapshot: SwarmSnapshot, *, is_halted: bool, has_advanced: bool) -> list[Alert]:
+        market = market_of(snapshot)
+        self._missed_looks = max(0, self._missed_looks - 1)
+        if is_halted or market is None:  # Steps that pass during a halt are counted with the first cycle after it.
+            self._missed = None
+            return []
+        if self._missed is not None and market.steps_missed > self._missed:
+            self._missed_looks = MISSED_LOOKS + 2 * market.step_ms // 1_000
+        if self._missed is not None or has_advanced:
+            self._missed = max(market.steps_missed, self._missed or 0)
+        text = f"market steps passed without a decision; {market.steps_missed:,} were missed since trading began"
+        return [Alert(Severity.WARNING, text, "missed steps")] if self._missed_looks else []
+
+
+class MemberWatch:
+    """Reports members that were admitted, revoked or moved, and changes of the voters."""
+
+    def __init__(self) -> None:
+        self._members: dict[bytes, RosterEntry] | None = None
+        self._voters: tuple[int, ...] = ()
+
+    def look(self, roster: Iterable[RosterEntry], snapshot: SwarmSnapshot) -> list[Alert]:
+        members, before = {entry.public_key: entry for entry in roster}, self._members
+        self._members = members
+        changes = []
+        for key, entry in (before | members).items() if before is not None else ():
+            assert before is not None
+            where = f" at {host_port(*entry.address)}" if entry.address else ""
+            if key not in members:
+                changes.append((f"{entry.name} was revoked", ""))
+            elif key not in before:
+                changes.append((f"{entry.name} was admitted", where))
+            elif entry.address != before[key].address:
+                changes.append((f"{entry.name} was moved", f", and is now{where or ' without an address'}"))
+        if snapshot.leader is not None:  # Without a leader, the node that is furthest ahead may be out of date.
+            if self._voters not in ((), voting := tuple(sorted(voters(snapshot)))):
+                changes.append(("the voters changed", f" to nodes {', '.join(map(str, voting))}"))
+            self._voters = voting
+        return [Alert(Severity.WARNING, plain(what + detail), what) for what, detail in changes]
+
+
+def _looks_needed(kind: str) -> int:
+    return 1 if kind in AT_ONCE else STANDS_LOOKS
+
+
+def _leader(snapshot: SwarmSnapshot) -> NodeStatus | None:
+    return next((node for node in snapshot.nodes if node.node == snapshot.leader), None)
+
+
+def _step_s(snapshot: SwarmSnapshot) -> float:
+    market = market_of(snapshot)
+    return market.step_ms / 1e3 if market else parse_pace(str(snapshot.settings.get("pace", "max"))).seconds_per_step
+
+
+def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str, Alert]:
+    """Return an alert, by kind, if exactly as many voters work as a quorum needs."""
+    leader, voting = _leader(snapshot), voters(snapshot)
+    if leader is None or not snapshot.cycles_total:
+        return {}
+    unheard = {news.node for news in leader.news if news.age_s > UNHEARD_S}
+    working = [
+        node.node
+        for node in snapshot.nodes
+        if node.node in voting
+        and node.reachable
+        and node.node not in unheard
+        and (node.lag_entries or 0) <= LAG_ENTRIES_MAX
+    ]
+    if len(working) != quorum(len(voting), snapshot.toggles.consensus):
+        return {}
+    away = next((each for kind, each in found.items() if kind.startswith("away")), None)
+    if away is not None and len(working) == sum(node.reachable and node.node in voting for node in snapshot.nodes):
+        return {away.kind: replace(away, severity=Severity.ERROR, text=f"{away.text}; {_NO_SPARE}")}
+    text = f"{_NO_SPARE}: only nodes {', '.join(map(str, working))} keep up, and all of them are needed to agree"
+    return {"no spare voter": Alert(Severity.ERROR, text, "no spare voter")}

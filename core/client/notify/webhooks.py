@@ -1,0 +1,151 @@
+"""Sends an alert to a URL, in the form that the receiving service expects."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import html
+import json
+import re
+import time
+import urllib.request
+from dataclasses import dataclass
+from email.utils import parsedate_to_datetime
+from http.client import HTTPException, HTTPMessage
+from typing import IO, Final
+from urllib.error import HTTPError
+from urllib.parse import parse_qs, urlsplit
+
+from core.runtime.masking import mask_text
+from core.runtime.web_request import post_request
+from net.transport.loopback import is_loopback
+
+TIMEOUT_S: Final = 10.0
+"""How long a command may run, and a URL may take to respond."""
+RETRY_AFTER_S_MAX: Final = 600.0
+_RESPONSE_BYTES_MAX: Final = 4_096
+_USER_AGENT: Final = "tradetui"
+"""Discord blocks urllib's default."""
+_HOSTS: Final = {
+    "discord": r"(.*\.)?discord(app)?\.com",
+    "telegram": r"api\.telegram\.org",
+    "teams": r".*\.(logic\.azure\.\w+|powerplatform\.com|webhook\.office\.com)",
+    "ntfy": r"ntfy\.sh",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of one attempt to deliver."""
+
+    failure: str = ""
+    """Empty on success."""
+    retry_after_s: float = 0.0
+    is_refusal: bool = False
+    """Whether the receiver may object to this one message, and accept others."""
+
+
+def chat_text(text: str) -> str:
+    """Escape `text` so that Slack and Mattermost find no mention, disguised link or image in it.
+
+    `&`, `<` and `>` become entities, as Slack requires.
+    """
+    return _defused(html.escape(text, quote=False))
+
+
+def _defused(text: str) -> str:
+    """Break mentions, tags and Markdown links with a zero-width space; no escape works in all chat programs."""
+    return re.sub(r"@(?=[\w&!])|\](?=[(\[:])|<(?=\S)", "\\g<0>\u200b", text)
+
+
+def format_of(url: str, chosen: str = "auto") -> str:
+    """Return the value of `alert_format` to use for `url`."""
+    parts = urlsplit(url)
+    if chosen != "auto":
+        return chosen
+    if parts.path.rstrip("/").endswith("/slack") or {"tpl", "template"} & parse_qs(parts.query).keys():
+        return "json"  # These addresses of Discord and ntfy expect it.
+    return next((name for name, hosts in _HOSTS.items() if re.fullmatch(hosts, parts.hostname or "")), "json")
+
+
+def alert_request(url: str, body: dict[str, object], chosen: str = "auto") -> urllib.request.Request:
+    """Build the request that shows the alert `body` at `url`. Raises ValueError."""
+    form, text = format_of(url, chosen), f"{body['text']} (id {body['id']})"
+    values: dict[str, object]
+    if form == "ntfy":
+        request = post_request(url, text.encode(), "text/plain; charset=utf-8")
+        request.add_header("Priority", "high" if body["severity"] == "error" else "default")
+        return request
+    if form == "discord":
+        values = {"content": _defused(text), "allowed_mentions": {"parse": []}}
+    elif form == "telegram":
+        chat = parse_qs(urlsplit(url).query).get("chat_id")
+        if not chat:
+            raise ValueError("a Telegram URL must end in /sendMessage?chat_id=ID")
+        values = {"chat_id": chat[0], "text": _defused(text), "link_preview_options": {"is_disabled": True}}
+    elif form == "teams":
+        # Unlike a TextBlock, a TextRun is not read as Markdown.
+        block = {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": _defused(text)}]}
+        card = {"type": "AdaptiveCard", "version": "1.4", "body": [block]}
+        attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "content": card}
+        values = {"type": "message", "attachments": [attachment]}
+    else:
+        values = body | {"text": chat_text(str(body["text"]))}
+    return post_request(url, json.dumps(values).encode(), "application/json")
+
+
+def heartbeat_request(url: str) -> urllib.request.Request:
+    """Build a GET request, which every heartbeat service accepts."""
+    request = post_request(url, b"", "text/plain")
+    request.method, request.data = "GET", None
+    return request
+
+
+class _NoRedirect(urllib.request.HTTPRedirectHandler):
+    """No response decides where an alert goes."""
+
+    def redirect_request(
+        self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: HTTPMessage, newurl: str
+    ) -> None:
+        return None
+
+
+async def send(request: urllib.request.Request, url: str) -> Outcome:
+    """Send a request that was built for `url`, through the proxy that the environment names for it."""
+    request.add_header("User-Agent", _USER_AGENT)
+
+    def exchange() -> Outcome:
+        opener = urllib.request.build_opener(_NoRedirect, urllib.request.ProxyHandler(_proxies(url)))
+        try:
+            with opener.open(request, timeout=TIMEOUT_S):
+                return Outcome()
+        except HTTPError as error:
+            with error:
+                is_refusal = error.code < 500 and error.code not in (408, 429)
+                return Outcome(mask_text(str(error), url), _retry_after_s(error), is_refusal)
+
+    try:
+        async with asyncio.timeout(2 * TIMEOUT_S):  # urllib's timeout applies to each read.
+            return await asyncio.to_thread(exchange)
+    except (OSError, HTTPException, ValueError) as error:
+        return Outcome(mask_text(str(error), url, *_proxies(url).values()) or type(error).__name__)
+
+
+def _proxies(url: str) -> dict[str, str]:
+    """Return the proxy by scheme; urllib applies `no_proxy` itself. A proxy cannot reach this machine's loopback."""
+    parts, found = urlsplit(url), urllib.request.getproxies()
+    proxy = found.get(parts.scheme) or found.get("all")
+    return {parts.scheme: proxy} if proxy and not is_loopback(parts.hostname or "") else {}
+
+
+def _retry_after_s(response: HTTPError) -> float:
+    """Return the wait that a response asks for: in `Retry-After` as seconds or a date, or in the body (Telegram)."""
+    wanted = response.headers.get("Retry-After", "").strip()
+    if not wanted and response.code == 429:
+        found = re.search(rb'"retry_after"\s*:\s*([\d.]+)', response.read(_RESPONSE_BYTES_MAX))
+        wanted = found[1].decode() if found else ""
+    wait_s = 0.0
+    with contextlib.suppress(ValueError, OverflowError):
+        is_number = re.fullmatch(r"[\d.]+", wanted)
+        wait_s = float(wanted) if is_number else parsedate_to_datetime(wanted).timestamp() - time.time()
+    return min(max(wait_s, 0.0), RETRY_AFTER_S_MAX)

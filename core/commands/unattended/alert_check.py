@@ -1,0 +1,43 @@
+"""`tradetui doctor --alert`: sends a test message the way that the recorder sends alerts."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from rich.console import Console
+
+from core.client.alerting import alert_body, deliver, is_web_address
+from core.client.notify.ledger import Entry
+from core.client.notify.webhooks import format_of
+from core.commands.session_argument import newest_session, session_directory
+from core.commands.trust import confirm_trust
+from core.model.records import Severity
+from core.runtime.consoles import print_error
+from core.runtime.session import sessions_root
+from core.runtime.settings import ConfigError, Settings, shown_value
+
+
+def check_alerts(settings: Settings, named: str, console: Console, *, has_file: bool = False) -> bool:
+    """Return whether the receiver accepted a test message. Raises ConfigError if `on_alert` is not set.
+
+    `named` is a session, or empty. `has_file`: `settings` were read from a file that the user named.
+    """
+    name = "doctor"
+    if named or (not settings.on_alert and not has_file and any(sessions_root().glob("*/session.toml"))):
+        session = newest_session(session_directory(named) if named else None, console)
+        confirm_trust(session, False, console)  # Its on_alert may be somebody else's command.
+        settings, name = session.settings(), session.directory.name
+    target = settings.on_alert
+    if not target:
+        raise ConfigError("on_alert is not set, so no alert is sent; set it to a webhook URL or a command")
+    text = "this is a test of on_alert; nothing needs your attention"
+    body = alert_body(name, "test", Entry(time.time_ns() // 1_000_000, Severity.INFO, text, int(time.time())))
+    if failure := asyncio.run(deliver(target, body, settings.alert_format)).failure:
+        print_error(f"the test message was not delivered: {failure}", console)
+        return False
+    receiver = "the command of on_alert"
+    if is_web_address(target):
+        receiver = f"{shown_value('on_alert', target)} (format {format_of(target, settings.alert_format)})"
+    console.print(f"{receiver} accepted the test message; check that you received it", markup=False, highlight=False)
+    return True
