@@ -56,6 +56,7 @@ NOTE_TIMEOUT_S = 3.0
 LOCK_S = 10.0
 FAILURE_REPORT_S = 60.0
 """How long a recorder that cannot run tries to say so before it exits."""
+_REMEDY = "recording resumes once the disk has room, or a damaged file is moved away"
 _LOST_ORDERS = "{:,} orders changed faster than they could be recorded and are missing from the recording"
 
 
@@ -211,7 +212,7 @@ class RecordingKeeper:
             for order in (*self._unwritten, *newer):
                 self._changes.add(order)
             self._unwritten = []
-            if self.problem != (problem := f"nothing is being recorded: {error}"):
+            if self.problem != (problem := f"nothing is being recorded: {error}; {_REMEDY}"):
                 self.problem = problem
                 self._complain(problem)
 
@@ -277,7 +278,8 @@ class _Watching:
     def why_not_ready(self) -> str:
         if not any(node.reachable for node in self._client.snapshot().nodes):
             return "no node is reachable"
-        return "alerts cannot be delivered" if self._alerts.alerter.failure else ""
+        alerter = self._alerts.alerter
+        return "alerts cannot be delivered" if alerter.failure and alerter.ledger.waiting() else ""
 
 
 async def run_recorder_process(

@@ -105,11 +105,15 @@ class SessionRecording:
         self._shown: _Shown | None = None
         try:
             self._db = self._connect()
-            self._refuse_views()
-            if not read_only:
-                self._remove_half()
-                self._make_tables()
-            self._db.execute("SELECT cycle, toggles FROM cycles LIMIT 1")
+            try:
+                self._refuse_views()
+                if not read_only:
+                    self._remove_half()
+                    self._make_tables()
+                self._db.execute("SELECT cycle, toggles FROM cycles LIMIT 1")
+            except BaseException:
+                self._db.close()  # Otherwise DuckDB would reuse this instance when the recorder tries again.
+                raise
         except (duckdb.IOException, OSError) as error:
             text = " ".join(str(error).split())
             if "version number" in text:

@@ -73,6 +73,7 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
 
 def _run_foreground(arguments: argparse.Namespace) -> int:
     from core.gateway.adapters.live_venue import confirm_live, give_leave
+    from core.launch.companion import recorder_beside
     from core.launch.process import run_process
     from core.runtime.session import GATEWAY_ID, SessionError, gateway_name
 
@@ -86,5 +87,6 @@ def _run_foreground(arguments: argparse.Namespace) -> int:
         confirm_live(session.settings(), arguments.live, session=session)
         give_leave(session, session.settings(), arguments.live)
     listen, health = getattr(arguments, "listen", None), getattr(arguments, "health", None)
-    run_process(name, session, owned=False, listen=listen, health=health)
+    with recorder_beside(name, session):
+        run_process(name, session, owned=False, listen=listen, health=health)
     return 0

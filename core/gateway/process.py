@@ -37,6 +37,7 @@ from core.runtime.hosts.own_keys import load_identity
 from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.remote.service import MemberService
+from core.runtime.service.health import HEALTH
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
@@ -194,6 +195,13 @@ class GatewayProcess:
         await self._service.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._endpoint.close()
+
+    def why_not_ready(self) -> str:
+        """Return why this gateway can neither send orders nor take over; empty if it can."""
+        if not any(map(self._endpoint.connected, self._members.membership.nodes)):
+            return "no node is reachable"
+        term = self._office.term
+        return "" if term is None or term.gateway.state is VenueState.CONNECTED else "the venue is not connected"
 
     def _on_peer(self, event: PeerEvent) -> None:
         peer = event.peer
@@ -361,6 +369,7 @@ async def run_gateway_process(
     body = GatewayProcess(session, listen, gateway_id)
     await body.start()
     following = essential(body.follow_roster())
+    HEALTH.why_not_ready = body.why_not_ready
     ready()
     await stopping.wait()
     following.cancel()

@@ -6,6 +6,7 @@ A supervised process ends when its standard input closes, so none outlives the s
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import signal
 import sys
@@ -74,6 +75,14 @@ async def _run(
             if member is not None:
                 body = _body(name if name == "recorder" else member, listen, owned, recording_mb_max)
                 await _while_member(body(session, stopping, _ready), session, member, listen, stopping)
+    except Exception as error:
+        if name == "recorder":
+            from core.client.recorder import report_failure
+
+            stopping.clear()  # A revocation sets it; from now on it means a signal.
+            with contextlib.suppress(OSError):
+                await report_failure(session, str(error), stopping)
+        raise
     finally:
         watchdog.cancel()
         permit.cancel()

@@ -32,14 +32,16 @@ from core.runtime.session import OPERATOR_ID, is_gateway
 from core.runtime.settings import Settings
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
+from net.consensus.membership import byzantine_quorum
 from net.consensus.replica.core import Replica
-from net.messages import Application, Channel
+from net.messages import Application, Channel, Mode
 from net.transport.endpoint import Endpoint
 
 RECORDS_KEPT = 4_096
 RECORDS_PER_MESSAGE = 400
 EVENTS_KEPT = 500
 SAME_TIME_S = 0.01
+READY_LAG_ENTRIES_MAX = 256
 
 
 class Wire(Protocol):
@@ -202,6 +204,18 @@ class NodeReporter:
             signed_ns=self.state.signed_ns,
             claimed_ns=self.claims.latest_ns,
         )
+
+    def why_not_ready(self) -> str:
+        """Return why this node takes no part in consensus; empty if it does."""
+        status = self.replica.status()
+        linked = sum(voter == self.node or self.endpoint.connected(voter) for voter in status.voters)
+        needed = len(status.voters) // 2 + 1 if status.mode is Mode.RAFT else byzantine_quorum(len(status.voters))
+        if linked < needed:
+            return f"no quorum: {linked} of {len(status.voters)} voters are reachable, and {needed} are needed"
+        if status.leader is None:
+            return "there is no leader"
+        ahead = (news.applied_index - status.commit_index for news in self.gossip.news() if news.node == status.leader)
+        return "catching up" if self.node not in status.voters or next(ahead, 0) > READY_LAG_ENTRIES_MAX else ""
 
     def _status(self) -> NodeStatus:
         links = tuple(

@@ -16,7 +16,7 @@ from core.runtime.private_file import write_private
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from net.bounded import KIB, parse_json, read_text
-from net.identity import Identity, Roster, verify_signature
+from net.identity import Identity, verify_signature
 
 PERMIT_BYTES_MAX: Final = 8 * KIB
 _FILE_PREFIX: Final = "live-permit-"
@@ -50,8 +50,7 @@ def permit_files(session: Session) -> list[Path]:
 
 
 def _statement(session: Session, settings: Settings) -> bytes:
-    """The key of the swarm's first operator identifies the swarm on every host."""
-    swarm = [entry.public_key.hex() for entry in Roster.load(session.roster_file).of_role("operator")[:1]]
+    swarm = session.roster_chain().swarm_id.hex()
     return json.dumps(["tradetui live permit", swarm, settings.gateway_protocol, settings.venue_address]).encode()
 
 

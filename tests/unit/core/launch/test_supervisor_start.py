@@ -14,7 +14,8 @@ from core.launch.start import why_it_stopped
 from core.launch.supervisor import StartError, Supervisor
 from core.runtime.module_command import module_command
 from core.runtime.session import Session
-from tests.support.processes.supervised import OBEYS, supervised, until
+from core.runtime.settings import load_settings
+from tests.support.processes.supervised import OBEYS, states_of, supervised, told, until
 
 
 def starting(folder: Path, monkeypatch: pytest.MonkeyPatch, node_1: str) -> tuple[Session, Supervisor]:
@@ -84,3 +85,36 @@ def test_processes_name_the_exception_that_ends_them(tmp_path: Path) -> None:
     ended = subprocess.run(module_command("core.launch.supervisor", str(tmp_path)), capture_output=True)
     assert ended.returncode == 1
     assert why_it_stopped(Session(tmp_path)).startswith("failed: ConfigError: ")
+
+
+DAMAGED = "echo 'ended by LogDamaged: log is damaged'; exit 78"
+
+
+def test_the_other_nodes_and_the_recorder_start_without_a_damaged_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session, supervisor = starting(tmp_path, monkeypatch, DAMAGED)
+    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 60.0)
+
+    async def work() -> None:
+        running = asyncio.create_task(supervisor.run())
+        await until(lambda: running.done() or (supervisor._ready and states_of(session, "recorder") == ["running"]))
+        assert [each.name for each in told(session).processes if each.state != "running"] == ["node-1"]
+        assert told(session).phase.startswith("failed: node-1 cannot run (ended with code 78: LogDamaged")
+        supervisor.stop()
+        await running
+
+    asyncio.run(work())
+    assert sum(event.source == "node-1" for event in session.read_events()[0]) == 1, "it is not restarted"
+
+
+def test_a_start_that_fails_still_runs_the_recorder_for_on_alert(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = tmp_path / "seen"
+    body = f'case "$*" in *recorder*) cp {tmp_path}/session/swarm.json {seen}; {OBEYS};; *) {DAMAGED};; esac'
+    _, supervisor = supervised(tmp_path, monkeypatch, body)
+    supervisor._ready, supervisor._settings = False, load_settings(on_alert="tell")
+    with pytest.raises(StartError):
+        asyncio.run(supervisor.run())
+    assert "failed: venue cannot run" in seen.read_text(encoding="utf-8")

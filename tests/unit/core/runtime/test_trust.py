@@ -136,7 +136,7 @@ def test_links_out_of_the_session_and_members_on_other_hosts_are_listed(user, re
     roster = session.roster_file.read_text(encoding="utf-8")
     session.roster_file.write_text(roster.replace("127.0.0.1", "desk.invalid", 1), encoding="utf-8")
     with pytest.raises(SessionError):
-        user.run("attach", session.directory)
+        user.run("start", session.directory)
     assert "connect to members of the swarm at desk.invalid" in user.said
     assert f"overwrite {tmp_path}/notes.txt through the link supervisor.lock" in user.said
 
