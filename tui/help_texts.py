@@ -31,9 +31,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " links: `tradetui bench toggles m`",
             "consensus"),
         Key("o", "optimistic",
-            "optimistic execution: build the order while the vote runs; nothing is sent before the certificate. No"
-            " clear gain on loopback. It is made for slow links, which have no published result. To measure it there:"
-            " `tradetui bench toggles o`",
+            "optimistic execution: in Raft and auto mode, vote on an entry while the nodes judge it; in Byzantine mode,"
+            " build the orders during the vote. No order leaves without the certificate and the opinions. Saves one"
+            " round trip per cycle, so it pays most over slow links. To measure it there: `tradetui bench toggles o`",
             "optimistic_execution"),
         Key("x", "multiplexing",
             "stream multiplexing: one ordered QUIC stream per peer, or one per message kind and eight on which"
@@ -50,8 +50,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " it: `tradetui bench toggles p`",
             "parallel_orders"),
         Key("c", "async confirmation",
-            "asynchronous confirmation: wait for each fill, or confirm in the background. Pays when the venue takes"
-            " milliseconds to respond. To measure it: `tradetui bench toggles c`",
+            "asynchronous confirmation: wait for each fill, or start the next cycle while the gateway journals and"
+            " sends the orders. Pays when the venue takes milliseconds to respond. To measure it:"
+            " `tradetui bench toggles c`",
             "async_confirmation"),
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."

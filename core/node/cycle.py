@@ -90,6 +90,10 @@ class Cycle:
         """The next cycle does not follow at once upon the last: the wait between them belongs to neither."""
         self._last_end_ns = 0
 
+    def learn(self) -> None:
+        """Learn from closed trades between two live steps, so that the next orders do not wait for it."""
+        self._trader.learn()
+
     def begins_lap(self, step: int) -> bool:
         """Whether the recording begins at `step`, or begins again."""
         return self._trader.begins_lap(step)

@@ -253,6 +253,7 @@ class Leader:
                     return None
                 if self._state.open_decisions:  # the next decisions are to know of these fills
                     await self._commit_reports()
+                    self._cycle.learn()
                 await asyncio.wait({coming}, timeout=CHECK_INTERVAL_S)
             return coming.result()
         finally:

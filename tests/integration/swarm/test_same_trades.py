@@ -15,6 +15,7 @@ from core.backtest.engine import Backtester
 from core.backtest.outcome import FillRule
 from core.backtest.period import Period
 from core.model.proposals import Reason
+from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.settings import load_settings
 from core.venue.events import OrderAccepted, Traded
@@ -91,7 +92,9 @@ def venue_orders(session: Session) -> Orders:
     )
 
 
-async def swarm_orders(folder: Path, settings: dict[str, Any], steps: int, toggles: str, *, rough: bool) -> Orders:
+async def swarm_orders(
+    folder: Path, settings: dict[str, Any], steps: int, toggles: str, *, rough: bool, vetoes: bool = False
+) -> Orders:
     """Trade `steps` steps. A `rough` run has a jittery venue and loses its leader."""
     flags = {"toggles": toggles, "cycles": steps, "venue_jitter_ms": 20 * rough, **settings}
     async with running_swarm(folder, **flags) as swarm:
@@ -102,6 +105,8 @@ async def swarm_orders(folder: Path, settings: dict[str, Any], steps: int, toggl
         if rough:
             assert any(each.term != swarm.client.cycles[0].term for each in swarm.client.cycles), "killed too late"
     check_books(swarm.session)
+    if vetoes:
+        assert verify(swarm.session).counts["vetoed after the commit"]
     return venue_orders(swarm.session)
 
 
@@ -111,6 +116,16 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
     expected = backtest_orders(settings, steps, has_stops=True)
     assert len(expected) > steps
     assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
+
+
+@pytest.mark.prove
+def test_vetoes_that_follow_the_commit_leave_the_trades_of_the_backtest(tmp_path: Path) -> None:
+    settings = written(tmp_path, KINDS)
+    unlimited = backtest_orders(settings, 100, has_stops=True)
+    settings["var_budget_fraction"] = 0.01
+    expected = backtest_orders(settings, 100, has_stops=True)
+    assert expected != unlimited
+    assert asyncio.run(swarm_orders(tmp_path, settings, 100, "optimised", rough=True, vetoes=True)) == expected
 
 
 @pytest.mark.prove

@@ -179,7 +179,9 @@ def traits(tap: Tap) -> dict[str, object]:
     return {
         "proposals per request": max(len(rows_as_maps(each.layout, each.records)) for each in requests),
         "consensus": {type(each) for each in tap.messages} & {Vote, AppendEntries},
-        "prepares": bool(tap.applications(Channel.ORDER, OrderKind.PREPARE)),
+        "prepares": len(tap.applications(Channel.ORDER, OrderKind.PREPARE)) > len(executes) * 0.9,
+        "opinions go to the gateway": any("opinions" in each for each in executes),
+        "reports come unasked": any("since" in each for each in executes),
         "orders in flight": {each["in_flight"] for each in executes},
         "several orders per message": any(len(each["ids"]) > 1 for each in executes),
     }
@@ -191,18 +193,20 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
     all_on = {
         "proposals per request": 20,
         "consensus": {AppendEntries},
-        "prepares": True,
+        "prepares": False,
+        "opinions go to the gateway": True,
+        "reports come unasked": True,
         "orders in flight": {8},
         "several orders per message": True,
     }
     one_by_one = {"orders in flight": {1}, "several orders per message": False}
     changes = (
         ({"dtw_kernel": DtwKernel.TOPK}, {}),
-        ({"optimistic_execution": False}, {"prepares": False}),
+        ({"optimistic_execution": False}, {"opinions go to the gateway": False}),
         ({"parallel_orders": False}, {"orders in flight": {1}}),
-        ({"parallel_orders": False, "async_confirmation": False}, one_by_one),
+        ({"parallel_orders": False, "async_confirmation": False}, one_by_one | {"reports come unasked": False}),
         ({"batching": False}, {"proposals per request": 1, "several orders per message": False}),
-        ({"consensus": Consensus.BFT}, {"consensus": {Vote}}),
+        ({"consensus": Consensus.BFT}, {"consensus": {Vote}, "prepares": True, "opinions go to the gateway": False}),
     )
 
     async def scenario() -> None:

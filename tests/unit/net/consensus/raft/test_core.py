@@ -157,6 +157,17 @@ def test_the_window_bounds_what_is_in_flight() -> None:
     assert [each.index for each in following.entries] == [10, 11, 12, 13]
 
 
+def test_a_held_commit_index_is_sent_as_soon_as_it_is_released() -> None:
+    leader = core()
+    elect(leader)
+    leader.hold_commit_push(True, 1.0)
+    acknowledge(leader, 1, 1)
+    acknowledge(leader, 2, 1)
+    assert sent(leader.tick(1.02)) == []
+    (push,) = sent(leader.hold_commit_push(False, 1.02), to=3)
+    assert (push.leader_commit, push.entries) == (1, ())
+
+
 def test_a_commit_index_rides_on_the_next_message_or_goes_alone_and_unanswered() -> None:
     leader = core()
     elect(leader)
