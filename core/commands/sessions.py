@@ -72,7 +72,7 @@ def _age(age_s: float) -> str:
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.retention import remove_session
-    from core.runtime.session import SessionError
+    from core.runtime.session import Session, SessionError
 
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
@@ -84,6 +84,8 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
                 continue
             traded = "traded" if stored.venue == "outside" else "may have traded"
             reason = f"{name} {traded} at an outside venue and holds the order journal; add --force to remove it"
+            if Session(stored.directory).is_joined:
+                reason = f"{name} holds the only copy of this host's key in its swarm; add --force to remove it"
         except SessionError as error:
             reason = str(error)
         if arguments.names or stored.is_disposable:

@@ -95,10 +95,10 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
         return _admit_founder(session, wanted, replaces, say)
     async with _editor(session) as editor:
         chain = editor.chain
-        old = member_named(chain.roster, replaces) if replaces else None
-        if old is not None and old.id == editor.operator.id:
-            raise SessionError(f"{old.name} cannot revoke itself; run this command as another operator")
         entry = _admitted_before(chain.roster, wanted)
+        is_done = entry is not None and replaces not in {each.name for each in chain.roster}
+        was_member = replaces in {each.name for each in chain.history()}
+        old = member_named(chain.roster, replaces) if replaces and not (is_done and was_member) else None
         if entry is None:
             assert isinstance(wanted, JoinRequest)
             _check_request(session, chain, wanted, old)
@@ -107,18 +107,16 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
             voters = (await running_epoch(editor.client)).membership.voters
             if entry.role == "node" and old is None and len(voters) >= NODES_MAX:
                 raise SessionError(f"the swarm has {NODES_MAX} voting nodes, its limit; admit with --replace NAME")
-            if entry.role == "node":
-                await editor.change([entry])
-            else:
+            # A node or a running gateway stays until its successor is ready.
+            if entry.role != "node" and not (old and old.role == "gateway" and await editor.client.reach(old.id)):
                 await editor.change([entry], old)
-                old = None
-        if entry == old:
-            raise SessionError(f"{entry.name} cannot replace itself")
-        if entry.role == "node":
-            await editor.catch_up(entry, wait_s, replaces, say)
-            await editor.change([], old, voter=entry.id)
-        elif old is not None:
-            await editor.change([], old)
+                return entry
+            await editor.change([entry])
+        if old is not None and (entry == old or role_of(entry) != role_of(old)):
+            raise SessionError(f"{entry.name} cannot replace {old.name}; name another member of the same role")
+        if entry.role == "node" or (entry.role == "gateway" and old is not None):
+            await editor.wait_until_ready(entry, wait_s, replaces, say)
+        await editor.change([], old, voter=entry.id if entry.role == "node" else None)
         return entry
 
 
@@ -226,20 +224,22 @@ class _RosterEditor:
         if not await _until(lambda: chain.revision >= revision, WITNESSES_S):
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
 
-    async def catch_up(self, node: RosterEntry, wait_s: float, replaces: str, say: Say) -> None:
-        """Wait until a learner has nearly the whole log. Raises SessionError after `wait_s`."""
+    async def wait_until_ready(self, member: RosterEntry, wait_s: float, replaces: str, say: Say) -> None:
+        """Wait until a gateway runs, or a learner has nearly the whole log. Raises SessionError after `wait_s`."""
 
-        def is_near() -> bool:
+        def is_ready() -> bool:
+            if member.role == "gateway":
+                return self.client.is_linked(member.id)
             nodes = [each for each in self.client.snapshot().nodes if each.reachable]
             reached = {each.node: each.replica.commit_index for each in nodes if each.replica is not None}
-            return reached.get(node.id, 0) >= max(1, max(reached.values(), default=0) - NEAR_ENTRIES)
+            return reached.get(member.id, 0) >= max(1, max(reached.values(), default=0) - NEAR_ENTRIES)
 
-        say(f"{member_text(node)} is a learner; waiting until it runs and has caught up with the log")
-        if not await _until(is_near, wait_s):
-            again = f"tradetui admit {node.name}" + (f" --replace {replaces}" if replaces else "")
+        say(f"waiting until {member_text(member)} runs and has caught up")
+        if not await _until(is_ready, wait_s):
+            again = f"tradetui admit {member.name}" + (f" --replace {replaces}" if replaces else "")
             raise SessionError(
-                f"{node.name} has not caught up within {wait_s:g} s, so it does not vote yet; start it on its host "
-                f"with `tradetui start`, then run `{again}`"
+                f"{member.name} is admitted but has not caught up within {wait_s:g} s; start it on its host with "
+                f"`tradetui start`, then complete the admission with `{again}`"
             )
 
 

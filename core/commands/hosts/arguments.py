@@ -56,14 +56,14 @@ def add_host_commands(commands: Any) -> None:
     admit.add_argument(
         "request",
         metavar="REQUEST",
-        help="the line that `join` printed, a file with it, or - for standard input; or the name of a node that has "
-        "no vote yet",
+        help="the line that `join` printed, a file with it, or - for standard input; or a member's name, to complete "
+        "an interrupted admission",
     )
     admit.add_argument("--role", choices=ROLES, help="admit without asking if the request is for this role")
     admit.add_argument("--fingerprint", metavar="TEXT", help="admit without asking if the request has this fingerprint")
     admit.add_argument("--replace", default="", metavar="NAME", help="revoke this member once the new one is ready")
     admit.add_argument(
-        "--wait", type=float, default=120.0, metavar="SECONDS", help="time for a new node to catch up; default: 120"
+        "--wait", type=float, default=120.0, metavar="SECONDS", help="time for the member to catch up; default: 120"
     )
     admit.set_defaults(run=_admit)
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from core.runtime.hosts.own_keys import joining_key_file, own_identities
 from core.runtime.session import Session, SessionError
-from net.identity import RosterEntry
+from net.identity import MONITOR_ROLES, RosterEntry
 from net.transport.loopback import host_port
 from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.follower import fetch_changes
@@ -44,6 +44,14 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
             async with asyncio.timeout(QUIET_S):
                 await stopping.wait()
     return None
+
+
+async def learn_of_admission(session: Session) -> None:
+    """Ask the members whether this host has been admitted as an operator or observer, if it is still waiting."""
+    if roles := [role for role in MONITOR_ROLES if joining_key_file(session, role).exists()]:
+        await fetch_changes(session.roster_chain(), QUIET_S)
+        for role in roles:
+            own_identities(session, role)
 
 
 async def stop_when_displaced(session: Session, name: str, listen: str | None, stopping: asyncio.Event) -> None:
