@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
+from concurrent.futures import ThreadPoolExecutor
 from typing import IO
 
-from core.runtime.hosts.own_keys import own_identities
+from core.runtime.hosts.admission import learn_of_admission
+from core.runtime.hosts.own_keys import joining_key_file, own_identities
 from core.runtime.session import Session, SessionError
-from net.identity import SEAT_STRIDE, SEATS, Identity, RosterEntry
+from net.identity import MONITOR_ROLES, SEAT_STRIDE, SEATS, Identity, RosterEntry
 
 
 class MissingKeyError(SessionError):
@@ -39,6 +42,9 @@ def take_seat(session: Session, *, read_only: bool, is_remote: bool) -> tuple[Id
 def _keys(session: Session, read_only: bool, is_remote: bool) -> list[tuple[Identity, RosterEntry]]:
     # A host of a spread swarm has one key, and every key of these roles may read.
     readers = ("recorder", "observer", "operator") if is_remote else ("observer",)
+    if any(joining_key_file(session, role).exists() for role in MONITOR_ROLES):
+        with ThreadPoolExecutor(1) as thread:  # This thread may already run an event loop.
+            thread.submit(asyncio.run, learn_of_admission(session)).result()
     if keys := [key for role in (readers if read_only else ("operator",)) for key in own_identities(session, role)]:
         return keys
     folder = session.directory / "keys"
