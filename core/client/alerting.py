@@ -11,6 +11,7 @@ import json
 import os
 import shlex
 import signal
+import socket
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
@@ -274,7 +275,8 @@ class SessionAlerter:
         """Pass the arguments to `Alerter.look`, and call the heartbeat URL if it is due."""
         alerter = self.alerter
         if self._bad_settings:
-            text = f"the settings are invalid, so no process on this host can restart: {self._bad_settings}"
+            text = f"the settings on {socket.gethostname()} are invalid, so no member can restart there: "
+            text += self._bad_settings
             more = (*more, Alert(Severity.ERROR, text, "invalid settings"))
         if alerter.sends or self._heartbeat_url:
             alerter.look(snapshot, changed, more)

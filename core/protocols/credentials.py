@@ -78,7 +78,7 @@ def load_credentials(path: Path) -> Credentials:
         raise CredentialsError(
             f"the API key file {path} does not exist yet; the venue writes it when it starts"
         ) from None
-    if mode & 0o077:
+    if mode & 0o077 and mode & 0o777 != 0o440:  # Mounted secrets often have mode 0440.
         raise CredentialsError(f"the API key file {path} may be read by others (mode {mode & 511:o}); chmod 600 it")
     try:
         values = parse_json(data)

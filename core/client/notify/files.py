@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import io
 import time
 import zlib
 from pathlib import Path
@@ -75,7 +76,10 @@ class ForgivingSession(Session):
 
 def try_lock(session: Session, name: str = "recorder") -> IO[str] | None:
     """Return an open file that holds the lock of this name until it is closed; None if another process holds it."""
-    lock = (session.folder(FOLDER) / f"{name}.lock").open("w", encoding="utf-8")
+    try:
+        lock = (session.folder(FOLDER) / f"{name}.lock").open("w", encoding="utf-8")
+    except OSError:  # A full disk must be reported, even without the lock.
+        return io.StringIO()
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
