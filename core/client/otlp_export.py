@@ -59,10 +59,12 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
     traces, metrics = (Collector(f"{base.rstrip('/')}/v1/{kind}{mark}{query}") for kind in ("traces", "metrics"))
     backlog, marks, durations = TraceBacklog(), dict[int, int](), CycleDurations()
     began_ns, counted, is_told = time.time_ns(), 0, True
+    is_remote = session.is_remote()
     await client.connect()
     try:
         while not seconds or time.monotonic() < began + seconds:
-            await client.must_reach()
+            if is_remote:
+                await client.must_reach()
             await asyncio.sleep(INTERVAL_S)
             trace = await client.trace_after(marks)
             snapshot = client.snapshot()

@@ -86,7 +86,8 @@ async def _run(
     states: list[ExperimentState] = []
     try:
         await client.connect()
-        await client.must_reach()
+        if not own and session.is_remote():
+            await client.must_reach()
         await _first_cycles(client)
         if not own:  # a monitor that was in control sees who has it now
             remarks(console).print(await client.take_control(), style="dim", highlight=False)

@@ -69,9 +69,11 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
     )
     place, said, last_cycle = None, 0, 0
     seen = None
+    is_remote = session.is_remote()
     try:
-        await client.must_reach()
         while not looks or said < looks:
+            if is_remote:
+                await client.must_reach()
             # One by one, as several windows may have come to their end since.
             for record in newer_than(client.cycles, last_cycle):
                 last_cycle = record.cycle
@@ -93,7 +95,6 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                     break
             if not looks or said < looks:
                 session.must_run()
-                await client.must_reach()
             await asyncio.sleep(POLL_S)
     finally:
         await client.close()

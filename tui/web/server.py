@@ -160,7 +160,7 @@ class MonitorServer(Server):
         sys.stdout.flush()  # textual-serve has written the error text there
         if code == 0:
             sentence = "The monitor was closed."
-        elif self._session.running() is None:
+        elif self._session.running() is None and not self._session.is_remote():
             sentence = "The swarm is not running. Start it with tradetui attach on the server."
         else:
             sentence = "The monitor failed. The terminal of tradetui serve shows why."
@@ -175,7 +175,7 @@ def _token(request: web.Request) -> str:
 
 
 def _is_locked(path: Path) -> bool:
-    """Whether a process holds this identity's lock (see `core.client.place.LocalPlace`)."""
+    """Whether a process holds this identity's lock (see `core.client.remote.seats`)."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -17,7 +17,7 @@ from core.client.remote.contacts import Contact
 from core.model.messages import Control
 from core.runtime.remote.records import PAGE_BYTES, PAGES_MAX, Part, is_in_part, page_digest
 from core.runtime.session import SessionError
-from net.bounded import shorten, size_text
+from net.bounded import shorten
 
 RESPONSE_S: Final = 30.0
 ROLE_OF: Final = {
@@ -98,11 +98,11 @@ async def _copy(download: Download) -> None:
     for path in [path for path in folder.rglob("*") if path.is_file()]:
         name = path.relative_to(folder).as_posix()
         if name in sizes:
-            cached += path.stat().st_size
+            cached += min(sizes[name], path.stat().st_blocks * 512)
         elif name.partition("/")[0].partition(".")[0] in tops:  # the member no longer has it
             path.unlink()
     if (needed := sum(sizes.values()) - cached) > shutil.disk_usage(folder).free:
-        download.problem = f"its records need {size_text(needed)}, which is more than is free in {folder.parent}"
+        download.problem = f"its records need {needed / 1e6:,.0f} MB, which is more than is free in {folder.parent}"
         return
     try:
         for name, size in sizes.items():
@@ -116,7 +116,7 @@ async def _copy_file(contact: Contact, name: str, size: int, path: Path) -> None
     path.touch()
     pages, page, window = -(-size // PAGE_BYTES), 0, 1
     with path.open("r+b", buffering=0) as file:
-        file.truncate(min(size, path.stat().st_size))
+        file.truncate(size)  # new pages are zeros, so the unused room at the end of a log needs no transfer
         while page < pages:
             compared = range(page, min(pages, page + window))
             digests = [page_digest(os.pread(file.fileno(), PAGE_BYTES, each * PAGE_BYTES)) for each in compared]

@@ -17,12 +17,12 @@ class MissingKeyError(SessionError):
     """This host has no key of the role that a command needs."""
 
 
-def take_seat(session: Session, *, read_only: bool, is_remote: bool) -> tuple[Identity, IO[str]]:
+def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bool = False) -> tuple[Identity, IO[str]]:
     """Return an identity that no other process here uses, and the lock that reserves it until it is closed.
 
-    Raises MissingKeyError, and SessionError if all are in use.
+    The last seat is kept for `to_halt`. Raises MissingKeyError, and SessionError if all are in use.
     """
-    keys, seats = _keys(session, read_only, is_remote), SEATS if is_remote else 1
+    keys, seats = _keys(session, read_only, is_remote), 1 if not is_remote else SEATS if to_halt else SEATS - 1
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
         for identity, entry in keys:
             name = f"{entry.name}.{seat}.lock" if seat else f"{entry.name}.lock"

@@ -51,7 +51,7 @@ def halt_gateways(words: list[str]) -> None:
         arguments = parser.parse_args(words)
         session = find_session(arguments.session)
         session.must_run()
-        seat, lock = take_seat(session, read_only=False, is_remote=session.is_remote())
+        seat, lock = take_seat(session, read_only=False, is_remote=session.is_remote(), to_halt=True)
         with lock:
             asyncio.run(_halt(session, seat, arguments.reason or default_reason()))
 

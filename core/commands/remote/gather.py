@@ -23,7 +23,6 @@ from rich.text import Text
 
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
-from net.bounded import size_text
 
 if TYPE_CHECKING:
     from core.client.link import SwarmLink
@@ -124,7 +123,9 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
     from core.runtime.remote.records import Part
 
     def announce(size_bytes: int) -> None:
-        remarks(console).print(f"fetching up to {size_text(size_bytes)} from the members", style="dim", highlight=False)
+        remarks(console).print(
+            f"fetching up to {size_bytes / 1e6:,.1f} MB from the members", style="dim", highlight=False
+        )
 
     wants_cycles = Part.RECORDING in parts
     async with linked(session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT) as link:

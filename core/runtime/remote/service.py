@@ -136,7 +136,7 @@ class MemberService:
     def disconnected(self, peer: int) -> None:
         """Release what was kept for a link that has ended."""
         self._recorders.discard(peer)
-        if (request := self._requests.get(peer)) is not None:
+        if (request := self._requests.pop(peer, None)) is not None:
             request.cancel()
         self._drop_snapshot(peer)
 
@@ -151,11 +151,10 @@ class MemberService:
         entry = self._endpoint.roster.get(asker)
         if entry is None or entry.role not in MONITOR_ROLES:
             respond(_refusal("only operators and observers may send this request"))
-        elif asker in self._requests:
+        elif asker in self._requests and not self._requests[asker].done():
             respond(_refusal("an earlier request with this key is still being served; try again"))
         else:
             self._requests[asker] = asyncio.get_running_loop().create_task(answer())
-            self._requests[asker].add_done_callback(lambda _: self._requests.pop(asker))
 
     async def _reply(self, asker: int, kind: int, values: dict[str, Any]) -> dict[str, Any]:
         if kind == Control.MEMBER:

@@ -110,7 +110,7 @@ def test_no_order_leaves_after_a_kill_even_without_a_quorum_and_across_restarts(
 async def commands(logs: Path) -> None:
     exits: dict[Host, int] = {}
     swarm = HostedSwarm(logs, exits.__setitem__)
-    await swarm.found({"toggles": "optimised", "pace": "4/s", "checkpoint_interval_entries": 128})
+    await swarm.found({"toggles": "optimised", "pace": "8/s", "checkpoint_interval_entries": 128})
     run, home = swarm.operator.tradetui, swarm.operator.home
     await until_orders_flow(swarm, 80)
     found = await status(swarm.operator)
@@ -125,7 +125,9 @@ async def commands(logs: Path) -> None:
         await until(lambda: monitor.snapshot().leader is not None)
         assert set(monitor.snapshot().hosts) >= {"node-0", "gateway"}
         assert (await monitor.export_profile(home / "profiles", "", 0.3) / "profile.folded").exists()
+    assert "replicates" in await run("experiment", "aa", "--attach", "--replicates", 6)
     await run("report", "--json", home / "report.json")
+    assert list((session_of(swarm.operator).directory / "fetched").rglob("recording.duckdb"))
     await run("export", home / "export")
     assert (home / "export" / "settled_orders.parquet").exists()
 
