@@ -76,7 +76,7 @@ class Faults:
             self._for_a_while(partial(setattr, self._peers, "delay_s", 0.0), 1.0)
 
     def depose_proposer(self) -> None:
-        """At a commit: often stop the leader before it has used the opinions, and restart or freeze a peer too."""
+        """Often stop the leader before it has used the opinions, and restart or freeze a node that vetoed too."""
         if self._chance.random() < 0.3:
             return
         leader = self._nodes[self._log.leader]
@@ -84,7 +84,7 @@ class Faults:
         if self._chance.random() < 0.5:
             self._suspend(leader.process, leader.port)
         self._new_leader()
-        draw, peer = self._chance.random(), self._chance.choice([each for each in self._nodes if each is not leader])
+        draw, peer = self._chance.random(), self._nodes[self._chance.choice(self._peers.vetoers)]
         if draw < 0.4:
             self._world.fault("forgotten opinions", peer.process.name)
             peer.opinions.forget()

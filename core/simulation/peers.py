@@ -38,6 +38,8 @@ class Peers:
         self.veto_chance = 0.0
         """How often a node vetoes an order. It tosses the coin again whenever it is made to judge."""
         self.delay_s = 0.0
+        self.vetoers = list(NODES)
+        """The nodes whose vetoes reached a proposer last."""
 
 
 class Peer(Opinions):
@@ -77,6 +79,8 @@ class Peer(Opinions):
                     if sum(row["veto"] != 0 for row in rows) >= VETOES_NEEDED:
                         self._world.note(f"the peers veto instrument {rows[0]['instrument']} of step {message.step}")
                         self._world.judge.vetoed((self._node, message.step, deadline_ms, int(rows[0]["instrument"])))
+                        self._network.vetoers = list(answers)
+                        self._world.on_moment("veto")
         self.deliver(sender, unwrapped(message)[1] if message.kind == OpinionKind.REQUEST_AFTER else message)
 
     def _toss(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void]:

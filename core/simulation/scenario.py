@@ -118,7 +118,7 @@ class Scenario:
             self._appetite.steps = 2
             if self._peers.veto_chance:
                 faults.strike_opinions()
-                await self._until_moment("decision")
+                await self._until_moment(chance.choice(("decision", "veto", "veto")))
                 faults.depose_proposer()
                 self._appetite.steps = 2
             await self._until_moment(chance.choice(("decision", "order", "trade", "trade", "appointment")))

@@ -92,7 +92,7 @@ class World:
         self.judge = Judge(LIMIT_LOTS)
         self.exchange = Exchange(self.scheduler, chance, self.counts)
         self.on_moment: Callable[[str], None] = lambda moment: None
-        """Called with "decision", "order", "trade" or "appointment": the moments at which a fault hurts most."""
+        """Called with "decision", "veto", "order", "trade" or "appointment": when a fault hurts most."""
 
     def note(self, text: str) -> None:
         """Add a line to the trace."""

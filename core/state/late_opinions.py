@@ -1,12 +1,31 @@
-"""Checks and counts the opinions that follow an entry of single-round execution."""
+"""Judging, checking and counting the opinions that follow an entry of single-round execution."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+import numpy as np
+from numpy.typing import NDArray
+
 from core.model.proposals import tally
 from core.state.entries import DecisionBatch, LateOpinions, SignedOpinions, decode, opinion_bytes
+from core.state.machine import SwarmState
+from core.state.portfolio import Portfolio
 from net.consensus.certificate import Verifier
+
+
+def portfolio_before(state: SwarmState, step: int, proposals: NDArray[np.void]) -> Portfolio:
+    """Return the portfolio to judge `proposals` on. A slow node may have applied their entry already, and must not
+    count their orders twice.
+    """
+    instruments = set(proposals["instrument"].tolist())
+    own = [name for name, each in state.open_decisions.items() if each.step == step and each.instrument in instruments]
+    if not own:
+        return state.portfolio
+    portfolio = Portfolio.from_bytes(state.portfolio.to_bytes())
+    for name in own:
+        portfolio.release(name)
+    return portfolio
 
 
 def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier) -> bool:

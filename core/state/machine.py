@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
+from core.model.order_ends import LATE_VETO_REASONS
 from core.model.orders import TRANSFER, client_order_id
 from core.model.proposals import Veto, tally
 from core.model.records import OrderState
@@ -654,7 +655,7 @@ class SwarmState:
             if state in CLOSED_STATES:
                 portfolio.release(name)
                 del self.open_decisions[name]
-                if state is OrderState.DENIED and price and self.rules >= RULES_OF_SINGLE_ROUND:
+                if state is OrderState.DENIED and price in LATE_VETO_REASONS and self.rules >= RULES_OF_SINGLE_ROUND:
                     vetoed.append((decision, price))
                     rows[at] = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
                 self.orders_closed[state] = self.orders_closed.get(state, 0) + 1

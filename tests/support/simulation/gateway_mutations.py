@@ -95,26 +95,23 @@ MUTATIONS = {
     "the gateway sends an entry that comes without opinions": Mutation(
         ((OrderDesk._release, "if not batch.opinions:", 'if "opinions" in values:'),),
         VETO_IGNORED,
-        0,
+        20,
         kind=SINGLE_ROUND,
     ),
     "the gateway does not check the signatures of opinions": Mutation(
-        ((late_opinions.is_genuine, "and verifier.verifies(", "and ("),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+        ((late_opinions.is_genuine, "and verifier.verifies(", "and ("),), VETO_IGNORED, 12, kind=SINGLE_ROUND
     ),
     "the gateway accepts the opinions of less than a quorum": Mutation(
-        ((late_opinions.late_vetoes, "len(by_peer) + 1 >=", "len(by_peer) + 2 >="),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+        ((late_opinions.late_vetoes, "len(by_peer) + 1 >=", "len(by_peer) + 2 >="),), VETO_IGNORED, 8, kind=SINGLE_ROUND
     ),
     "a node that is silent after a takeover counts as consenting": Mutation(
-        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),), VETO_IGNORED, 17, kind=SINGLE_ROUND
     ),
     "a node that has forgotten its opinion consents": Mutation(
-        ((Opinions._recalled, "Veto.STALE_DATA", "Veto.NONE"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
-    ),
-    "a node judges again when a request is repeated": Mutation(
-        ((Opinions._answer, "if key in self._given:", "if False:"),), VETO_IGNORED, 0, kind=SINGLE_ROUND
+        ((Opinions._recalled, "Veto.STALE_DATA", "Veto.NONE"),), VETO_IGNORED, 8, kind=SINGLE_ROUND
     ),
     "a new leader does not gather the opinions again": Mutation(
-        ((SingleRound.complete, "if place not in", "if False and place not in"),), STUCK, 0, kind=SINGLE_ROUND
+        ((SingleRound.complete, "if place not in", "if False and place not in"),), STUCK, 3, kind=SINGLE_ROUND
     ),
     "the log does not count a veto that the gateway reports": Mutation(
         ((SwarmState._apply_reports, "DENIED and price", "DENIED and False"),),

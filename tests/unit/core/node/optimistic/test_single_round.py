@@ -18,7 +18,7 @@ from core.node.opinions import OpinionKind, Opinions, unwrapped
 from core.node.optimistic.single_round import SingleRound
 from core.state.deadlines import Deadlines
 from core.state.entries import DecisionBatch, decode, encode_reports
-from core.state.late_opinions import late_vetoes
+from core.state.late_opinions import late_vetoes, portfolio_before
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import Verifier
 from net.messages import Application
@@ -104,6 +104,7 @@ def test_a_new_leader_gets_the_first_opinions_and_a_node_that_lost_them_vetoes(
         swarm = Swarm(Veto.MEMORY)
         batch = await swarm.decide()
         swarm.veto = Veto.NONE
+        await swarm.nodes[0].ask(batch.step, batch.proposals, None, batch.deadline_ms)  # a repeat changes no opinion
         for node in restarted:
             swarm.nodes[node] = swarm.start(node)
         await (successor := swarm.lead(1)).start_over()
@@ -120,6 +121,14 @@ def test_the_leader_returns_to_two_rounds_while_vetoes_are_likely(veto: Veto, go
     asyncio.run(swarm.decide())
     assert swarm.leader.applies(OPTIMISED) is goes_on
     assert not swarm.leader.applies(replace(OPTIMISED, consensus=Consensus.BFT))
+
+
+def test_a_node_that_applied_the_entry_first_judges_without_its_reservations() -> None:
+    swarm = Swarm(Veto.NONE)
+    batch, state = asyncio.run(swarm.decide()), swarm.log.state
+    assert portfolio_before(state, batch.step, batch.proposals[:1]).reserved_buy.tolist() == [0, 10]
+    assert state.portfolio.reserved_buy.tolist() == [10, 10]
+    assert portfolio_before(state, batch.step + 1, batch.proposals) is state.portfolio
 
 
 def test_no_byzantine_voter_and_no_earlier_rules_accept_an_entry_without_opinions() -> None:
