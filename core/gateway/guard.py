@@ -21,11 +21,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInForce, client_order_id
-from core.model.proposals import Side, Veto, tally
+from core.model.proposals import ProposalRow, Side, Veto, tally
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, PayloadError, decode
 from core.state.handover import Handover
-from core.state.limits import Limits, check, reduces_only
+from core.state.limits import Limits, MarkedArrays, assess_rows, reduces_only
 from core.state.machine import CLOSED_STATES, JUDGED_INDICES_MAX
 from core.state.portfolio import Fill, Portfolio
 from core.state.signed_changes import TradingState
@@ -36,6 +36,7 @@ from net.messages import Committed, Mode
 
 VERIFIED_MAX = 64
 """Entries whose certificate need not be checked again."""
+_DECODED_MAX = 8
 
 MEMBERS_GRACE_S = 5.0
 """How long a decision of the epoch before a change of members may take to arrive."""
@@ -58,6 +59,17 @@ class Electorate:
     voters: int
     until_s: float = math.inf
     """Monotonic clock: after it their decisions are taken no more."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Decisions:
+    """A payload of decisions, with what each check would otherwise work out again."""
+
+    batch: DecisionBatch
+    rows: list[ProposalRow]
+    instrument_max: int
+    is_well_formed: bool
+    """All rows have the batch's step, and no instrument appears twice."""
 
 
 class OrderGuard:
@@ -128,7 +140,7 @@ class OrderGuard:
     def requests(self, epoch: int, index: int, payload: bytes) -> list[OrderRequest]:
         """The orders that a payload means when it commits at `index` of `epoch`, holds left out. Raises GuardError."""
         self._decisions(payload)
-        return list(_requests(epoch, index, payload))
+        return list(_requests(epoch, index, payload).values())
 
     def verify_certificate(self, committed: Committed) -> None:
         """Check that an entry, whatever it holds, was decided. Raises GuardError, UnknownEpochError for one of an epoch
@@ -177,7 +189,7 @@ class OrderGuard:
     def verify(self, committed: Committed) -> None:
         """Check the certificate of a decided entry. Raises GuardError: then nothing of it may be sent."""
         place = (committed.epoch, committed.entry.index)
-        if self._verified.get(place) == committed:
+        if (known := self._verified.get(place)) is committed or known == committed:
             return
         self.verify_certificate(committed)
         self._refuse_unknown_rules(committed)
@@ -204,14 +216,14 @@ class OrderGuard:
 
     def decisions(self, committed: Committed, part: int) -> DecisionBatch:
         """Return the decisions in one payload of an entry. Raises GuardError if it holds none."""
-        return self._decisions(self.payload(committed, part))
+        return self._decisions(self.payload(committed, part)).batch
 
     def requests_at(self, committed: Committed, positions: list[int], part: int = 0) -> list[OrderRequest]:
         """The orders of some rows of a decided entry. Raises GuardError for a row that is none."""
         payload = self.payload(committed, part)
-        wanted = {r.position: r for r in self.requests(committed.epoch, committed.entry.index, payload)}
-        missing = [position for position in positions if position not in wanted]
-        if missing:
+        self._decisions(payload)
+        wanted = _requests(committed.epoch, committed.entry.index, payload)
+        if missing := sorted(set(positions).difference(wanted)):
             raise GuardError(
                 f"log entry {committed.entry.index} has no order at the requested proposal indexes {missing}"
             )
@@ -222,21 +234,27 @@ class OrderGuard:
 
         Raises GuardError where the state machine denied one: no honest leader brings it.
         """
-        batch = self.decisions(committed, part)
-        self._refuse_denied(committed.entry.index, part, batch, requests)
-        rows = batch.proposals
-        positions = [request.position for request in requests]
-        marks = self._marks_with(rows)
+        decisions = self._decisions(self.payload(committed, part))
+        self._refuse_denied(committed.entry.index, part, decisions, requests)
+        batch, positions = decisions.batch, [request.position for request in requests]
+        marks = self._marks.copy()
+        for _, _, price, _, _, instrument, _, _ in decisions.rows:
+            if price > 0:
+                marks[instrument] = price
         voters = self._electorate(committed.epoch).voters
-        vetoes = tally(rows, {s.peer: s.opinions for s in batch.opinions}, voters)[positions]
-        limits = check(rows[positions], self._portfolio, marks, self._limits)
+        vetoes = tally(batch.proposals, {s.peer: s.opinions for s in batch.opinions}, voters).tolist()
+        rows = [decisions.rows[position] for position in positions]
+        limits, _ = assess_rows(rows, MarkedArrays(self._portfolio, marks), self._limits)
         self._marks = marks
-        reducing = reduces_only(rows[positions], self._portfolio)
+        reducing = (
+            reduces_only(batch.proposals[positions], self._portfolio) if self.trading is TradingState.REDUCING else None
+        )
         denials = {}
-        for row, (request, veto, limit) in enumerate(zip(requests, vetoes.tolist(), limits.tolist(), strict=True)):
+        for row, (request, limit) in enumerate(zip(requests, limits, strict=True)):
+            veto = vetoes[request.position]
             if self.trading is TradingState.HALTED:
                 denials[request.client_order_id] = "trading is halted"
-            elif self.trading is TradingState.REDUCING and not reducing[row]:
+            elif reducing is not None and not reducing[row]:
                 denials[request.client_order_id] = (
                     "trading is reducing (positions may only shrink): this order would add exposure"
                 )
@@ -273,19 +291,19 @@ class OrderGuard:
                 report.fee_quanta,
                 step,
             )
-            self._portfolio.apply([fill])
+            self._portfolio.book(fill, [])
         if report.state in CLOSED_STATES:
             self._portfolio.release(report.client_order_id)
 
-    def _refuse_denied(self, index: int, part: int, batch: DecisionBatch, requests: list[OrderRequest]) -> None:
+    def _refuse_denied(self, index: int, part: int, decisions: _Decisions, requests: list[OrderRequest]) -> None:
         """Raise GuardError where the state machine denied one of `requests`, on grounds that proven entries show.
 
         Nobody counts the fills of such an order, and no honest leader brings it. So it is refused and not journalled:
         a denial in the journal is the end of an order that the swarm waits for. Each rule is the state machine's own
         (`SwarmState._apply_decisions`), never a stricter one: what is wrongly refused here stops the trading.
         """
-        rows = batch.proposals
-        if (rows["step"] != batch.step).any() or np.unique(rows["instrument"]).size != rows.size:
+        batch = decisions.batch
+        if not decisions.is_well_formed:
             raise GuardError(
                 f"entry {index}: the swarm ignored this entry's decisions, which are not well formed: an instrument "
                 "appears twice, or the steps differ"
@@ -316,16 +334,11 @@ class OrderGuard:
             raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
         return found
 
-    def _decisions(self, payload: bytes) -> DecisionBatch:
-        try:
-            batch = decode(payload)
-        except PayloadError as error:
-            raise GuardError(str(error)) from error
-        if not isinstance(batch, DecisionBatch):
-            raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
-        if batch.proposals.size and int(batch.proposals["instrument"].max()) >= self._portfolio.instruments:
+    def _decisions(self, payload: bytes) -> _Decisions:
+        decisions = _decisions_of(payload)
+        if decisions.instrument_max >= len(self._marks):
             raise GuardError("cannot create orders: a decision names an instrument that this session does not trade")
-        return batch
+        return decisions
 
     def _refuse_unwitnessed(self, committed: Committed, rows: NDArray[np.void]) -> None:
         """In auto mode a large order needs the Byzantine quorum beside the leader's word."""
@@ -338,12 +351,6 @@ class OrderGuard:
                 "certificate, which consensus mode auto requires for such orders"
             )
 
-    def _marks_with(self, rows: NDArray[np.void]) -> NDArray[np.int64]:
-        marks = self._marks.copy()
-        priced = rows["limit_price"] > 0
-        marks[rows["instrument"][priced]] = rows["limit_price"][priced]
-        return marks
-
 
 def is_by_quorum(committed: Committed) -> bool:
     """Whether a Byzantine quorum signed what is decided and where: its honest ones vote for well-formed decisions only.
@@ -353,30 +360,31 @@ def is_by_quorum(committed: Committed) -> bool:
     return committed.certificate.mode is Mode.BFT
 
 
+@lru_cache(maxsize=_DECODED_MAX)
+def _decisions_of(payload: bytes) -> _Decisions:
+    try:
+        batch = decode(payload)
+    except PayloadError as error:
+        raise GuardError(str(error)) from error
+    if not isinstance(batch, DecisionBatch):
+        raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
+    rows: list[ProposalRow] = batch.proposals.tolist()
+    instruments = {instrument for _, _, _, _, _, instrument, _, _ in rows}
+    is_well_formed = len(instruments) == len(rows) and {row[0] for row in rows} <= {batch.step}
+    return _Decisions(batch, rows, max(instruments, default=-1), is_well_formed)
+
+
 @lru_cache(maxsize=VERIFIED_MAX)
-def _requests(epoch: int, index: int, payload: bytes) -> tuple[OrderRequest, ...]:
-    """The orders of a payload of decisions. They are asked for as they are prepared, and as they are sent."""
-    batch = decode(payload)
-    assert isinstance(batch, DecisionBatch)
-    digest, positions = hashlib.sha256(payload).digest(), np.flatnonzero(batch.proposals["side"])
-    rows = batch.proposals[positions]
-    columns = (rows[name].tolist() for name in ("instrument", "side", "quantity", "limit_price", "step"))
-    return tuple(
-        OrderRequest(
-            client_order_id=client_order_id(epoch, index, position, digest),
-            instrument=instrument,
-            side=side,
-            quantity_lots=quantity,
-            limit_ticks=limit,
-            time_in_force=TimeInForce.IOC,
-            step=step,
-            epoch=epoch,
-            index=index,
-            position=position,
-            deadline_ms=batch.deadline_ms,
-        )
-        for position, instrument, side, quantity, limit, step in zip(positions.tolist(), *columns, strict=True)
-    )
+def _requests(epoch: int, index: int, payload: bytes) -> Mapping[int, OrderRequest]:
+    """Return the orders of a payload of decisions, by row. They are needed when prepared, and again when sent."""
+    decisions, digest, requests = _decisions_of(payload), hashlib.sha256(payload).digest(), {}
+    ioc, deadline_ms = TimeInForce.IOC, decisions.batch.deadline_ms
+    for position, (step, lots, limit_ticks, _, _, instrument, side, _) in enumerate(decisions.rows):
+        if side:
+            name = client_order_id(epoch, index, position, digest)
+            terms = (instrument, side, lots, limit_ticks, ioc, step)
+            requests[position] = OrderRequest(name, *terms, epoch, index, position, deadline_ms)
+    return requests
 
 
 def _veto_name(code: int) -> str:

@@ -14,7 +14,7 @@ from core.gateway.settings import GatewaySettings
 from core.model.records import VenueState
 from core.runtime.process_care import essential
 
-COMMIT_DELAY_S: Final = 0.005
+COMMIT_DELAY_S: Final = 0.02
 """While more orders wait to be sent, the venue's responses are collected for this long, to share one sync to disk."""
 
 

@@ -119,8 +119,11 @@ class MonitorFeed:
         name = order.request.client_order_id
         if order.state in CLOSED_STATES and name in self._sent:
             self._sent.discard(name)
-            self._totals["filled" if order.state is OrderState.FILLED else "unfilled"] += 1
-            self._count(order)
+            if order.state is OrderState.FILLED:
+                self._totals["filled"] += 1
+            else:
+                self._totals["unfilled"] += 1
+                self._count(order)
         elif order.state is OrderState.DENIED and (name not in self._rows or self._rows[name][1] != order):
             self._count(order)
         self._number += 1
@@ -128,10 +131,12 @@ class MonitorFeed:
         self._rows.move_to_end(name)
         if len(self._rows) > ROWS_KEPT:
             _, (number, _) = self._rows.popitem(last=False)
-            self._untold.update(operator for operator, had in self._had.items() if 0 < had < number)
+            for operator, had in self._had.items():
+                if 0 < had < number:
+                    self._untold[operator] += 1
 
     def _count(self, order: Order) -> None:
-        if order.state is not OrderState.FILLED and order.reason not in LATE_VETOES:
+        if order.reason not in LATE_VETOES:
             self._changes.add(*why_not_filled(order))
 
     def _row(self, order: Order) -> OrderRow:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import time
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -22,7 +22,7 @@ from core.gateway.permit import doubt_denials, refuse_other_generation, veto_den
 from core.gateway.release import Authority, GatewayError
 from core.model.messages import OrderKind, application
 from core.model.order_ends import LATE_VETOES
-from core.model.orders import ExecutionReport
+from core.model.orders import ExecutionReport, OrderRequest
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
 from core.state.machine import CLOSED_STATES
@@ -75,13 +75,13 @@ class OrderDesk:
         self._due: dict[str, _Response] = {}
         """By client order id."""
         self._quotes = quotes
-        self._gateway = gateway
+        self._gateway, self._ledger = gateway, gateway.ledger
         self._guard = guard
         self._feed = feed
         self._wire = wire
         self._replays = replays
         self._trace = trace
-        self._asked_by: dict[str, set[int]] = {}
+        self._asked_by: OrderedDict[str, set[int]] = OrderedDict()
         """All of them get the outcome: the last to ask may be a former leader, while the current one waits."""
         self._held: deque[tuple[int, dict[str, Any], int, list[str], asyncio.TimerHandle]] = deque()
         """Orders of an epoch that is not known yet, oldest first."""
@@ -107,7 +107,7 @@ class OrderDesk:
         start_ns = time.perf_counter_ns()
         names: list[str] = []
         try:
-            names = [str(name) for name in values["ids"]]
+            names = list(map(str, values["ids"]))
             since = int(values.get("since", -1))
             self._release(sender, values, names)
         except UnknownEpochError as error:
@@ -125,13 +125,13 @@ class OrderDesk:
             self._wire.send(sender, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
             self._tell_states(sender, names)
         else:
-            response = _Response(sender, names, since, {name for name in names if not self._is_closed(name)})
+            response = _Response(sender, names, since, set(names).difference(self._closed(names)))
             self._due.update(dict.fromkeys(names, response))
             self._respond_after(RESPONSE_WAIT_S if response.open_names else 0.0, response)
         self._trace.add(Stage.EXECUTE, start_ns, step, names)
 
     def _tell_states(self, node: int, names: list[str]) -> None:
-        if closed := [name for name in names if self._is_closed(name)]:
+        if closed := self._closed(names):
             self._tell_closed(node, closed)
         if in_doubt := self._in_doubt(names):
             self._tell_placed(node, in_doubt)
@@ -182,7 +182,7 @@ class OrderDesk:
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
             raise GuardError("invalid order request: it must carry exactly one committed log entry as proof")
         committed = proof.entries[0]
-        positions, part = [int(position) for position in values["positions"]], int(values["part"])
+        positions, part = list(map(int, values["positions"])), int(values["part"])
         office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])
         self._gateway.refuse_in_flight(in_flight)
         self._guard.verify(committed)
@@ -192,7 +192,8 @@ class OrderDesk:
         if [request.client_order_id for request in requests] != names:
             raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
         self._remember(sender, names)
-        fresh = [request for request in requests if self._is_new(request.client_order_id)]
+        known = zip(requests, self._gateway.orders(names), strict=True)
+        fresh = [request for request, order in known if order is None or order.state is OrderState.INITIALISED]
         if not fresh:
             return
         vetoed: dict[str, str] = {}
@@ -206,9 +207,12 @@ class OrderDesk:
         if self._quotes is not None:
             denials = self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]
+        denied: dict[str, list[OrderRequest]] = {}
         for request in fresh:
             if request.client_order_id in denials:
-                self._gateway.deny([request], denials[request.client_order_id])
+                denied.setdefault(denials[request.client_order_id], []).append(request)
+        for reason, alike in denied.items():
+            self._gateway.deny(alike, reason)
         if not sendable:
             return
         proven = (committed.epoch, committed.certificate.term)
@@ -216,8 +220,7 @@ class OrderDesk:
         authority = Authority(*office, committed, payload, proven, is_by_quorum(committed))
         try:
             self._guard.reserve(sendable)
-            step = max(request.step for request in sendable)
-            self._gateway.submit(sendable, authority, in_flight, lambda: self._advance_venue(step))
+            self._gateway.send(sendable, authority, in_flight, lambda: self._advance_venue(batch.step))
         except Exception:
             self._guard.release(sendable)
             raise
@@ -228,15 +231,11 @@ class OrderDesk:
         for name in names:
             self._asked_by.setdefault(name, set()).add(sender)
         while len(self._asked_by) > ORDERS_REMEMBERED:
-            del self._asked_by[next(iter(self._asked_by))]
+            self._asked_by.popitem(last=False)
 
-    def _is_new(self, name: str) -> bool:
-        order = self._gateway.order(name)
-        return order is None or order.state is OrderState.INITIALISED
-
-    def _is_closed(self, name: str) -> bool:
-        order = self._gateway.order(name)
-        return order is not None and order.state in CLOSED_STATES
+    def _closed(self, names: list[str]) -> list[str]:
+        orders = self._gateway.orders(names)
+        return [each.request.client_order_id for each in orders if each and each.state in CLOSED_STATES]
 
     # The replay clock
 
@@ -260,7 +259,7 @@ class OrderDesk:
 
     def reported(self, report: ExecutionReport) -> None:
         """A journalled report: into the books, to the monitors, and to whoever asked for the order."""
-        order = self._gateway.order(report.client_order_id)
+        order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
         self._guard.reported(report, step)
         if order is not None:
@@ -300,11 +299,11 @@ class OrderDesk:
         """Return the orders that the leader must not wait for. Under rules 1 and 2 it has to wait for all: nothing
         else keeps it from trading their instruments again.
         """
-        orders = map(self._gateway.order, names if self._guard.generation else ())
+        orders = self._gateway.orders(names if self._guard.generation else ())
         return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]
 
     def _tell_closed(self, node: int, names: list[str]) -> None:
-        orders = [self._gateway.order(name) for name in names]
+        orders = self._gateway.orders(names)
         states = [VETOED if each.reason in LATE_VETOES else str(each.state) for each in orders if each is not None]
         self._wire.send(node, application(Channel.ORDER, OrderKind.CLOSED, {"ids": names, "states": states}))
 

@@ -53,7 +53,9 @@ class MarkedHoldings(Protocol):
         """Return the marks in ticks, the lots held, being bought and being sold, and the sum of `worst_exposure`."""
 
 
-class _MarkedArrays:
+class MarkedArrays:
+    """Implements `MarkedHoldings` for a portfolio and its marks, int64[n] ticks."""
+
     __slots__ = ("instruments", "marks", "portfolio")
 
     def __init__(self, portfolio: Holdings, marks: NDArray[np.int64]) -> None:
@@ -200,7 +202,7 @@ def assess(
     """`check` and `is_critical` in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
-    vetoes, critical = assess_rows(proposals.tolist(), _MarkedArrays(portfolio, marks), limits)
+    vetoes, critical = assess_rows(proposals.tolist(), MarkedArrays(portfolio, marks), limits)
     return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
 
 

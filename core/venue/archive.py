@@ -29,7 +29,7 @@ ARCHIVE_NAME: Final = "archive.sqlite"
 FORMAT: Final = 1
 """Format version of the tables and of `ExchangeState.checkpoint`. Other versions are rebuilt from the journal."""
 EVENTS_BETWEEN: Final = 250
-"""Events from one checkpoint to the next: about 3 ms of writing, during which no request is taken."""
+"""Events between checkpoints, for each 100 instruments: about 3 ms of writing, during which no request is taken."""
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS orders (
@@ -103,6 +103,8 @@ class OrderArchive:
             db.executescript(_SCHEMA)
             db.execute(f"PRAGMA user_version = {FORMAT}")
             db.execute("SELECT * FROM checkpoint").fetchone()
+            # A transaction is always open: otherwise the lookup for each new order would lock and unlock the file.
+            db.execute("BEGIN")
         except sqlite3.Error:
             db.close()
             raise
@@ -147,7 +149,6 @@ class OrderArchive:
         trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
         position = checkpoint.position
         with self._failing():
-            self._db.execute("BEGIN IMMEDIATE")
             try:
                 self._db.executemany("INSERT OR REPLACE INTO orders VALUES (?, ?, ?, ?)", orders)
                 self._db.executemany("INSERT OR REPLACE INTO names VALUES (?, ?, ?)", names)
@@ -155,10 +156,9 @@ class OrderArchive:
                 row = (position.end, position.checksum, checkpoint.state)
                 self._db.execute("INSERT OR REPLACE INTO checkpoint VALUES (1, ?, ?, ?)", row)
                 self._db.execute("COMMIT")
-            except sqlite3.Error:
-                if self._db.in_transaction:
-                    self._db.execute("ROLLBACK")
-                raise
+            finally:
+                self._db.rollback()
+                self._db.execute("BEGIN")
 
     def order(self, order_id: int) -> VenueOrder | None:
         found = self._one("SELECT row FROM orders WHERE order_id = ?", order_id)

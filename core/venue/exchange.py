@@ -228,9 +228,7 @@ class Exchange(ExchangeState):
     def is_halted(self, instrument: int) -> bool:
         """Whether trading of an instrument rests at the current step."""
         halts = self.settings.halts
-        return bool(halts) and any(
-            halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts
-        )
+        return any(halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts)
 
     def depth(self, instrument: int, levels: int, now_ms: int) -> tuple[list[Level], list[Level]]:
         """Bids and asks of one book, best first."""
@@ -397,7 +395,7 @@ class Exchange(ExchangeState):
             raise rejects.filter_failure("MAX_NUM_ORDERS")
 
     def _refuse_bad_terms(self, instrument: int, price: int, lots: int) -> None:
-        if self.step < 0 or self.is_halted(instrument):
+        if self.step < 0 or (self.settings.halts and self.is_halted(instrument)):
             raise rejects.market_closed()
         if not 1 <= lots <= QUANTITY_LOTS_MAX or lots % self.scale.order_lots[instrument]:
             raise rejects.filter_failure("LOT_SIZE")
@@ -473,7 +471,8 @@ class Exchange(ExchangeState):
                 book.clear()
             self._house_quotes[instrument] = []
             unposted.clear()
-            if self._resting[instrument] or self._recorded_book is not None or self.is_halted(instrument):
+            is_halted = self.settings.halts and self.is_halted(instrument)
+            if self._resting[instrument] or self._recorded_book is not None or is_halted:
                 for side, levels in zip((BUY, SELL), self._house_levels(instrument), strict=True):
                     self._post(instrument, side, levels, now_ms)
                 return

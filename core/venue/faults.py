@@ -39,10 +39,14 @@ class FaultSource:
         self._random = random.Random(injection.seed)
         self._faults = 0
 
+    @property
+    def harms_requests(self) -> bool:
+        """Whether any request may be lost, cut off or taken late."""
+        injection = self.injection
+        return bool(injection.drop_rate or injection.disconnect_rate or injection.late_rate)
+
     def fate(self) -> Fate:
         """The fate of the next request."""
-        if not self.injection.drop_rate and not self.injection.disconnect_rate:
-            return UNHARMED
         lost, cut = self._draw(self.injection.drop_rate), self._draw(self.injection.disconnect_rate)
         if not lost and not cut:
             return UNHARMED
@@ -64,7 +68,7 @@ class FaultSource:
 
     def is_late(self) -> bool:
         """Whether the next order is taken late."""
-        return self.injection.late_rate > 0 and self._draw(self.injection.late_rate)
+        return self._draw(self.injection.late_rate)
 
     def _draw(self, rate: float) -> bool:
         return rate > 0 and self._random.random() < rate

@@ -93,7 +93,9 @@ def limit(params: Params, default: int = 500, most: int = 1_000) -> int:
 
 def instrument(params: Params, scale: MarketScale) -> int:
     """The index of `symbol`."""
-    found = scale.index.get(text(params, "symbol"))
+    symbol = params.get("symbol")
+    found = scale.index.get(symbol) if isinstance(symbol, str) else None
     if found is None:
+        text(params, "symbol")  # a missing symbol has its own error
         raise VenueReject(rejects.SYMBOL, "Invalid symbol.")
     return found

@@ -195,7 +195,9 @@ class ExchangeState:
         )
         self._by_client[order.owner, order.client_order_id] = order.order_id
         self._next_order_id = order.order_id + 1
-        return self._put(order)
+        self._orders[order.order_id] = order
+        self.accounts[order.owner].put(order)
+        return order
 
     def _apply_replaced(self, event: OrderReplaced) -> VenueOrder:
         order = self._known(event.order_id)
@@ -227,7 +229,9 @@ class ExchangeState:
         if event.commission_e8:
             self._credit(order.owner, event.commission_asset, -event.commission_e8)
         self._next_trade_id = max(self._next_trade_id, event.trade_id + 1)
-        return self._put(order)
+        self._orders[order.order_id] = order
+        account.put(order)
+        return order
 
     def _credit(self, owner: int, asset: int, amount_e8: int) -> None:
         extra = self.accounts[owner].extra_e8
@@ -237,11 +241,11 @@ class ExchangeState:
 
     @property
     def is_checkpoint_due(self) -> bool:
-        """So seldom, too, that writing the open orders anew each time costs no more than the events did."""
-        if self._archive is None or self.events_total - self._archived_events < self._archive.events_between:
+        """Whether enough has happened to justify rewriting every open order and the tables of every instrument."""
+        if self._archive is None:
             return False
-        still_open = sum(len(account.open_orders) for account in self.accounts.values())
-        return self._events_since_checkpoint >= self._archive.events_between + still_open
+        spare = self._events_since_checkpoint - self._archive.events_between * (1 + self._instruments // 100)
+        return spare >= 0 and spare >= sum(len(account.open_orders) for account in self.accounts.values())
 
     @property
     def _events_since_checkpoint(self) -> int:

@@ -33,8 +33,8 @@ from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Application, Channel, Committed
 
 REPORTS_MAX: Final = 3_000
-"""Reports in one response. A trading leader asks once per cycle and an order has two reports, so with fewer it would
-fall ever further behind the orders of 2,000 instruments."""
+"""Reports in one response. A trading leader asks once per cycle and an order may have two reports, so with fewer it
+would fall ever further behind the orders of 2,000 instruments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,9 +145,8 @@ class Term:
     def reports_message(self, sequence: int) -> Application:
         """Return the signed reports after number `sequence`. The message's step is the generation."""
         reports = self.gateway.reports_since(sequence, REPORTS_MAX)
-        rows = np.zeros(len(reports), REPORT_DTYPE)
-        for at, report in enumerate(reports):
-            rows[at] = (
+        values = [
+            (
                 report.sequence,
                 report.instrument if report.client_order_id == TRANSFER else report.trade_id,
                 report.last_quantity,
@@ -156,6 +155,9 @@ class Term:
                 report.client_order_id.encode(),
                 REPORT_STATES.index(report.state),
             )
+            for report in reports
+        ]
+        rows = np.array(values, REPORT_DTYPE)
         signature = self._parts.sign(report_bytes(rows, self.generation)) if reports else b""
         layout = REPORT_LAYOUT if reports else 0
         return Application(Channel.ORDER, OrderKind.REPORTS, 0, self.generation, layout, rows.tobytes(), signature)

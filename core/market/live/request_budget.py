@@ -120,6 +120,11 @@ class RequestBudget:
                 if interval is not None and interval.number == spent_ms // length_ms:
                     interval.used = max(interval.used, int(value))
 
+    @property
+    def has_limits(self) -> bool:
+        """Whether the exchange has announced any limit or pause."""
+        return bool(self._intervals or self._paused_until_ms)
+
     def spend(self, kind: Counted, amount: int, now_ms: int) -> None:
         """So much leaves now."""
         for (counted, _), interval in self._intervals.items():

@@ -15,6 +15,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -227,7 +228,7 @@ class SpotApi:
         arrived_ms = now_ms if self._arrived_ms is None else self._arrived_ms
         if session.api_key is not None and "apiKey" not in params:
             return self.owner(session.api_key, params, arrived_ms, lambda secret: True)
-        return self.owner(_text(params, "apiKey"), params, arrived_ms, lambda secret: is_signed(secret, params))
+        return self.owner(_text(params, "apiKey"), params, arrived_ms, partial(is_signed, params=params))
 
     def owner(self, api_key: str, params: Params, now_ms: int, is_right: Callable[[str], bool]) -> int:
         """The account that signed. Raises VenueReject for a bad key, clock or signature.
@@ -488,8 +489,9 @@ def error_of(reject: VenueReject, now_ms: int) -> dict[str, Any]:
 
 
 def _count(params: Params, name: str, scale: DecimalScale, filter_name: str) -> int:
-    text = _text(params, name)
-    if len(text) > 40 or not text.replace(".", "", 1).isdigit():
+    text = params.get(name)
+    if not isinstance(text, str) or len(text) > 40 or not text.replace(".", "", 1).isdigit():
+        _text(params, name)  # a missing parameter has its own error
         raise rejects.illegal_parameter(name)
     try:
         return scale.count(text)

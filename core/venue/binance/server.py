@@ -17,7 +17,7 @@ from core.venue.binance.api import ApiSession, SpotApi, is_new_order, timed_out
 from core.venue.binance.public_market import PublicMarket
 from core.venue.binance.streams import MarketStreams
 from core.venue.exchange import Happened
-from core.venue.faults import CUT_REASON, UNHARMED, FaultSource
+from core.venue.faults import CUT_REASON, FaultSource
 from core.venue.journal import JournalError, VenueJournal
 from core.venue.settings import ConnectionRules
 
@@ -238,14 +238,13 @@ class VenueServer:
             else:
                 client.send(self.streams.message(client, data))
             return
-        fate = self._faults.fate()
-        is_late = fate.acts and self._faults.is_late() and is_new_order(data)
-        if client.session.omits_responded and fate is UNHARMED and not is_late and self._api.limits is None:
+        if client.session.omits_responded and not self._faults.harms_requests and self._api.limits is None:
             self._api.times.request()
             client.responses.append(self._api.handle(data, client.session, self._clock_ms()))
             return
         self._respond(client)
-        if is_late:
+        fate = self._faults.fate()
+        if fate.acts and self._faults.is_late() and is_new_order(data):
             self._take_late(client, data)
         elif fate.acts:
             answer = self._take(client, data, None)

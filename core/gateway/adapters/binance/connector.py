@@ -240,8 +240,9 @@ class BinanceConnector:
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
         """See `Connector.place`."""
-        clock_ms = self._client.clock_ms()
-        if refusal := self._refusal(order.request, clock_ms):
+        is_checked = self._rules or self._client.budget.has_limits
+        clock_ms = self._client.clock_ms() if is_checked else 0
+        if is_checked and (refusal := self._refusal(order.request, clock_ms)):
             asyncio.get_running_loop().call_soon(self._refuse, answered, refusal)
             return
         age_ms = now_ms() - order.signed_ms
@@ -250,7 +251,8 @@ class BinanceConnector:
         if not order.body:
             asyncio.get_running_loop().call_soon(self._refuse, answered, NoAnswer(DEADLINE_PASSED, unsent=True))
             return
-        self._client.budget.spend(Counted.ORDERS, 1, clock_ms)
+        if is_checked:
+            self._client.budget.spend(Counted.ORDERS, 1, clock_ms)
         self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
 
     def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:

@@ -362,7 +362,7 @@ def test_a_damaged_archive_ends_the_venue_and_is_made_anew_at_the_next_start(tmp
         venue.archive._db.execute("PRAGMA writable_schema = ON")
         (root,) = venue.archive._db.execute("SELECT rootpage FROM sqlite_master WHERE name = 'orders'").fetchone()
         size = venue.archive._db.execute("PRAGMA page_size").fetchone()[0]
-        venue.archive._db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        venue.archive._db.executescript("PRAGMA wal_checkpoint(TRUNCATE); BEGIN")
         await venue.stop()
         with path.open("r+b") as file:
             file.seek((root - 1) * size)
