@@ -108,10 +108,10 @@ def one_compiler() -> Iterator[None]:
 
 @functools.cache
 def state() -> str:
-    """What a compiled kernel depends on: version, then a hash of `kernels/*.py`, Python, numba and the processor."""
+    """What a compiled kernel depends on: version, then a hash of the sources, Python, numba and the processor."""
     compiler = f"{sys.implementation.cache_tag} {version('numba')} {internals_known()}"
     digest = hashlib.sha256(f"{compiler}\n{_processor()}".encode())
-    for source in sorted(Path(__file__).parent.glob("*.py")):
+    for source in sorted(Path(__file__).parent.rglob("*.py")):
         digest.update(source.name.encode() + b"\0" + source.read_bytes())
     return f"{_version()}-{digest.hexdigest()[:16]}"
 

@@ -41,7 +41,9 @@ def shaped(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray
         raise ValueError(f"{name} must have dtype {dtype.__name__}, got {array.dtype}")
     if array.ndim != rank:
         raise ValueError(f"{name} must have {_RANK[rank]}, got shape {array.shape}")
-    return read_only(np.ascontiguousarray(array))
+    view = np.ascontiguousarray(array).view()  # `read_only`, without another call
+    view.setflags(write=False)
+    return view
 
 
 def read_only(array: NDArray[Any]) -> NDArray[Any]:
@@ -51,7 +53,7 @@ def read_only(array: NDArray[Any]) -> NDArray[Any]:
     and once more for those that cannot, and the second time would be while a node trades.
     """
     view = array.view()
-    view.flags.writeable = False
+    view.setflags(write=False)
     return view
 
 

@@ -33,7 +33,7 @@ if internals_known():
         @classmethod
         def from_function(cls, py_func: Any, py_file: str) -> Any:
             """None, which leaves a function to numba's own locators, for one that is not ours."""
-            if Path(py_file).resolve().parent != _HERE:
+            if _HERE not in Path(py_file).resolve().parents:
                 return None
             return super().from_function(py_func, py_file)  # type: ignore[no-untyped-call]
 

@@ -43,8 +43,9 @@ class VectorStore:
     def __getitem__(self, index: int) -> NDArray[np.float32]:
         return self._blocks[index // LANES, :, index % LANES]
 
-    def __setitem__(self, index: int, vector: NDArray[np.float32]) -> None:
-        self[index][:] = vector
+    def __setitem__(self, index: int | NDArray[np.int64], vector: NDArray[np.float32]) -> None:
+        """Store one vector, or the rows of float32 [n, dimensions] at n indices."""
+        self._blocks[index // LANES, :, index % LANES] = vector
 
     def most_similar(self, queries: NDArray[np.float32], count: int, k: int) -> Found:
         """Find, for each query of float32 [n, dimensions], the k largest dot products among the first `count` vectors.
@@ -75,12 +76,14 @@ def _all_above(vector: Any, bound: Any) -> Any:
     return smallest_lane(maximum(subtract(vector, splat(bound)), splat(np.float32(0.0)))) > 0.0
 
 
-@njit(inline="always")
+@njit(cache=True, **BORROWING)
 def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> None:
     """Sort `candidates`, which are numbered from `first` on, into the smallest of all that came before them."""
     k = values.size
     for lane in range(candidates.size):
         value, place = candidates[lane], min(first + lane, k)
+        if place == k and value >= values[k - 1]:
+            continue
         while place > 0 and not (value >= values[place - 1] or value != value):
             if place < k:
                 indices[place], values[place] = indices[place - 1], values[place - 1]
@@ -89,7 +92,7 @@ def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> No
             indices[place], values[place] = first + lane, value
 
 
-@njit(cache=True, nogil=True)
+@njit(cache=True, nogil=True, **BORROWING)
 def _nearest(distances: Any, indices: Any, values: Any) -> None:
     rows, k = values.shape
     for n in range(rows):
@@ -104,10 +107,16 @@ def _smallest_products(queries: Any, blocks: Any, count: int, products: Any, ind
     """blocks: those of `VectorStore`, flat; each is read from memory once, for all queries. products: scratch."""
     (rows, dimensions), k = queries.shape, values.shape[1]
     for first in range(0, count, LANES):
-        for n in range(rows):
-            total = splat(np.float32(0.0))
+        # Two queries share each load, and one's additions run while the other's wait.
+        for n in range(0, rows, 2):
+            other = min(n + 1, rows - 1)
+            total = other_total = splat(np.float32(0.0))
             for d in range(dimensions):
-                total = multiply_add(splat(queries[n, d]), load(blocks, first * dimensions + d * LANES), total)
-            if first < k or not _all_above(total, values[n, k - 1]):
-                store(products, 0, total)
-                _keep_smallest(products[: count - first], first, indices[n], values[n])
+                column = load(blocks, first * dimensions + d * LANES)
+                total = multiply_add(splat(queries[n, d]), column, total)
+                other_total = multiply_add(splat(queries[other, d]), column, other_total)
+            for row in range(n, other + 1):
+                if first < k or not _all_above(total, values[row, k - 1]):
+                    store(products, 0, total)
+                    _keep_smallest(products[: count - first], first, indices[row], values[row])
+                total = other_total

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 TRADING: Final = (
-    "dtw_batch", "timeline", "indicators", "risk", "nearest", "dtw_topk", "dtw_topk_short", "dtw_sliding",
-    "dtw_pair", "dtw_scalar",
+    "dtw_batch", "timeline", "indicators", "market", "weighing", "risk", "nearest", "dtw_topk", "dtw_topk_short",
+    "dtw_sliding", "dtw_pair", "dtw_scalar",
 )  # fmt: skip
 """Names of `kernels.warm.KERNELS`, in the order in which they are compiled, for who must not load numba for them."""
 

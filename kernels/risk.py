@@ -8,6 +8,7 @@ counts with the fraction tail - floor(tail). So ES >= VaR always, and ES is cohe
 
 from __future__ import annotations
 
+import functools
 import math
 from statistics import NormalDist
 from typing import Any, Final
@@ -32,6 +33,11 @@ def normal_es_multiplier(level: float) -> float:
     """
     level = checked_level(level)
     return _NORMAL.pdf(_NORMAL.inv_cdf(level)) / (1.0 - level)
+
+
+@functools.lru_cache(maxsize=8)
+def _normal_tail(level: float) -> tuple[float, float]:
+    return _NORMAL.inv_cdf(checked_level(level)), normal_es_multiplier(level)
 
 
 def historical_var_es(returns: NDArray[np.float64], weights: NDArray[np.float64], level: float) -> tuple[float, float]:
@@ -83,8 +89,7 @@ def portfolio_var_es(returns: NDArray[np.float64], weights: NDArray[np.float64],
     `historical_var_es`.
     """
     returns, weights = _checked_portfolio(returns, weights, 2)
-    quantile = _NORMAL.inv_cdf(checked_level(level))
-    es_multiplier = normal_es_multiplier(level)
+    quantile, es_multiplier = _normal_tail(level)
     if not is_compiled("risk"):
         losses = -(returns @ weights)
         mean, deviation = losses.mean(), losses.std(ddof=1)

@@ -7,9 +7,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.checks import read_only
-from kernels.compiled import njit
-from kernels.readiness import is_compiled
+from kernels.step.declare import fills, kernel, reads
 
 
 def exclusive_time(
@@ -22,45 +20,46 @@ def exclusive_time(
     union of all intervals. At each instant the deepest open interval has the time; among equally deep ones the one that
     closes last, because that is the one its parent is waiting for (the critical path of a join).
     """
-    # sorted here and not in the compiled part: numba takes seconds to compile a sort
-    by_start = np.argsort(starts, kind="stable")
-    cuts = np.sort(np.concatenate((starts, ends)))
-    share_out = _share_out if is_compiled("timeline") else _share_out.py_func
-    exclusive: NDArray[np.int64] = share_out(*map(read_only, (starts, ends, spans, depths, by_start, cuts)))
+    exclusive: NDArray[np.int64] = span_times(starts, ends, spans, depths)[0]
     return exclusive
 
 
-@njit(cache=True, nogil=True)
-def _share_out(starts: Any, ends: Any, spans: Any, depths: Any, by_start: Any, cuts: Any) -> Any:
-    m = starts.size
-    out = np.zeros(depths.size, np.int64)
-    active = np.empty(m, np.int64)
-    n_active = 0
-    upcoming = 0
-    for c in range(cuts.size - 1):
-        left = cuts[c]
-        right = cuts[c + 1]
-        if right == left:
-            continue
-        while upcoming < m and starts[by_start[upcoming]] <= left:
-            active[n_active] = by_start[upcoming]
-            n_active += 1
-            upcoming += 1
-        kept = 0
-        winner = -1
-        for a in range(n_active):
-            i = active[a]
-            if ends[i] <= left:
-                continue
-            active[kept] = i
-            kept += 1
-            if (
-                winner < 0
-                or depths[spans[i]] > depths[spans[winner]]
-                or (depths[spans[i]] == depths[spans[winner]] and ends[i] > ends[winner])
-            ):
-                winner = i
-        n_active = kept
-        if winner >= 0:
-            out[spans[winner]] += right - left
-    return out
+def span_times(
+    starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
+) -> NDArray[np.int64]:
+    """Return int64[2, k]: `exclusive_time`, and how long each span was open; overlapping calls of it count once."""
+    times = np.zeros((3, len(depths)), np.int64)
+    # Sorted here, because numba takes seconds to compile a sort.
+    _share_out(starts, ends, spans, depths, starts.argsort(kind="stable"), np.empty(len(starts), np.int64), times)
+    return times[:2]
+
+
+@kernel("timeline", *[reads(1, np.int64)] * 5, fills(1, np.int64), fills(2, np.int64))
+def _share_out(starts: Any, ends: Any, spans: Any, depths: Any, by_start: Any, active: Any, times: Any) -> None:
+    """Fill the rows of `times` with each span's exclusive time, its open time, and the latest end of its intervals."""
+    m, n_active = len(starts), 0
+    for upcoming in range(m):
+        i = active[n_active] = by_start[upcoming]
+        n_active += 1
+        now, span = starts[i], spans[i]
+        uncovered = max(now, times[2, span]) if times[1, span] else now
+        if ends[i] > uncovered:
+            times[1, span] += ends[i] - uncovered
+            times[2, span] = ends[i]
+        while upcoming + 1 == m or now < starts[by_start[upcoming + 1]]:
+            kept, winner = 0, -1
+            for a in range(n_active):
+                i = active[a]
+                if ends[i] <= now:
+                    continue
+                active[kept] = i
+                kept += 1
+                deeper = 1 if winner < 0 else depths[spans[i]] - depths[spans[winner]]
+                if deeper > 0 or (deeper == 0 and ends[i] > ends[winner]):
+                    winner = i
+            n_active = kept
+            if winner < 0:
+                break
+            until = ends[winner] if upcoming + 1 == m else min(ends[winner], starts[by_start[upcoming + 1]])
+            times[0, spans[winner]] += until - now
+            now = until

@@ -28,6 +28,7 @@ from kernels import (
     risk,
     timeline,
 )
+from kernels.step import declare, market, weighing  # noqa: F401 (importing declares their kernels)
 
 
 class Kernel(NamedTuple):
@@ -47,6 +48,8 @@ KERNELS: Final[tuple[Kernel, ...]] = (
     Kernel("dtw_batch", lambda: dtw_batch.library_distances_batch(_ROWS, dtw_batch.pack_patterns(_ROWS), 2, 1)),
     Kernel("timeline", lambda: timeline.exclusive_time(_TIMES, _TIMES + 1, _TIMES, _TIMES)),
     Kernel("indicators", lambda: indicator_table.start_indicators(np.ones((1, 64)))),
+    Kernel("market", lambda: declare.compile_group("market")),
+    Kernel("weighing", lambda: declare.compile_group("weighing")),
     Kernel("risk", lambda: risk.portfolio_var_es(np.zeros((2, 1)), np.ones(1), 0.95)),
     Kernel("nearest", lambda: (nearest.nearest(_SHORT, 1), nearest.VectorStore(1, 8).most_similar(_SHORT, 1, 1))),
     Kernel("dtw_topk", lambda: dtw_topk.library_topk(_ROWS, dtw_topk.pack_library(_ROWS, 1), 1, 1)),

@@ -64,7 +64,7 @@ class PanelEvents:
         if self.rest is not None:
             first, high, low, volume = np.ascontiguousarray(self.rest[row].T)
             return Bars(open=first, high=high, low=low, close=close, volume=volume)
-        return Bars(open=close, high=close, low=close, close=close, volume=np.zeros_like(close))
+        return Bars(open=close, high=close, low=close, close=close, volume=np.zeros(len(close), np.int64))
 
     def count(self, first: int, stop: int) -> int:
         return (stop - first) * int(self.close.shape[1])

@@ -158,9 +158,11 @@ class Feed:
         # Older closes would leave the ring again within this call.
         kept = max(first, row + 1 - self._columns)
         closes = self._data.spec.price(events.closes(kept, row + 1))
-        slots = np.arange(kept, row + 1) % self._columns
-        self._ring[:, slots] = closes.T
-        self._ring[:, slots + self._columns] = closes.T
+        if kept == row:
+            self._ring[:, row % self._columns :: self._columns] = closes.T
+        else:
+            slots = np.arange(kept, row + 1) % self._columns
+            self._ring[:, slots] = self._ring[:, slots + self._columns] = closes.T
         for state, depth in zip(self._books, events.depth, strict=True):
             drained += state.apply_to(int(depth.ends[row]))
         self._row = row

@@ -13,10 +13,10 @@ from core.model.proposals import Reason, Side
 from core.state.limits import Limits
 from core.state.portfolio import Portfolio
 from core.strategy.agents import AGENTS
-from core.strategy.inputs import LEAST
 from core.strategy.sizing import Sizing
 from core.strategy.step.books import books_at
 from core.strategy.step.orders import HEADROOM, Orders, Plan
+from kernels.step.weighing import combine_votes
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +56,8 @@ class DecisionConfig:
             raise ValueError(
                 f"invalid {self}: full_signal and gross_max must be positive, and rebalance_fraction must be 0 to 1"
             )
+        if not self.reasons:
+            raise ValueError(f"invalid {self}: reasons must name at least one agent")
         if self.limit_offset_bps < 0 or self.closing_offset_bps < 0 or self.limit_offset_ticks_min < 0:
             raise ValueError(f"invalid {self}: the price offsets must not be negative")
 
@@ -75,14 +77,13 @@ def combine(
 ) -> Combined:
     """Weighted mean of `votes` float64[n, k]; `multipliers` float64[n, k] is the memory's verdict."""
     chosen = config or DecisionConfig()
-    weights = np.asarray(chosen.base_weights) * multipliers
-    contributions = weights * votes
-    total = contributions.sum(axis=1)
-    signal = total / np.maximum(weights.sum(axis=1), LEAST)
-    along = contributions * np.sign(total)[:, None]
-    largest = np.argmax(along, axis=1)
-    reason = np.array(chosen.reasons, np.uint8).take(largest, mode="wrap")
-    reason[along[np.arange(len(along)), largest] <= 0] = Reason.NONE
+    votes, multipliers = np.asarray(votes, np.float64), np.asarray(multipliers, np.float64)
+    base, reasons = np.array(chosen.base_weights, np.float64), np.frombuffer(bytes(chosen.reasons), np.uint8)
+    if multipliers.shape != votes.shape or len(base) not in (1, votes.shape[1]):
+        votes, multipliers, _ = np.broadcast_arrays(votes, multipliers, base)
+        votes, multipliers = votes.copy(), multipliers.copy()
+    signal, reason = np.empty(len(votes)), np.empty(len(votes), np.uint8)
+    combine_votes(votes, multipliers, base, reasons, signal, reason)
     return Combined(signal, reason)
 
 
@@ -95,15 +96,15 @@ OWN_DECISION: Final = DecisionConfig(base_weights=(1.0,), full_signal=1.0, reaso
 def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | None = None) -> NDArray[np.float64]:
     """Signed fraction of equity to hold, float64[n]: signal times size, within the cap of gross exposure, scaled."""
     chosen = config or DecisionConfig()
-    weights, gross_scale = _wanted(combined, sizing, chosen)
+    weights, _, gross_scale = _wanted(combined, sizing, chosen)
     return weights * (sizing.scale * gross_scale)
 
 
-def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple[NDArray[np.float64], float]:
-    """Return signal times size, float64[n], and the factor that brings its sum within `gross_max`."""
-    weights = np.clip(combined.signal / config.full_signal, -1.0, 1.0) * sizing.weight
-    gross = float(np.abs(weights).sum())
-    return weights, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
+def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple[NDArray[np.float64], float, float]:
+    """Return signal times size, float64[n], its absolute sum, and the factor that brings that within `gross_max`."""
+    weights = np.minimum(np.maximum(combined.signal / config.full_signal, -1.0), 1.0) * sizing.weight
+    gross = float(np.add.reduce(np.abs(weights)))
+    return weights, gross, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
 
 
 def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Portfolio) -> NDArray[Any]:
@@ -159,9 +160,9 @@ def plan_of_agents(
     chosen = config or DecisionConfig()
     books = books_at(step, marks.tolist(), portfolio)
     orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)))
-    weights, gross_scale = _wanted(combined, sizing, chosen)
+    weights, gross, gross_scale = _wanted(combined, sizing, chosen)
     # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.
-    gross = min(chosen.gross_max, max(float(np.abs(weights).sum()), _USUAL_GROSS))
+    gross = min(chosen.gross_max, max(gross, _USUAL_GROSS))
     orders.set_scale(sizing.scale, gross_scale, HEADROOM * limits.gross_exposure_max / gross)
     instruments, signals = range(len(marks)), combined.signal.tolist()
     if last_of_lap:
@@ -172,6 +173,6 @@ def plan_of_agents(
         orders.aim(instruments, weights.tolist())
         orders.rebalance(instruments, sizes.tolist(), signals)
     orders.fit_cash()
-    confidences = np.minimum(np.abs(combined.signal) / chosen.full_signal, 1.0).tolist()
+    confidences = (combined.signal / chosen.full_signal).tolist()
     prices = None if limit_prices is None else limit_prices.tolist()
     return orders.plan(confidences, combined.reason.tolist(), prices, last_of_lap=last_of_lap)

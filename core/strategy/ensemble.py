@@ -110,11 +110,11 @@ class Ensemble:
     @property
     def is_quick(self) -> bool:
         """Whether all answer at once, as far as their last calls tell."""
-        return all(member.is_quick for member in self._members)
+        return not self._members or all(member.is_quick for member in self._members)
 
     def needs(self, what: str) -> bool:
         """Whether one of them asks for it (`Strategy.needs`)."""
-        return any(what in each.needs for each in self._members or (self._built_in,))
+        return any(what in each.needs for each in self._members) if self._members else what in self._built_in.needs
 
     async def start(self, history: Callable[[], Market], parameters: Mapping[str, float]) -> None:
         """Load the user's own and give them the history; `parameters` are those that the session began with."""

@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.indicator_table import Column, indicator_table
-
-LEAST: Final = 1e-12
-"""In place of a volatility, a deviation or a sum of weights that is 0."""
-
-_ATR_TO_DEVIATION: Final = 1.2533
-"""Mean absolute value to standard deviation of a normal variable: sqrt(pi / 2)."""
+from kernels.indicator_table import COLUMNS, indicator_table
+from kernels.step.market import LEAST as LEAST
+from kernels.step.market import read_prices
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +33,13 @@ class AgentInputs:
         result: NDArray[np.bool_] = self.long_volatility > LEAST
         return result
 
+    def for_kernels(self) -> tuple[NDArray[np.float64], ...]:
+        """Return the arrays that `kernels.step.market` reads. Raises ValueError if their shapes do not fit."""
+        n = len(self.close)
+        if self.indicators.shape != (n, COLUMNS) or not len(self.volatility) == len(self.long_volatility) == n:
+            raise ValueError(f"agent inputs: expected volatilities and {COLUMNS} indicators for each of {n} closes")
+        return self.close, self.indicators, self.volatility, self.long_volatility
+
 
 def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] | None = None) -> AgentInputs:
     """Stage `strategy_indicators`. `history` float64[n, t], t >= 2, closes up to and with this step; `indicators` of
@@ -49,26 +51,10 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
         raise ValueError(
             f"the price history has shape {history.shape}: must be [instruments, steps] with 2 steps or more"
         )
-    if indicators is None:
-        indicators = indicator_table(history)
-    close = history[:, -1].copy()
-    returns = np.ascontiguousarray((history[:, 1:] / history[:, :-1] - 1.0).T)
-    long_volatility = np.maximum(np.sqrt(np.mean(np.square(returns), axis=0)), LEAST)
-    if np.isnan(indicators).any():
-        indicators = _without_nan(indicators, close, long_volatility)
-    return AgentInputs(close, returns, indicators, np.maximum(indicators[:, Column.VOLATILITY], LEAST), long_volatility)
-
-
-def _without_nan(
-    indicators: NDArray[np.float64], close: NDArray[np.float64], volatility: NDArray[np.float64]
-) -> NDArray[np.float64]:
-    """A history too short for an indicator: its neutral value, so that the agent has no opinion."""
-    neutral = np.zeros_like(indicators)
-    for column in (Column.EMA_FAST, Column.EMA_SLOW, Column.BOLLINGER_LOWER, Column.BOLLINGER_MIDDLE):
-        neutral[:, column] = close
-    for column in (Column.BOLLINGER_UPPER, Column.DONCHIAN_LOWER, Column.DONCHIAN_UPPER):
-        neutral[:, column] = close
-    neutral[:, Column.RSI] = 50.0
-    neutral[:, Column.ATR] = close * volatility / _ATR_TO_DEVIATION
-    neutral[:, Column.VOLATILITY] = volatility
-    return np.where(np.isnan(indicators), neutral, indicators)
+    n, t = history.shape
+    table = indicator_table(history) if indicators is None else np.array(indicators, np.float64)
+    if table.shape != (n, COLUMNS):
+        raise ValueError(f"the indicators have shape {table.shape}: must be {(n, COLUMNS)}")
+    returns, close, volatility, long_volatility = np.empty((t - 1, n)), np.empty(n), np.empty(n), np.empty(n)
+    read_prices(np.asarray(history, np.float64), table, returns, close, volatility, long_volatility)
+    return AgentInputs(close, returns, table, volatility, long_volatility)

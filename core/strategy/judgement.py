@@ -18,15 +18,16 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Side, Veto
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Veto
 from core.state.limits import Limits, check, is_reduction
 from core.state.portfolio import Portfolio
 from core.strategy.agents import price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import AgentInputs
-from core.strategy.memory import ReasoningBank, VerdictConfig, record_of_side, verdict
+from core.strategy.memory import ReasoningBank, record_of_side, verdict
 from core.strategy.sizing import is_far_below, value_at_risk_or_floor
 from core.strategy.step.books import Account, Books, books_at
+from kernels.step.weighing import form_opinions
 
 VAR_LEVEL: Final = 0.975
 _DAY_NS: Final = 86_400_000_000_000
@@ -43,6 +44,10 @@ class JudgementConfig:
     """Veto when their mean outcome (-1 ruinous, 0 even, 1 splendid) is at or below this."""
     hold_below: float = 0.05
     """A weighted vote weaker than this is a HOLD of the peer."""
+
+
+_DEFAULTS: Final = JudgementConfig()
+_STALE_DATA: Final = Veto.STALE_DATA.value
 
 
 def judge(
@@ -68,39 +73,32 @@ def judge(
     without them the built-in agents speak that need prices only. `situations`: `situation_vectors` of the inputs, where
     they are known. Raises TypeError when `proposals` has another dtype.
     """
-    chosen = config or JudgementConfig()
+    chosen, decision = config or _DEFAULTS, decision or DecisionConfig()
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"judge(): `proposals` must have the dtype PROPOSAL_DTYPE, not {proposals.dtype}")
     opinions = np.zeros(len(proposals), OPINION_DTYPE)
-    opinions["step"] = proposals["step"]
-    opinions["instrument"] = proposals["instrument"]
-    stale = proposals["step"] != feed_step
-    known = proposals["instrument"] < portfolio.instruments
-    instrument = np.where(known, proposals["instrument"], 0).astype(np.int64)
-    veto = check(proposals, portfolio, marks, limits)
-    votes = (price_votes(inputs) if votes is None else votes)[instrument]
-    multipliers = np.ones_like(votes)
+    steps = opinions["step"] = proposals["step"]
+    instruments = opinions["instrument"] = proposals["instrument"]
+    sides, vetoes, is_fresh = proposals["side"], opinions["veto"], steps == feed_step
+    vetoes[:] = check(proposals, portfolio, marks, limits)
+    # `check` has vetoed an unknown instrument; the first one stands in for it.
+    instruments = instruments * (instruments < len(marks))
+    votes = (price_votes(inputs) if votes is None else votes).take(instruments, 0)
+    multipliers = np.empty(votes.shape)
+    multipliers[:] = 1.0 if weights is None else weights
     # A HOLD changes nothing: memory is asked about orders only.
-    orders = np.flatnonzero((proposals["side"] != Side.HOLD.value) & ~stale)
-    if memory is not None and len(memory) and len(orders):
-        rows = instrument[orders]
-        side = proposals["side"][orders]
-        seen = situation_vectors(inputs) if situations is None else situations
-        trajectories = memory.trajectory_lookup(*memory.vector_search(seen[rows], chosen.neighbours))
-        multipliers[orders] = verdict(trajectories, VerdictConfig())[:, : votes.shape[1]]
+    orders = (sides * is_fresh).nonzero()[0]
+    if memory is not None and len(orders) and len(memory):
+        rows, side = instruments[orders], sides[orders]
+        seen = (situation_vectors(inputs) if situations is None else situations).take(rows, 0)
+        trajectories = memory.trajectory_lookup(*memory.vector_search(seen, chosen.neighbours))
+        multipliers[orders] *= verdict(trajectories)[:, : votes.shape[1]]
         outcome, evidence = record_of_side(trajectories, side)
-        bad = (outcome <= chosen.memory_outcome_max) & (evidence >= chosen.memory_evidence_min)
-        bad &= portfolio.positions[rows] * side >= 0
-        veto[orders[bad & (veto[orders] == Veto.NONE.value)]] = Veto.MEMORY
-    combined = combine(votes, multipliers if weights is None else multipliers * weights, decision)
-    full = (decision or DecisionConfig()).full_signal
-    opinions["side"] = np.where(np.abs(combined.signal) < chosen.hold_below, 0, np.sign(combined.signal))
-    opinions["confidence"] = np.clip(np.abs(combined.signal) / full, 0.0, 1.0)
-    # Without data of that step the peer has no side, whatever else it would say.
-    veto[stale] = Veto.STALE_DATA
-    opinions["side"][stale] = Side.HOLD
-    opinions["confidence"][stale] = 0.0
-    opinions["veto"] = veto
+        if min(outcome.tolist()) <= chosen.memory_outcome_max:
+            bad = (outcome <= chosen.memory_outcome_max) & (evidence >= chosen.memory_evidence_min)
+            vetoes[orders[bad & (portfolio.positions[rows] * side >= 0) & (vetoes[orders] == 0)]] = Veto.MEMORY
+    signal, said = combine(votes, multipliers, decision).signal, (opinions["side"], opinions["confidence"], vetoes)
+    form_opinions(signal, is_fresh, chosen.hold_below, decision.full_signal, _STALE_DATA, *said)
     return opinions
 
 
@@ -168,9 +166,9 @@ class PreTradeRisk:
         `now_ns` this node's, both Unix. The first that applies: clock skew, order rate, daily loss, VaR budget.
         `market_ns` replaces `now_ns` for the order rate; `accepted` must then be given market times too.
         """
-        orders = proposals["side"] != Side.HOLD.value
+        orders = proposals["side"].nonzero()[0]
         veto = np.zeros(len(proposals), np.uint8)
-        if not orders.any():
+        if not len(orders):
             return veto
         if abs(now_ns - proposed_ns) > self.limits.clock_skew_ms_max * 1e6:
             veto[orders] = Veto.CLOCK_SKEW
@@ -179,7 +177,7 @@ class PreTradeRisk:
             self._day, self._day_equity = now_ns // _DAY_NS, portfolio.equity(marks)
         room = self._room(now_ns if market_ns is None else market_ns)
         books = books_at(0, marks.tolist(), portfolio)
-        veto[orders] = self._check_orders(proposals[orders].tolist(), books, returns, math.inf, room)
+        veto[orders] = self._check_orders(proposals.take(orders).tolist(), books, returns, math.inf, room)
         return veto
 
     def check_step(

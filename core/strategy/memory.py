@@ -6,18 +6,20 @@ agents' votes when the trade was opened, so `observe` keeps those of recent step
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.state.portfolio import ClosedTrade
-from core.strategy.memory_file import LessonFile, Row
+from core.strategy.memory_file import LessonFile, MemoryFileError, Row
 from kernels.nearest import VectorStore
+from kernels.step.weighing import rate_agents, rate_side
 
 _CAPACITY_MIN: Final = 32
 _VICTIMS: Final = 256
@@ -76,6 +78,8 @@ class ReasoningBank:
         self._next_serial = 0
         self._digest = 0
         self._victims: list[int] = []
+        self._unsaved: dict[int, Row] = {}
+        """Lessons of `absorb` that are not in the file yet, by slot."""
         steps = self.config.observed_steps
         self._observed_step = np.full(steps, -1, np.int64)
         self._observed = np.zeros((steps, instruments, dimensions), np.float32)
@@ -96,8 +100,15 @@ class ReasoningBank:
         """What is wrong with the file, in words; empty when nothing is."""
         return self._file.problem
 
+    @property
+    def is_saved(self) -> bool:
+        """Whether the file has every lesson."""
+        return not self._unsaved
+
     def close(self) -> None:
         """Bring the file up to date and close it."""
+        with contextlib.suppress(MemoryFileError):  # `learn` reports a file that cannot be written
+            self.learn(())
         self._file.close()
 
     def observe(self, step: int, situations: NDArray[np.float32], votes: NDArray[np.float64]) -> None:
@@ -107,7 +118,8 @@ class ReasoningBank:
         self._observed_step[at] = step
         self._observed[at] = situations
         self._observed_votes[at, :, : votes.shape[1]] = votes
-        self._observed_votes[at, :, votes.shape[1] :] = 0.0
+        if votes.shape[1] < self.agents:
+            self._observed_votes[at, :, votes.shape[1] :] = 0.0
 
     def vector_search(
         self, situations: NDArray[np.float32], k: int = 8
@@ -130,15 +142,13 @@ class ReasoningBank:
 
     def trajectory_lookup(self, indices: NDArray[np.int64], similarity: NDArray[np.float32]) -> Trajectories:
         """The trades behind the lessons that `vector_search` found; counts them as used."""
-        known = indices >= 0
-        rows = np.where(known, indices, 0)
-        np.add.at(self._hits, rows[known], 1)
-        return Trajectories(
-            similarity=np.where(known, np.maximum(similarity, 0), 0).astype(np.float32),
-            votes=self._votes[rows],
-            side=self._side[rows],
-            outcome=self._outcome[rows],
-        )
+        similarity = np.maximum(similarity, 0, dtype=np.float32)
+        used = indices
+        if np.minimum.reduce(indices, None, initial=0) < 0:
+            known = indices >= 0
+            used, indices, similarity = indices[known], indices * known, similarity * known
+        np.add.at(self._hits, used, 1)
+        return Trajectories(similarity, self._votes.take(indices, 0), self._side[indices], self._outcome[indices])
 
     def learn(self, closed_trades: Sequence[ClosedTrade]) -> Learned:
         """Judge closed trades by realised profit after fees and keep a lesson of each win and loss, one transaction.
@@ -146,68 +156,82 @@ class ReasoningBank:
         Raises `core.strategy.memory_file.MemoryFileError` when the file cannot be written; then nothing was learned. Of
         more trades than a quarter of the capacity the last ones are kept.
         """
-        rows: list[Row] = []
-        taken: set[int] = set()
-        keys: set[bytes] = set()
-        for trade in closed_trades[-(self.config.capacity // 4) :]:
-            at = trade.opened_step % self.config.observed_steps
-            profit_bps = 1e4 * trade.profit / trade.entry_value if trade.entry_value > 0 else 0.0
-            key = _key(trade)
-            seen = self._observed_step[at] == trade.opened_step
-            if not seen or abs(profit_bps) < self.config.minimum_profit_bps or key in self._keys or key in keys:
-                continue
-            keys.add(key)
-            slot = self._slot(taken)
-            taken.add(slot)
-            rows.append(self._row(slot, self._next_serial + len(rows), key, trade, profit_bps, at))
-        if rows:
-            self._file.write(rows)
-            for row in rows:
-                self._put(row)
+        rows = self._lessons(closed_trades)
+        if rows or self._unsaved:
+            self._file.write([*self._unsaved.values(), *rows])
+            self._unsaved.clear()
+            self._put(rows)
         wins = sum(row[11] > 0 for row in rows)
         return Learned(wins, len(rows) - wins, len(closed_trades) - len(rows))
 
-    def _row(self, slot: int, serial: int, key: bytes, trade: ClosedTrade, profit_bps: float, at: int) -> Row:
-        situation = self._observed[at, trade.instrument].tobytes()
-        votes = self._observed_votes[at, trade.instrument].tobytes()
-        money = (trade.entry_value, trade.exit_value, trade.fees, trade.profit)
-        what = (trade.instrument, trade.opened_step, trade.closed_step, trade.side, trade.quantity)
-        return (slot, serial, key, *what, *money, profit_bps, situation, votes)
+    def absorb(self, closed_trades: Sequence[ClosedTrade]) -> None:
+        """Do what `learn` does, but leave writing the file to its next call, so that no cycle waits for SQLite."""
+        rows = self._lessons(closed_trades)
+        self._put(rows)
+        for row in rows:
+            self._unsaved[row[0]] = row
 
-    def _slot(self, taken: set[int]) -> int:
-        """A free slot, or that of a lesson worth least; none that this batch has `taken`."""
-        free = self._count + len(taken)
-        if not self._victims and free < self.config.capacity:
-            return free
-        if not self._victims:
-            self._victims = self._worth_least(taken)
-        return self._victims.pop()
+    def _lessons(self, closed_trades: Sequence[ClosedTrade]) -> list[Row]:
+        """Return a row, with its slot, for each trade that teaches something new."""
+        config, observed_step = self.config, self._observed_step.item
+        found: dict[bytes, tuple[ClosedTrade, float, int]] = {}
+        for trade in closed_trades[-(config.capacity // 4) :]:
+            at = trade.opened_step % config.observed_steps
+            profit_bps = 1e4 * trade.profit / trade.entry_value if trade.entry_value > 0 else 0.0
+            if observed_step(at) != trade.opened_step or abs(profit_bps) < config.minimum_profit_bps:
+                continue
+            # The key names the trade, so that one that is replayed from the log is learned once.
+            text = f"{trade.opening_order}|{trade.closing_order}|{trade.instrument}|{trade.closing_trade_id}"
+            key = hashlib.blake2b(text.encode(), digest_size=16).digest()
+            if key not in self._keys and key not in found:
+                found[key] = trade, profit_bps, at
+        rows: list[Row] = []
+        for slot, (key, (trade, profit_bps, at)) in zip(self._slots(len(found)), found.items(), strict=True):
+            seen = self._observed[at, trade.instrument].tobytes(), self._observed_votes[at, trade.instrument].tobytes()
+            money = trade.entry_value, trade.exit_value, trade.fees, trade.profit
+            what = trade.instrument, trade.opened_step, trade.closed_step, trade.side, trade.quantity
+            rows.append((slot, self._next_serial + len(rows), key, *what, *money, profit_bps, *seen))
+        return rows
 
-    def _worth_least(self, taken: set[int]) -> list[int]:
+    def _slots(self, count: int) -> list[int]:
+        """Return `count` different slots: free ones, then those of the least valuable lessons."""
+        slots = [] if self._victims else list(range(self._count, min(self._count + count, self.config.capacity)))
+        while len(slots) < count:
+            self._victims = self._victims or self._worth_least(slots)
+            slots.append(self._victims.pop())
+        return slots
+
+    def _worth_least(self, taken: list[int]) -> list[int]:
         """Return eviction candidates from the older half: smallest outcome and fewest uses, least valuable last."""
-        older = np.argsort(self._serial[: self._count], kind="stable")[: self._count // 2]
-        older = older[~np.isin(older, list(taken))]
+        serials = self._serial[: self._count]
+        older = serials.argpartition(self._count // 2)[: self._count // 2]
+        older = older[~np.isin(older, taken)]
         worth = np.abs(self._outcome[older]) * (1.0 + self._hits[older])
-        order = np.argsort(worth, kind="stable")[:_VICTIMS]
+        if len(older) > _VICTIMS:
+            is_candidate = worth <= np.partition(worth, _VICTIMS)[_VICTIMS]
+            older, worth = older[is_candidate], worth[is_candidate]
         # Uses count towards the next round only if they are recent.
-        self._hits //= 2
-        return [int(slot) for slot in older[order][::-1]]
+        self._hits >>= 1
+        victims: list[int] = older[np.lexsort((serials[older], worth))[:_VICTIMS]][::-1].tolist()
+        return victims
 
-    def _put(self, row: Row) -> None:
-        slot, serial, key, profit_bps = row[0], row[1], row[2], row[12]
-        if self._keys.pop(self._key_of[slot], None) is not None:
-            self._digest ^= int.from_bytes(self._key_of[slot], "big")
-        self._keys[key] = slot
-        self._digest ^= int.from_bytes(key, "big")
-        self._key_of[slot] = key
-        self._situations[slot] = np.frombuffer(row[13], np.float32)
-        self._votes[slot] = np.frombuffer(row[14], np.float32)
-        self._side[slot] = row[6]
-        self._outcome[slot] = np.tanh(profit_bps / self.config.typical_profit_bps)
-        self._serial[slot] = serial
-        self._hits[slot] = 0
-        self._count = max(self._count, slot + 1)
-        self._next_serial = max(self._next_serial, serial + 1)
+    def _put(self, rows: Sequence[Row]) -> None:
+        """Put rows with different slots into the arrays."""
+        if not rows:
+            return
+        slots, serials, keys, _, _, _, sides, *_, profits_bps, situations, votes = zip(*rows, strict=True)
+        for slot, key in zip(slots, keys, strict=True):
+            if self._keys.pop(self._key_of[slot], None) is not None:
+                self._digest ^= int.from_bytes(self._key_of[slot])
+            self._keys[key], self._key_of[slot] = slot, key
+            self._digest ^= int.from_bytes(key)
+        at = np.array(slots)
+        self._situations[at] = np.frombuffer(b"".join(situations), np.float32).reshape(len(rows), -1)
+        self._votes[at] = np.frombuffer(b"".join(votes), np.float32).reshape(len(rows), -1)
+        self._outcome[at] = np.tanh(np.array(profits_bps) / self.config.typical_profit_bps)
+        self._side[at], self._serial[at], self._hits[at] = sides, serials, 0
+        self._count = max(self._count, max(slots) + 1)
+        self._next_serial = max(self._next_serial, max(serials) + 1)
 
     def _load(self) -> None:
         rows = self._file.load()
@@ -215,14 +239,7 @@ class ReasoningBank:
             # A smaller capacity left holes: close them, so that used slots are 0 to count - 1.
             rows = [(slot, *row[1:]) for slot, row in enumerate(rows)]
             self._file.write(rows, moved=True)
-        for row in rows:
-            self._put(row)
-
-
-def _key(trade: ClosedTrade) -> bytes:
-    """Names a closed trade, so that the same one replayed from the log is learned once."""
-    text = f"{trade.opening_order}|{trade.closing_order}|{trade.instrument}|{trade.closing_trade_id}"
-    return hashlib.blake2b(text.encode(), digest_size=16).digest()
+        self._put(rows)
 
 
 # How the trades of similar situations change the weight of each agent.
@@ -255,19 +272,28 @@ class VerdictConfig:
     weight_max: float = 1.6
 
 
+_DEFAULT_VERDICT: Final = VerdictConfig()
+
+
+def _checked(trajectories: Trajectories) -> tuple[NDArray[Any], ...]:
+    """Return the four arrays in the kernels' types. Raises ValueError if their shapes differ."""
+    similarity, votes = np.asarray(trajectories.similarity, np.float32), np.asarray(trajectories.votes, np.float32)
+    sides, outcomes = np.asarray(trajectories.side, np.int8), np.asarray(trajectories.outcome, np.float32)
+    if not similarity.shape == votes.shape[:-1] == sides.shape == outcomes.shape:
+        raise ValueError(f"trajectories: the votes {votes.shape} must be [n, k, agents], and the other arrays [n, k]")
+    return similarity, votes, sides, outcomes
+
+
 def verdict(trajectories: Trajectories, config: VerdictConfig | None = None) -> NDArray[np.float64]:
     """Weight multipliers float64[n, agents], 1.0 where memory says nothing.
 
     An agent is right when its vote pointed to the side that would have made money: the trade's side if it won, the
     other one if it lost. The similarity-weighted mean of that, shrunk by a prior, moves its weight.
     """
-    chosen = config or VerdictConfig()
-    rewarded = (trajectories.similarity * trajectories.side * trajectories.outcome)[:, None, :]
-    right = np.matmul(rewarded, trajectories.votes)[:, 0, :].astype(np.float64)
-    spoken = np.matmul(trajectories.similarity[:, None, :], np.abs(trajectories.votes))[:, 0, :]
-    multiplier = 1.0 + chosen.strength * right / (spoken + chosen.prior)
-    clipped: NDArray[np.float64] = np.clip(multiplier, chosen.weight_min, chosen.weight_max)
-    return clipped
+    chosen, trades = config or _DEFAULT_VERDICT, _checked(trajectories)
+    multipliers = np.empty(trades[1].shape[::2])
+    rate_agents(*trades, chosen.strength, chosen.prior, chosen.weight_min, chosen.weight_max, multipliers)
+    return multipliers
 
 
 def record_of_side(
@@ -277,7 +303,9 @@ def record_of_side(
 
     Evidence is the sum of similarities of the trades that were on that side; the mean is 0 without any.
     """
-    weight = np.where(trajectories.side == side[:, None], trajectories.similarity, 0).astype(np.float64)
-    evidence: NDArray[np.float64] = weight.sum(axis=1)
-    mean = (weight * trajectories.outcome).sum(axis=1) / np.maximum(evidence, 1e-9)
-    return mean, evidence
+    similarity, _, sides, outcomes = _checked(trajectories)
+    if len(side) != len(sides):
+        raise ValueError(f"{len(side)} sides given for the trajectories of {len(sides)} situations")
+    record = np.empty((2, len(side)))
+    rate_side(similarity, sides, outcomes, np.asarray(side, np.int8), record)
+    return record[0], record[1]

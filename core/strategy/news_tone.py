@@ -98,7 +98,9 @@ def score(text: str) -> float:
     """
     words = _WORD.findall(text[:_CHARACTERS_MAX].lower())
     spoken_for: set[int] = set()
-    values = [_value(words, at, spoken_for) for at in range(len(words))]
+    values = [
+        _value(words, at, spoken_for) if word in _DIRECTION else _VALUE.get(word, 0.0) for at, word in enumerate(words)
+    ]
     for at, word in enumerate(words):
         if word in _BAD_THINGS and at not in spoken_for and values[at] == 0.0:
             values[at] = -_BAD_THING_WEIGHT
@@ -113,15 +115,14 @@ def score(text: str) -> float:
 
 
 def _value(words: list[str], at: int, spoken_for: set[int]) -> float:
-    """What the word at `at` says, before negation. Marks the thing it speaks of in `spoken_for`."""
+    """Return the value of the word of direction at `at`, before negation, and add its subject to `spoken_for`."""
     word = words[at]
-    direction = _DIRECTION.get(word)
     comparison = word == "more" and at + 1 < len(words) and words[at + 1] == "than"
-    if direction is not None and not comparison:
+    if not comparison:
         for near in (*range(at + 1, at + 1 + _REACH_AFTER), *range(at - 1, at - 1 - _REACH_BEFORE, -1)):
             if 0 <= near < len(words) and (thing := _THING.get(words[near])) is not None:
                 spoken_for.add(near)
-                return float(direction * thing)
+                return float(_DIRECTION[word] * thing)
     return _VALUE.get(word, 0.0)
 
 

@@ -189,6 +189,9 @@ class PatternConfig:
     """Effective neighbours at which confidence is shrunk by half."""
 
 
+_DEFAULTS: Final = PatternConfig()
+
+
 @dataclass(frozen=True, slots=True)
 class PatternForecast:
     """For each of n instruments, float64[n]."""
@@ -232,19 +235,12 @@ def forecast_from_neighbours(
     depend on the unit of the distance. A distance that is not finite (a candidate that a lower bound ruled out) weighs
     nothing.
     """
-    chosen = config or PatternConfig()
-    finite = np.isfinite(distances)
-    usable = np.where(finite, distances, 0).astype(np.float64)
-    count = np.maximum(finite.sum(axis=1, keepdims=True), 1)
-    width = np.maximum(usable.sum(axis=1, keepdims=True) / count, 1e-12)
-    weight = np.exp(-0.5 * np.square(usable / width)) * finite
-    weight /= np.maximum(weight.sum(axis=1, keepdims=True), 1e-300)
-    followed = forward_return[indices]
-    mean = (weight * followed).sum(axis=1)
-    variance = (weight * np.square(followed - mean[:, None])).sum(axis=1)
-    effective = 1.0 / np.maximum(np.square(weight).sum(axis=1), 1e-12)
-    deviation = np.sqrt(variance)
-    error = deviation / np.sqrt(effective)
-    stands_out = np.abs(mean) / np.maximum(np.abs(mean) + error, 1e-12)
-    confidence = stands_out * effective / (effective + chosen.prior_neighbours)
-    return PatternForecast(mean, deviation, np.where(finite.any(axis=1), confidence, 0.0))
+    import kernels.step.market  # here: whoever only starts a swarm must not wait for numba
+
+    if distances.ndim != 2 or distances.shape != indices.shape:
+        raise ValueError(f"`distances` {distances.shape} and `indices` {indices.shape} must have the same 2-D shape")
+    n, k = distances.shape
+    followed, found = np.asarray(forward_return.take(indices), np.float64), np.empty((3, n))
+    prior = (config or _DEFAULTS).prior_neighbours
+    kernels.step.market.forecast(distances.astype(np.float64), followed, prior, np.empty(k), found)
+    return PatternForecast(found[0], found[1], found[2])

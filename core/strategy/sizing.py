@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
@@ -13,7 +13,7 @@ from core.state.limits import Limits, total, worst_exposure
 from core.state.portfolio import Portfolio
 from core.strategy.inputs import LEAST, AgentInputs
 from kernels.indicator_table import BAND_PERIOD
-from kernels.risk import portfolio_var_es, volatility_target_weights
+from kernels.risk import portfolio_var_es
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class NotionalExposure:
 
 def var_calculation(inputs: AgentInputs, weights: NDArray[np.float64], config: RiskConfig | None = None) -> ValueAtRisk:
     """Stage `risk_var_calculation`: of `weights` float64[n] over the returns of the history."""
-    chosen = config or RiskConfig()
+    chosen = config or _DEFAULTS
     return ValueAtRisk(*portfolio_var_es(inputs.returns, weights, chosen.level).tolist())
 
 
@@ -112,9 +112,11 @@ def _full_weights(
     # Both the volatility target and the Kelly fraction, mean / variance, are a constant divided by the volatility.
     target = config.volatility_target_step / math.sqrt(volatility.shape[-1])
     risk = min(target, config.kelly_multiplier * config.sharpe_step)
+    if not (0.0 < risk < math.inf and config.weight_max > 0.0):
+        raise ValueError(f"invalid {config}: the volatility target, Kelly fraction and largest weight must be positive")
     # The slower or the faster estimate, whichever is more cautious.
     cautious = np.maximum(np.maximum(volatility, long_volatility), LEAST)
-    weights = volatility_target_weights(cautious.ravel(), risk, min(config.weight_max, 1.0)).reshape(cautious.shape)
+    weights: NDArray[np.float64] = np.minimum(risk / cautious, min(config.weight_max, 1.0))
     weights[long_volatility <= LEAST] = 0.0
     return weights
 
@@ -146,8 +148,8 @@ def within_value_at_risk(sizing: Sizing, wanted: ValueAtRisk, config: RiskConfig
     for its risk would be free to grow again at the next step. Value at risk grows in proportion with the weights, so
     the scaled targets are at the limit.
     """
-    chosen = config or RiskConfig()
-    return replace(sizing, scale=min(1.0, chosen.value_at_risk_max / max(wanted.worse, chosen.value_at_risk_max)))
+    chosen = config or _DEFAULTS
+    return Sizing(sizing.weight, min(1.0, chosen.value_at_risk_max / max(wanted.worse, chosen.value_at_risk_max)))
 
 
 def exposure_checks(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limits) -> NotionalExposure:
@@ -157,7 +159,7 @@ def exposure_checks(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limi
     equity = portfolio.equity(marks)
     return NotionalExposure(
         gross=gross,
-        net=sum(lots * mark for lots, mark in zip(portfolio.positions.tolist(), marks.tolist(), strict=True)),
+        net=equity - portfolio.cash,
         gross_fraction=gross / equity if equity > 0 else 0.0,
         room=max(limits.gross_exposure_max - gross, 0),
         position_room=np.maximum(limits.position_notional_max - worst, 0),

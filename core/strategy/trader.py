@@ -9,17 +9,18 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from time import perf_counter_ns
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.market.feed import Feed, Step
-from core.model.cuts import TradeCut
-from core.model.proposals import Veto, bar_rows
+from core.model.cuts import Cut, TradeCut
+from core.model.proposals import bar_rows
 from core.model.records import Severity, StrategyStatus
 from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.model.toggles import DtwKernel
@@ -27,8 +28,8 @@ from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
 from core.state.limits import Limits
 from core.state.machine import SwarmState
-from core.state.portfolio import ClosedTrade
-from core.strategy.agents import DIMENSIONS, situation_vectors
+from core.state.portfolio import ClosedTrade, Portfolio
+from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vectors
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
@@ -57,6 +58,7 @@ from core.strategy.sizing import (
 )
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
+from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
 from kernels.indicator_table import IndicatorStream, start_indicators, step_indicators
 from kernels.readiness import is_compiled
@@ -77,6 +79,12 @@ OLD_RULES = (
 def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
     """The sample, or the user's own RSS or Atom feed."""
     return SampleHeadlines(symbols) if settings.headlines == "sample" else RssHeadlines(settings.headlines, symbols)
+
+
+def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
+    """Record a part of the two spans around the strategy. A cycle has four such parts, and counts them as one call."""
+    tracer.timed("strategy_signal_generation", start_ns, count)
+    tracer.timed("strategy_execution", start_ns, count)
 
 
 class Trader:
@@ -114,8 +122,8 @@ class Trader:
         self._var_scale = 1.0
         self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
         """This node's own proposals for the whole step and their vetoes, with the inputs that gave them."""
-        self.cuts: tuple[TradeCut, ...] = ()
-        """The rules that reduced the proposals of the last `propose`."""
+        self._planned: Plan | None = None
+        self._is_live = data.spec.is_live
         self._closed_trades: list[ClosedTrade] = []
         self._learn_not_before = 0.0
         self._memory_problem = ""
@@ -182,6 +190,16 @@ class Trader:
     def names_prices(self) -> bool:
         """Whether a strategy named limit prices at the present step: then proposals do not tell where the market is."""
         return self._said is not None and self._said.limit_prices is not None
+
+    @property
+    def cuts(self) -> tuple[TradeCut, ...]:
+        """The rules that reduced the proposals of the last `propose`."""
+        return () if self._planned is None else self._planned.cuts
+
+    def logged_cuts(self) -> dict[int, int]:
+        """Return `cuts` as the log stores them: a mask for each instrument that has any."""
+        # The band is a part of the built-in agents' own rule, so it changes only the trades of a user's strategy.
+        return {} if self._planned is None else self._planned.cut_masks(None if self._ensemble.is_own else Cut.BAND)
 
     def closing_bars(self, rows: NDArray[np.void]) -> NDArray[np.void]:
         """BAR_DTYPE[k]: of the step and instrument of each row, the recorded close in place of all four prices.
@@ -258,8 +276,9 @@ class Trader:
             # The running indicators depend on the step at which this process started, which trades must not.
             indicators = None if self._ensemble.is_own else self._follow_indicators(history)
             self._inputs = agent_inputs(history, indicators)
-            for seen in (history, *(getattr(self._inputs, field.name) for field in fields(self._inputs))):
-                seen.flags.writeable = False  # strategies see it
+            if self._ensemble.is_own:
+                for seen in (history, self._inputs.returns, *self._inputs.for_kernels()):
+                    seen.setflags(write=False)  # strategies see it
             self._situations = situation_vectors(self._inputs)
         return self._inputs, self._situations
 
@@ -273,10 +292,6 @@ class Trader:
         return self._books
 
     @property
-    def _is_live(self) -> bool:
-        return self._feed.data.spec.is_live
-
-    @property
     def _closes(self) -> NDArray[np.float64]:
         self._prepare()
         assert self._history is not None
@@ -284,8 +299,14 @@ class Trader:
 
     def _open_day(self) -> None:
         assert self._step is not None
-        if self._planner.risk.begins_day(self._step.ts_ns, self._step.lap):
-            self._planner.open_step(self._opening_books(), self._closes, self._step.ts_ns, self._step.lap)
+        time_ns, lap = self._step.ts_ns, self._step.lap
+        if not self._planner.risk.begins_day(time_ns, lap):
+            return
+        if self._ensemble.is_own:
+            self._planner.open_step(self._opening_books(), self._closes, time_ns, lap)
+        else:
+            portfolio = self._state.portfolio
+            self._planner.open_day(portfolio.positions.tolist(), portfolio.cash, self._closes, time_ns, lap)
 
     def _follow_indicators(self, history: NDArray[np.float64]) -> NDArray[np.float64] | None:
         """The indicators go on from the last step where the feed went one further, else begin anew with the history;
@@ -294,93 +315,103 @@ class Trader:
         if not is_compiled("indicators"):
             return None
         stream = self._indicators
-        if stream is not None and np.array_equal(stream.recent, history[:, -1 - stream.recent.shape[1] : -1]):
+        if stream is not None and stream.recent.tobytes() == history[:, -1 - stream.recent.shape[1] : -1].tobytes():
             step_indicators(stream, history[:, -1])
         else:
             stream = self._indicators = start_indicators(history)
-        return stream.table.copy()
+        return stream.table
 
     # The stages of a cycle, in order.
 
     def ingest(self, step: int, tracer: CycleTracer) -> None:
         """Span `market_data_ingestion`, then the indicators that later stages share."""
-        with tracer.span("market_data_ingestion"):
-            self._advance(step)
-        with (
-            tracer.span("strategy_execution") as execution,
-            tracer.span("strategy_signal_generation") as generation,
-            tracer.span("strategy_indicators"),
-        ):
-            # The same call of these two spans goes on in `vote` and `propose`.
-            execution.count = generation.count = 0
-            self._prepare()
+        start_ns = perf_counter_ns()
+        self._advance(step)
+        start_ns = tracer.timed("market_data_ingestion", start_ns)
+        self._prepare()
+        tracer.timed("strategy_indicators", start_ns)
+        _time_strategy(tracer, start_ns)
 
     async def match_patterns(self, kernel: DtwKernel, tracer: CycleTracer) -> None:
         """Span `pattern_matching_dtw`: the live windows against the library, where a strategy needs that."""
         if not self._ensemble.needs("patterns"):
             return
-        with tracer.span("pattern_matching_dtw"):
-            closes = self._feed.windows(self._settings.window_steps)
-            self._forecast = await self._matcher.forecast(closes, kernel, tracer)
+        start_ns = perf_counter_ns()
+        closes = self._feed.windows(self._settings.window_steps)
+        self._forecast = await self._matcher.forecast(closes, kernel, tracer)
+        tracer.timed("pattern_matching_dtw", start_ns)
 
     def read_news(self, tracer: CycleTracer) -> None:
         """Span `news_sentiment_analysis`, where a strategy needs that."""
         if not self._ensemble.needs("news"):
             return
-        step = self.step
-        with tracer.span("news_sentiment_analysis"):
-            with tracer.span("news_fetching"):
-                headlines = self._headlines.fetch(step)
-            with tracer.span("news_nlp_processing"):
-                scores = [score(headline.text) for headline in headlines]
-            with tracer.span("news_aggregation"):
-                self._scores = self._sentiment.update(step, headlines, scores, self.lap)
+        step, start_ns = self.step, perf_counter_ns()
+        headlines = self._headlines.fetch(step)
+        part_ns = tracer.timed("news_fetching", start_ns)
+        scores = [score(headline.text) for headline in headlines]
+        part_ns = tracer.timed("news_nlp_processing", part_ns)
+        self._scores = self._sentiment.update(step, headlines, scores, self.lap)
+        tracer.timed("news_aggregation", part_ns)
+        tracer.timed("news_sentiment_analysis", start_ns)
         for text in self._headlines.take_events():
             self._event(Severity.WARNING, text)
 
     def query_memory(self, tracer: CycleTracer) -> None:
         """Span `reasoningbank_query`: what happened in similar situations, and what closed trades taught."""
         _, situations = self._prepare()
-        with tracer.span("reasoningbank_query"):
-            with tracer.span("reasoningbank_learning"):
-                self.learn()
-            with tracer.span("reasoningbank_vector_search"):
-                indices, similarity = self._bank.vector_search(situations, NEIGHBOURS_REMEMBERED)
-            with tracer.span("reasoningbank_trajectory_lookup"):
-                self._trajectories = self._bank.trajectory_lookup(indices, similarity)
+        start_ns = perf_counter_ns()
+        self._bank.absorb(self._closed_trades)
+        self._closed_trades = []
+        part_ns = tracer.timed("reasoningbank_learning", start_ns)
+        indices, similarity = self._bank.vector_search(situations, NEIGHBOURS_REMEMBERED)
+        part_ns = tracer.timed("reasoningbank_vector_search", part_ns)
+        self._trajectories = self._bank.trajectory_lookup(indices, similarity)
+        tracer.timed("reasoningbank_trajectory_lookup", part_ns)
+        tracer.timed("reasoningbank_query", start_ns)
 
     async def consult(self, tracer: CycleTracer) -> None:
         """Ask the strategies: a part of span `strategy_signal_generation`, where the user's own have spans too."""
-        with (
-            tracer.span("strategy_execution") as execution,
-            tracer.span("strategy_signal_generation") as generation,
-        ):
-            # The same call of these two goes on in `vote` and `propose`.
-            execution.count = generation.count = 0
-            if self._ensemble.is_own:
-                await self._ask(self.step, leads=True)
-                tracer.add_own(self._ensemble.parts)
-            else:
-                with tracer.span("strategy_pattern_signals"):
-                    await self._ask(self.step, leads=True)
+        start_ns = perf_counter_ns()
+        if self._ensemble.is_own:
+            await self._ask(self.step, leads=True)
+            tracer.add_own(self._ensemble.parts)
+        else:
+            self._reach(self.step)
+            self._asked_at = -1  # an earlier view of this step lacks the patterns and the news
+            self._view(leads=True)
+            tracer.timed("strategy_pattern_signals", start_ns)
+        _time_strategy(tracer, start_ns)
 
     async def foresee(self, step: int) -> None:
-        """Before `judge`, where that takes time: what the strategies say at that step."""
-        await self._ask(step, leads=False)
+        """Do the part of `judge` that needs no proposals, and wait for strategies that take their time."""
+        if self._ensemble.is_own:
+            await self._ask(step, leads=False)
+        elif self._reach(step) == step:
+            self._view(leads=False)
+
+    def _reach(self, step: int) -> int:
+        """Advance the feed to `step`, unless it is past that already, and return the step it is at."""
+        return (self._advance(step) if self._step is None or step > self._step.number else self._step).number
 
     async def _ask(self, step: int, *, leads: bool) -> None:
         """What they say at `step`, unless the feed has gone on: asked once, whoever wants it."""
         async with self._asking:
-            if self._step is None or step > self._step.number:
-                self._advance(step)
-            if step == self.step and (leads or step != self._asked_at):
+            if self._reach(step) == step and (leads or step != self._asked_at):
                 self._said = await self._ensemble.ask(self._question(leads=leads))
                 self._asked_at = step
 
     def _view(self, *, leads: bool) -> Said:
         """What the strategies say at the present step; nothing where they had to be waited for, and nobody has."""
-        if self._asked_at != self.step:
-            self._said, self._asked_at = self._ensemble.ask_now(self._question(leads=leads)), self.step
+        step = self.step
+        if self._asked_at != step:
+            if self._ensemble.is_own:
+                self._said = self._ensemble.ask_now(self._question(leads=leads))
+            else:  # the built-in agents need no `Market`
+                votes = all_votes(
+                    self._prepare()[0], self._forecast if leads else None, self._scores if leads else None
+                )
+                self._said = Said(votes, constant(len(AGENTS), 1.0), None, None, is_silent=False)
+            self._asked_at = step
         return self._said or self._ensemble.no_opinion(len(self.marks))
 
     def _question(self, *, leads: bool) -> Question:
@@ -411,49 +442,43 @@ class Trader:
     def vote(self, tracer: CycleTracer) -> None:
         """The strategies' common view, whose targets `assess_risk` judges; a part of span `strategy_execution`."""
         assert self._trajectories is not None
-        with (
-            tracer.span("strategy_execution") as execution,
-            tracer.span("strategy_signal_generation") as generation,
-        ):
-            execution.count = generation.count = 0
-            said = self._view(leads=True)
-            with tracer.span("strategy_decision_logic") as logic:
-                logic.count = 0
-                if self._ensemble.is_own:
-                    memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
-                    self._wishes = self._planner.wishes(self._opening_books(), said, self._closes, memory)
-                else:
-                    multipliers = verdict(self._trajectories)[:, : len(said.weights)] * said.weights
-                    self._combined = combine(said.votes, multipliers, self._decision)
+        start_ns = perf_counter_ns()
+        said = self._view(leads=True)
+        logic_ns = perf_counter_ns()
+        if self._ensemble.is_own:
+            memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
+            self._wishes = self._planner.wishes(self._opening_books(), said, self._closes, memory)
+        else:
+            self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
+        tracer.timed("strategy_decision_logic", logic_ns, 0)
+        _time_strategy(tracer, start_ns)
 
     def assess_risk(self, tracer: CycleTracer) -> None:
         """Span `risk_calculations`: how large positions may be, and how much of that the agents' targets may take."""
         inputs, _ = self._prepare()
-        with tracer.span("risk_calculations"):
-            if self._wishes is not None:
-                with tracer.span("risk_var_calculation"):
-                    self._var_scale = self._planner.var_scale(self._wishes, self._closes)
-            else:
-                assert self._combined is not None
-                with tracer.span("risk_position_sizing"):
-                    sizing = position_sizing(inputs)
-                with tracer.span("risk_var_calculation"):
-                    wanted = var_calculation(inputs, target_weights(self._combined, sizing, self._decision))
-                    self._sizing = within_value_at_risk(sizing, wanted, self._risk_config)
-            with tracer.span("risk_exposure_checks"):
-                exposure_checks(self._state.portfolio, self.marks, self._state.limits)
+        start_ns = part_ns = perf_counter_ns()
+        if self._wishes is not None:
+            self._var_scale = self._planner.var_scale(self._wishes, self._closes)
+        else:
+            assert self._combined is not None
+            sizing = position_sizing(inputs)
+            part_ns = tracer.timed("risk_position_sizing", start_ns)
+            wanted = var_calculation(inputs, target_weights(self._combined, sizing, self._decision))
+            self._sizing = within_value_at_risk(sizing, wanted, self._risk_config)
+        part_ns = tracer.timed("risk_var_calculation", part_ns)
+        exposure_checks(self._state.portfolio, self.marks, self._state.limits)
+        tracer.timed("risk_exposure_checks", part_ns)
+        tracer.timed("risk_calculations", start_ns)
 
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Span `strategy_execution`: one proposal per instrument, PROPOSAL_DTYPE[n]."""
         _, situations = self._prepare()
-        with (
-            tracer.span("strategy_execution"),
-            tracer.span("strategy_signal_generation"),
-            tracer.span("strategy_decision_logic"),
-        ):
-            plan = self._plan()
-            self.cuts, proposals = plan.cuts, plan.proposals
-            self._open_day()
+        start_ns = perf_counter_ns()
+        self._planned = self._plan()
+        proposals = self._planned.proposals
+        self._open_day()
+        tracer.timed("strategy_decision_logic", start_ns)
+        _time_strategy(tracer, start_ns, 1)
         self._observe(situations, self._view(leads=True))
         return proposals
 
@@ -473,43 +498,46 @@ class Trader:
 
     def _observe(self, situations: NDArray[np.float32], said: Said) -> None:
         """For memory, which judges each agent by the trades that close."""
-        self._bank.observe(self.step, situations, said.votes)
         self._observed_at = self.step
+        self._bank.observe(self._observed_at, situations, said.votes)
 
     # What a follower does.
 
-    def judge(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void]:
-        """This node's own opinions on another's proposals, OPINION_DTYPE[k], from its own feed at that step.
+    def judge(
+        self, step: int, proposals: NDArray[np.void], proposed_ns: int, portfolio: Portfolio | None = None
+    ) -> NDArray[np.void]:
+        """Return this node's opinions on another's proposals, OPINION_DTYPE[k], from its own feed at that step.
 
-        The feed never goes back: proposals of an earlier step than it has reached are judged stale.
+        The feed never goes back: proposals of an earlier step than it has reached are judged stale. `portfolio`
+        replaces the replicated one, for example with a copy that lacks the reservations of these proposals.
         """
-        if self._step is None or step > self._step.number:
-            self._advance(step)
+        step = self._reach(step)
         inputs, situations = self._prepare()
-        state = self._state
-        said = self._ensemble.no_opinion(len(self.marks)) if self.needs_books else self._view(leads=False)
-        if self._observed_at != self.step:
+        state, marks, is_own, needs_books = self._state, self.marks, self._ensemble.is_own, self.needs_books
+        portfolio = portfolio or state.portfolio
+        said = self._ensemble.no_opinion(len(marks)) if needs_books else self._view(leads=False)
+        if self._observed_at != step:
             self._observe(situations, said)
         self._open_day()
-        is_own = self._ensemble.is_own
         in_lockstep = is_own and not self._is_live and state.rules >= RULES_OF_STRATEGY_STATE
-        account = self._opening_books().account if in_lockstep else state.portfolio
+        account = self._opening_books().account if in_lockstep else portfolio
         opinions: NDArray[np.void] = judge(
-            *(proposals, self.step, inputs, self.marks, account, state.limits),
-            None if self.needs_books or (is_own and not self._settings.memory_veto) else self._bank,
+            *(proposals, step, inputs, marks, account, state.limits),
+            None if needs_books or (is_own and not self._settings.memory_veto) else self._bank,
             decision=self._decision,
             votes=said.votes,
             weights=said.weights,
             situations=situations,
         )
-        passed = np.flatnonzero((opinions["veto"] == Veto.NONE.value) & (proposals["side"] != 0))
+        vetoes = opinions["veto"]
+        passed = (proposals["side"] * (vetoes == 0)).nonzero()[0]
         if len(passed) and in_lockstep:
-            opinions["veto"][passed] = self._step_vetoes(proposals[passed], said)
+            vetoes[passed] = self._step_vetoes(proposals.take(passed), said)
         elif len(passed):
-            market_ns = None if self._is_live else self._time_ns(self.step)
-            opinions["veto"][passed] = self._planner.risk.check(
-                proposals[passed], state.portfolio, self.marks, inputs.returns, proposed_ns, time.time_ns(), market_ns
-            )
+            assert self._step is not None
+            clocks_ns = proposed_ns, time.time_ns(), None if self._is_live else self._step.ts_ns
+            risk = self._planner.risk
+            vetoes[passed] = risk.check(proposals.take(passed), portfolio, marks, inputs.returns, *clocks_ns)
         return opinions
 
     def _step_vetoes(self, orders: NDArray[np.void], said: Said) -> NDArray[np.uint8]:
@@ -545,12 +573,12 @@ class Trader:
         del self._closed_trades[:-TRADES_WAITING_MAX]
 
     def learn(self) -> None:
-        """Judge the trades that closed since the last call and keep their lessons.
+        """Judge the trades that closed since the last call, and write all new lessons to the memory's file.
 
         Memory is advice: a file that cannot be written is told of once, the trades wait, and trading goes on.
         """
         problem = self._bank.problem
-        if self._closed_trades:
+        if self._closed_trades or not self._bank.is_saved:
             if time.monotonic() < self._learn_not_before:
                 return
             try:

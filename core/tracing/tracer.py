@@ -8,9 +8,7 @@ of equal depth; see `kernels.timeline.exclusive_time` for who is given the time 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager
 from typing import Final
 
 import numpy as np
@@ -18,7 +16,8 @@ from numpy.typing import NDArray
 
 from core.model.records import OwnSpan
 from core.model.spans import DEPTH, INDEX, NAMES, ROOT
-from kernels.timeline import exclusive_time
+from kernels.timeline import span_times
+from net.frozen import dataclass
 
 _ROOT: Final = INDEX[ROOT]
 _COORDINATION: Final = INDEX["quic_coordination"]
@@ -53,14 +52,16 @@ class Span:
         self.count = 1
         self._start_ns = time.perf_counter_ns()
 
-    def close(self) -> None:
-        self._tracer.add(self._index, self._start_ns, time.perf_counter_ns(), self.count)
-
     def __enter__(self) -> Span:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def close(self, *_: object) -> None:
+        tracer = self._tracer
+        if self._start_ns >= tracer._began_ns:
+            tracer._intervals += self._index, self._start_ns, time.perf_counter_ns()
+            tracer._counts[self._index] += self.count
+
+    __exit__ = close
 
 
 class _Untimed(Span):
@@ -71,8 +72,22 @@ class _Untimed(Span):
     def __init__(self) -> None:
         self.count = 0
 
-    def close(self) -> None:
+    def close(self, *_: object) -> None:
         return
+
+    __exit__ = close
+
+
+class _Coordination(Span):
+    __slots__ = ()
+
+    def __enter__(self) -> Span:
+        self._tracer._coordinating += 1
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+        self._tracer._coordinating -= 1
 
 
 _UNTIMED: Final = _Untimed()
@@ -86,9 +101,8 @@ class CycleTracer:
 
     def __init__(self) -> None:
         self.timing = True
-        self._starts: list[int] = []
-        self._ends: list[int] = []
-        self._spans: list[int] = []
+        self._intervals: list[int] = []
+        """Span index, start and end of each closed interval, one after another."""
         self._counts = [0] * len(NAMES)
         self._background_ns = [0] * len(NAMES)
         self._began_ns = 0
@@ -102,9 +116,7 @@ class CycleTracer:
 
         Starting where the last cycle ended puts what lies between two cycles into the next one's `untimed`.
         """
-        self._starts.clear()
-        self._ends.clear()
-        self._spans.clear()
+        self._intervals.clear()
         self._counts = [0] * len(NAMES)
         self.last_own = ()
         self._began_ns = time.perf_counter_ns() if start_ns is None else start_ns
@@ -114,27 +126,28 @@ class CycleTracer:
         """Open a span by name."""
         return Span(self, INDEX[name]) if self.timing else _UNTIMED
 
-    @contextmanager
-    def coordination(self) -> Iterator[None]:
-        """The `quic_coordination` span: while it is open, encoding and sending count as its children."""
+    def timed(self, name: str, start_ns: int, count: int = 1) -> int:
+        """Record a span that began at `start_ns` and ends now, and return its end, at which the next one may begin.
+
+        This costs one call, where `span` costs four. A `count` of 0 marks a part of a call that is counted elsewhere.
+        """
         if not self.timing:
-            yield
-            return
-        self._coordinating += 1
-        span = Span(self, _COORDINATION)
-        try:
-            yield
-        finally:
-            span.close()
-            self._coordinating -= 1
+            return start_ns
+        index, end_ns = INDEX[name], time.perf_counter_ns()
+        if start_ns >= self._began_ns:
+            self._intervals += index, start_ns, end_ns
+            self._counts[index] += count
+        return end_ns
+
+    def coordination(self) -> AbstractContextManager[object]:
+        """Open the `quic_coordination` span: until it closes, encoding and sending count as its children."""
+        return _Coordination(self, _COORDINATION) if self.timing else _UNTIMED
 
     def add(self, index: int, start_ns: int, end_ns: int, count: int = 1) -> None:
         """Record a closed interval; what began before the cycle did belongs to the last one and is left out."""
         if start_ns < self._began_ns:
             return
-        self._starts.append(start_ns)
-        self._ends.append(end_ns)
-        self._spans.append(index)
+        self._intervals += index, start_ns, end_ns
         self._counts[index] += count
 
     def add_own(self, intervals: tuple[tuple[str, int, int], ...]) -> None:
@@ -144,13 +157,15 @@ class CycleTracer:
 
     def serialized(self, start_ns: int, end_ns: int) -> None:
         """Transport hook: a message was encoded or decoded."""
-        if self._coordinating:
-            self.add(_SERIALIZATION, start_ns, end_ns)
+        if self._coordinating and start_ns >= self._began_ns:
+            self._intervals += _SERIALIZATION, start_ns, end_ns
+            self._counts[_SERIALIZATION] += 1
 
     def sent(self, start_ns: int, end_ns: int) -> None:
         """Transport hook: messages were handed to QUIC and the socket."""
-        if self._coordinating:
-            self.add(_SEND, start_ns, end_ns)
+        if self._coordinating and start_ns >= self._began_ns:
+            self._intervals += _SEND, start_ns, end_ns
+            self._counts[_SEND] += 1
 
     def background(self, name: str, elapsed_ns: int) -> None:
         """Work of an earlier cycle that ended in the background; no part of any cycle's wall time."""
@@ -160,26 +175,22 @@ class CycleTracer:
         """End the cycle; returns its end (perf_counter_ns) and its times."""
         if end_ns is None:
             end_ns = time.perf_counter_ns()
-        starts = np.array(self._starts, np.int64)
-        ends = np.minimum(np.array(self._ends, np.int64), end_ns)
-        spans = np.array(self._spans, np.int64)
-        exclusive_ns = exclusive_time(starts, ends, spans, _DEPTH_ARRAY)
-        inclusive_ns = _open_ns(starts - self._began_ns, ends - self._began_ns, spans)
-        wall_ns = end_ns - self._began_ns
-        self._last = (self._began_ns, end_ns, tuple(zip(self._spans, self._starts, self._ends, strict=True)))
-        inclusive_ns[_ROOT] = wall_ns
-        self._counts[_ROOT] = 1
-        untimed_ns = wall_ns - int(exclusive_ns.sum())
+        flat, wall_ns = self._intervals, end_ns - self._began_ns
+        self._last = (self._began_ns, end_ns, tuple(zip(flat[::3], flat[1::3], flat[2::3], strict=True)))
+        table = np.array(flat, np.int64)
+        times_ns = span_times(table[1::3], np.minimum(table[2::3], end_ns), table[::3], _DEPTH_ARRAY)
+        times_ns[1, _ROOT], self._counts[_ROOT] = wall_ns, 1
+        times_ms = times_ns / 1e6
         background_ms = np.array(self._background_ns, np.float64) / 1e6
         self._background_ns = [0] * len(NAMES)
         return end_ns, CycleTimes(
             wall_ms=wall_ns / 1e6,
-            untimed_ms=untimed_ns / 1e6,
+            untimed_ms=(wall_ns - sum(times_ns[0].tolist())) / 1e6,
             count=np.array(self._counts, np.int64),
-            inclusive_ms=inclusive_ns / 1e6,
-            exclusive_ms=exclusive_ns / 1e6,
+            inclusive_ms=times_ms[1],
+            exclusive_ms=times_ms[0],
             background_ms=background_ms,
-            own_spans=own_spans(self.last_own),
+            own_spans=own_spans(self.last_own) if self.last_own else (),
         )
 
     @property
@@ -204,21 +215,6 @@ def own_spans(intervals: tuple[tuple[str, int, int], ...]) -> tuple[OwnSpan, ...
             exclusive[around[-1][0]] -= end_ns - start_ns
         around.append((name, end_ns))
     return tuple(OwnSpan(name, counts[name], inclusive[name] / 1e6, exclusive[name] / 1e6) for name in counts)
-
-
-def _open_ns(starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64]) -> NDArray[np.float64]:
-    """For how long each span was open, float64 [29]; calls that ran together, as orders and rounds do, count once.
-
-    starts and ends count from the start of the cycle.
-    """
-    # the spans one behind the other on one line, so that a single pass over it does for all
-    shift = spans * (ends.max(initial=0) + 1)
-    order = np.argsort(starts + shift)
-    starts, ends = (starts + shift)[order], (ends + shift)[order]
-    covered = np.maximum.accumulate(ends)
-    covered[1:], covered[:1] = covered[:-1].copy(), 0
-    open_ns = np.maximum(ends - np.maximum(starts, covered), 0)
-    return np.bincount(spans[order], open_ns, len(NAMES)).astype(np.float64, copy=False)
 
 
 def timer_cost_ns(repeats: int = 2000) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -35,6 +36,7 @@ class PatternMatcher:
         self._patterns = library.patterns
         self._forward_return = library.forward_return
         self._band_steps = band_steps
+        self._neighbours = min(PatternConfig().neighbours, len(self._patterns))
         self._packed = pack_library(library.patterns, band_steps)
         self._live: SlidingWindows | None = None
         self.on_gpu = gpu and self._try_gpu()
@@ -52,19 +54,19 @@ class PatternMatcher:
     async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
         """Return what followed the patterns nearest to `closes`, float64[n, window]."""
         live = self._live_windows(closes)
-        neighbours = min(PatternConfig().neighbours, len(self._patterns))
+        neighbours = self._neighbours
         if kernel is DtwKernel.AUTO:
             few = len(self._patterns) < PRUNED_FROM * neighbours
             kernel = DtwKernel.BATCH if self.on_gpu or few else DtwKernel.TOPK
-        with tracer.span("pattern_matching_dtw_single") as span:
-            span.count = len(live.windows) * len(self._patterns)
-            indices, distances = await self._nearest(live, neighbours, kernel)
+        start_ns = time.perf_counter_ns()
+        indices, distances = await self._nearest(live, neighbours, kernel)
+        tracer.timed("pattern_matching_dtw_single", start_ns, len(live.windows) * len(self._patterns))
         return forecast_from_neighbours(indices, distances, self._forward_return)
 
     def _live_windows(self, closes: NDArray[np.float64]) -> SlidingWindows:
         """Slide the previous windows if `closes` are one step later; otherwise build new ones."""
         live = self._live
-        if live is not None and np.array_equal(live.values[:, 1:], closes[:, :-1]):
+        if live is not None and live.values[:, 1:].tobytes() == closes[:, :-1].tobytes():
             slide(live, closes[:, -1])
         else:
             live = self._live = start_sliding(closes, self._band_steps)
@@ -89,7 +91,10 @@ class PatternMatcher:
                 return nearest(library_distances_batch(windows[at], self._packed.blocks, len(patterns), band), k)
             return nearest(_scalar_distances(windows[at], patterns, band), k)
 
-        indices, distances = zip(*await self._in_parts(match, len(windows)), strict=True)
+        parts = await self._in_parts(match, len(windows))
+        if len(parts) == 1:
+            return parts[0]
+        indices, distances = zip(*parts, strict=True)
         return np.concatenate(indices), np.concatenate(distances)
 
     async def _in_parts(self, match: Callable[[slice], Answer], windows: int) -> list[Answer]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from operator import mul
+from operator import mul, truediv
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
@@ -195,9 +195,12 @@ class Planner:
     def open_step(self, books: Books, history: NDArray[np.float64], time_ns: int, lap: int = 0) -> None:
         """Call at every step: the first of a market day records the equity at the previous closes."""
         if self.risk.begins_day(time_ns, lap):
-            each = zip(books.held_lots, history[:, -2].tolist(), self._tick_sizes, strict=True)
-            value = sum(lots * round(close / tick) for lots, close, tick in each if lots)
-            self.risk.open_day(time_ns, lap, books.booked_cash + value)
+            self.open_day(books.held_lots, books.booked_cash, history, time_ns, lap)
+
+    def open_day(self, held_lots: list[int], cash: int, history: NDArray[np.float64], time_ns: int, lap: int) -> None:
+        """Record the equity at which a market day opens: `cash` in quanta, and the positions at the previous closes."""
+        closes = map(round, map(truediv, history[:, -2].tolist(), self._tick_sizes))
+        self.risk.open_day(time_ns, lap, cash + sum(map(mul, held_lots, closes)))
 
     def vetoes(
         self,

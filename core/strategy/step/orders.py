@@ -27,6 +27,7 @@ _LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
 _SHORT_UNREPORTED: Final = -_LOTS_UNREPORTED
 _SCALE_CUTS: Final = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
 _BAND: Final = Cut.BAND
+_LOT_SIZE: Final = Cut.LOT_SIZE
 
 
 @dataclass(slots=True)
@@ -49,22 +50,26 @@ class Plan:
     def cuts(self) -> tuple[TradeCut, ...]:
         return tuple(TradeCut(at, cut) for cut, instruments in self.cut_instruments.items() for at in instruments)
 
+    def cut_masks(self, ignored: Cut | None = None) -> dict[int, int]:
+        """Return `core.model.cuts.cut_masks` of the cuts other than `ignored`."""
+        masks: dict[int, int] = {}
+        for cut, instruments in self.cut_instruments.items():
+            bit = 1 << (cut - 1)
+            for at in instruments if cut is not ignored else ():
+                masks[at] = masks.get(at, 0) | bit
+        return masks
+
     @property
     def proposals(self) -> NDArray[np.void]:
         """PROPOSAL_DTYPE[n], one row per instrument. A HOLD's limit price is the close."""
-        each = enumerate(zip(self.closes, self.targets, self.signals, self.reasons, strict=True))
-        rows = [
-            (self.step, 0, close if close > 0 else 1, target, _confidence(signal), at, 0, reason)
-            for at, (close, target, signal, reason) in each
-        ]
-        for row in self.orders:
-            _, _, _, _, _, at, _, _ = row
-            rows[at] = row
-        return np.array(rows, PROPOSAL_DTYPE)
-
-
-def _confidence(signal: float) -> float:
-    return 1.0 if abs(signal) > 1.0 else abs(signal)
+        rows: NDArray[np.void] = np.zeros(len(self.closes), PROPOSAL_DTYPE)
+        rows["step"], rows["instrument"] = self.step, np.arange(len(rows))
+        rows["limit_price"], rows["target"] = np.maximum(self.closes, 1), self.targets
+        rows["confidence"], rows["reason"] = np.minimum(np.abs(self.signals), 1.0), self.reasons
+        if self.orders:
+            orders = np.array(self.orders, PROPOSAL_DTYPE)
+            rows.put(orders["instrument"], orders)
+        return rows
 
 
 class OrderRules(Protocol):
@@ -122,16 +127,17 @@ class Orders:
         applies = (self._is_risk_scaled, gross_scale < 1.0, equity > equity_max, equity <= 0)
         self._shared_cuts = list(compress(_SCALE_CUTS, applies)) if True in applies else ()
 
-    def aim(self, instruments: Iterable[int], weights: Sequence[float]) -> None:
+    def aim(self, instruments: Sequence[int], weights: Sequence[float]) -> None:
         """Set the targets of `instruments` from signed fractions of equity, within the position limits."""
         closes, targets, scale, equity = self._books.closes, self.targets, self._scale, self._equity
-        longest, shortest, shared_cuts = self._position_max, -self._short_max, self._shared_cuts
+        longest, shortest = self._position_max, -self._short_max
+        reported = ROUNDING_REPORTED_FRACTION
+        if self._shared_cuts and (weighted := [at for at in instruments if weights[at]]):
+            for cut in self._shared_cuts:
+                self._cuts[cut].update(weighted)
         for at in instruments:
             if not (weight := weights[at]):
                 continue
-            if shared_cuts:
-                for cut in shared_cuts:
-                    self._cuts[cut].add(at)
             value = weight * scale * equity
             if value > longest or value < -longest:
                 value = math.copysign(longest, value)
@@ -143,17 +149,17 @@ class Orders:
                 self._cuts[Cut.SHORT_LIMIT].add(at)
             wanted = value / closes[at]
             targets[at] = lots = trunc(wanted)
-            if _SHORT_UNREPORTED < wanted < _LOTS_UNREPORTED:
-                self._note_rounding(at, wanted, lots)
+            if _SHORT_UNREPORTED < wanted < _LOTS_UNREPORTED and abs(wanted - lots) > reported * abs(wanted):
+                self._cuts[_LOT_SIZE].add(at)
 
     def whole_lots(self, at: int, lots: int) -> int:
         """Round signed lots towards zero, to a quantity that can be ordered."""
         rest = abs(lots) % self._order_lots[at]
         if not rest:
             return lots
-        rounded = lots - rest if lots > 0 else lots + rest
-        self._note_rounding(at, lots, rounded)
-        return rounded
+        if rest > ROUNDING_REPORTED_FRACTION * abs(lots):
+            self._cuts[_LOT_SIZE].add(at)
+        return lots - rest if lots > 0 else lots + rest
 
     def still_allowed(self, at: int, target: int) -> int:
         """Lower an earlier target that is not reached yet to what the position limits allow at today's price."""
@@ -165,10 +171,6 @@ class Orders:
             return target
         self._cuts[Cut.POSITION_LIMIT if value_max >= self._position_max else Cut.SHORT_LIMIT].add(at)
         return side * allowed
-
-    def _note_rounding(self, at: int, wanted: float, rounded: int) -> None:
-        if abs(wanted - rounded) > ROUNDING_REPORTED_FRACTION * abs(wanted):
-            self._cuts[Cut.LOT_SIZE].add(at)
 
     def rebalance(self, instruments: Iterable[int], sizes: Sequence[float], signals: Sequence[float]) -> None:
         """Trade `instruments` to the edge of the band around their targets; `sizes` are the weights of full ones."""
@@ -278,7 +280,7 @@ class Orders:
             return plan
         offset_bps = config.closing_offset_bps if last_of_lap else config.limit_offset_bps
         for at, wanted in sorted(self._changes.items()):
-            change, close = self.whole_lots(at, wanted), books.closes[at]
+            change, close = self.whole_lots(at, wanted) if wanted % self._order_lots[at] else wanted, books.closes[at]
             if not change:
                 continue
             side = 1 if change > 0 else -1
@@ -293,7 +295,7 @@ class Orders:
                     continue
                 offset = min(own, furthest)
             reason = Reason.REDUCE_RISK.value if at in self._shrunk_by_risk else reasons[at]
-            price, confidence = max(close + side * offset, 1), _confidence(signals[at])
+            price, confidence = max(close + side * offset, 1), min(abs(signals[at]), 1.0)
             plan.orders.append((step, abs(change), price, self.targets[at], confidence, at, side, reason))
             plan.sides[at] = side
         return plan

@@ -1,0 +1,70 @@
+"""Declares a kernel that has one signature, and that runs in Python until it is compiled."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections.abc import Callable
+from typing import Any, Final
+
+import numpy as np
+from numba import from_dtype, types
+from numba.extending import register_jitable
+
+from kernels.compiled import BORROWING, njit
+from kernels.readiness import is_compiled
+
+FLOAT: Final = types.float64
+INTEGER: Final = types.int64
+
+helper: Final[Any] = register_jitable(error_model="numpy", **BORROWING)
+"""Decorates a function that kernels call; it is compiled with them, and stays plain Python otherwise."""
+
+_compiling: Final = threading.Lock()
+_compilers: Final[dict[str, list[Callable[[], None]]]] = {}
+
+
+def reads(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:
+    """Return the type of an input array. It accepts writable arrays too."""
+    return types.Array(from_dtype(np.dtype(dtype)), rank, "C" if contiguous else "A", readonly=True)
+
+
+def fills(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:
+    """Return the type of an output array."""
+    return reads(rank, dtype, contiguous=contiguous).copy(readonly=False)
+
+
+def kernel(group: str, *signature: Any) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Return a decorator for a kernel of `group`, a name of `kernels.warm`. Its callers must check the shapes.
+
+    With a fixed signature numba converts similar arguments. Otherwise it would compile again while a node trades.
+    """
+
+    def declare(function: Callable[..., None]) -> Callable[..., None]:
+        compiled = njit(cache=True, error_model="numpy", **BORROWING)(function)
+
+        @functools.cache
+        def compile_once() -> None:
+            with _compiling:
+                if not compiled.signatures:
+                    compiled.compile(signature)
+                    compiled.disable_compile()
+
+        @functools.wraps(function)
+        def call(*arguments: Any) -> None:
+            if is_compiled(group):
+                compile_once()
+                compiled(*arguments)
+            else:
+                function(*arguments)
+
+        _compilers.setdefault(group, []).append(compile_once)
+        return call
+
+    return declare
+
+
+def compile_group(group: str) -> None:
+    """Compile the kernels of `group`, or load them from the cache."""
+    for compile_once in _compilers[group]:
+        compile_once()

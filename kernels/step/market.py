@@ -1,0 +1,174 @@
+"""What prices say at one step: returns, volatility, the situation of each instrument, and the agents' votes."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+import numpy as np
+
+from kernels.indicator_table import BAND_PERIOD, COLUMNS, Column
+from kernels.step.declare import FLOAT, fills, helper, kernel, reads
+
+LEAST: Final = 1e-12
+"""Replaces a volatility, a deviation or a sum of weights that is 0."""
+FEATURES: Final = 16
+"""Length of a situation vector."""
+
+_ATR_TO_DEVIATION: Final = 1.2533
+"""Mean absolute value to standard deviation of a normal variable: sqrt(pi / 2)."""
+_FEATURE_MAX: Final = 3.0
+"""One extreme feature must not drown the others."""
+_ROOT_OF_PERIOD: Final = math.sqrt(BAND_PERIOD)
+_SPANS: Final = (5, 60, 250)
+"""Steps over which the features 11 to 13 sum the returns."""
+
+# Plain numbers compile faster than members of an enum.
+_EMA_FAST, _EMA_SLOW, _MACD, _, _HISTOGRAM, _RSI, _ATR, _LOWER, _MIDDLE, _UPPER, _Z, _LOW, _HIGH, _MOMENTUM, _RECENT = (
+    map(int, Column)
+)
+_RETURNS: Final = reads(2, contiguous=True)
+_INPUTS: Final = reads(1), reads(2), reads(1), reads(1)
+"""Closes [n], indicators [n, COLUMNS], volatility [n] and long volatility [n]."""
+
+
+@kernel("market", reads(2), fills(2), fills(2, contiguous=True), fills(1), fills(1), fills(1, contiguous=True))
+def read_prices(history: Any, table: Any, returns: Any, close: Any, volatility: Any, long_volatility: Any) -> None:
+    """Fill `returns` [t - 1, n] and the last three arrays [n] from `history` [n, t].
+
+    `table` [n, COLUMNS] holds the indicators. One that is NaN, because the history is too short for it, is replaced by
+    its neutral value, so that no agent has an opinion on it.
+    """
+    steps, n = returns.shape
+    for at in range(n):
+        long_volatility[at] = 0.0
+    for step in range(steps):
+        for at in range(n):
+            change = history[at, step + 1] / history[at, step] - 1.0
+            returns[step, at] = change
+            long_volatility[at] += change * change
+    for at in range(n):
+        close[at] = history[at, steps]
+        long_volatility[at] = max(math.sqrt(long_volatility[at] / steps), LEAST)
+        for column in range(COLUMNS):
+            if math.isnan(table[at, column]):
+                table[at, column] = _neutral(column, close[at], long_volatility[at])
+        volatility[at] = max(table[at, _RECENT], LEAST)
+
+
+@helper
+def _neutral(column: int, close: float, volatility: float) -> float:
+    if column == _RSI:
+        return 50.0
+    if column == _ATR:
+        return close * volatility / _ATR_TO_DEVIATION
+    if column == _RECENT:
+        return volatility
+    return close if column <= _EMA_SLOW or (_LOWER <= column <= _HIGH and column != _Z) else 0.0
+
+
+@helper
+def clipped(value: float, low: float, high: float) -> float:
+    """Return the number from `low` to `high` that is nearest to `value`."""
+    return low if value < low else high if value > high else value
+
+
+@helper
+def channel_place(close: float, low: float, high: float) -> float:
+    """Return -1 at the bottom of a channel, +1 at its top, more outside it, and 0 if it has no width."""
+    half = 0.5 * (high - low)
+    return 0.0 if half <= 1e-9 * close else (close - 0.5 * (high + low)) / half
+
+
+@kernel("market", *_INPUTS, _RETURNS, fills(2, contiguous=True), fills(2, np.float32))
+def describe(close: Any, table: Any, volatility: Any, long: Any, returns: Any, features: Any, situations: Any) -> None:
+    """Fill `situations` [n, FEATURES] with unit vectors. `features` [FEATURES, n] is scratch space of zeros."""
+    steps, n = returns.shape
+    for k in range(len(_SPANS)):
+        span = min(_SPANS[k], steps)
+        for step in range(steps - span, steps):
+            for at in range(n):
+                features[11 + k, at] += returns[step, at]
+        for at in range(n):
+            features[11 + k, at] /= long[at] * math.sqrt(span)
+    trends = storms = 0.0
+    for at in range(n):
+        price, recent = close[at], volatility[at]
+        atr = max(table[at, _ATR], LEAST * price)
+        trend, storm = table[at, _MOMENTUM] / (recent * _ROOT_OF_PERIOD), math.log(recent / long[at])
+        trends, storms = trends + trend, storms + storm
+        features[0, at] = table[at, _Z] / 1.3
+        features[1, at] = (table[at, _RSI] - 50.0) / 15.0
+        features[2, at] = trend
+        features[3, at] = table[at, _MACD] / atr
+        features[4, at] = 3.0 * table[at, _HISTOGRAM] / atr
+        features[5, at] = channel_place(price, table[at, _LOW], table[at, _HIGH]) / 0.7
+        features[6, at] = (price / table[at, _EMA_FAST] - 1.0) / (2.0 * recent)
+        features[7, at] = (price / table[at, _EMA_SLOW] - 1.0) / (3.0 * recent)
+        features[8, at] = 3.0 * storm
+        features[9, at] = (table[at, _UPPER] - table[at, _LOWER]) / price / (4.0 * recent) - 1.5
+        features[10, at] = returns[steps - 1, at] / recent
+    for at in range(n):
+        features[14, at], features[15, at] = trends / n, 3.0 * (storms / n)  # the whole market
+        squares = 0.0
+        for k in range(FEATURES):
+            value = features[k, at] = clipped(features[k, at], -_FEATURE_MAX, _FEATURE_MAX)
+            squares += value * value
+        length = max(math.sqrt(squares), 1e-9)
+        for k in range(FEATURES):
+            situations[at, k] = features[k, at] / length
+
+
+@helper
+def _beyond(value: float, threshold: float) -> float:
+    """Return the signed part of `value` that lies outside ±`threshold`."""
+    return value - clipped(value, -threshold, threshold)
+
+
+@kernel("market", *_INPUTS, FLOAT, fills(2))
+def vote_on_prices(close: Any, table: Any, volatility: Any, long: Any, still: float, votes: Any) -> None:
+    """Fill the columns 1 to 4 of `votes` [n, 5 or more]: momentum, mean reversion, breakout and volatility.
+
+    Skip the instruments whose long volatility is at most `still`. `core.strategy.agents` describes each signal.
+    """
+    for at in range(len(close)):
+        if long[at] <= still:
+            continue
+        trend = table[at, _MOMENTUM] / (volatility[at] * _ROOT_OF_PERIOD)
+        line = table[at, _MACD] / max(table[at, _ATR], LEAST * close[at])
+        votes[at, 1] = 0.5 * math.tanh(trend) + 0.5 * math.tanh(line)
+        extreme = (table[at, _RSI] - 50.0) / 25.0
+        votes[at, 2] = -0.6 * math.tanh(_beyond(table[at, _Z], 1.0)) - 0.4 * math.tanh(extreme)
+        place = channel_place(close[at], table[at, _LOW], table[at, _HIGH])
+        votes[at, 3] = clipped(_beyond(place, 0.5) * 2.0, -1.0, 1.0)
+        votes[at, 4] = math.tanh(-1.5 * math.log(volatility[at] / long[at])) if volatility[at] > LEAST else 0.0
+
+
+@kernel("market", reads(2), reads(2), FLOAT, fills(1), fills(2))
+def forecast(distances: Any, followed: Any, prior: float, weights: Any, found: Any) -> None:
+    """Fill `found` [3, n] with the mean, deviation and confidence of the returns that `followed` [n, k] patterns.
+
+    The patterns are weighted by their `distances` [n, k]. `weights` [k] is scratch space.
+    """
+    n, k = distances.shape
+    for at in range(n):
+        finite, total = 0, 0.0
+        for j in range(k):
+            if math.isfinite(distances[at, j]):
+                finite, total = finite + 1, total + distances[at, j]
+        width, total = max(total / max(finite, 1), LEAST), 0.0
+        for j in range(k):
+            scaled = distances[at, j] / width
+            weights[j] = math.exp(-0.5 * (scaled * scaled)) if math.isfinite(scaled) else 0.0
+            total += weights[j]
+        mean = variance = squares = 0.0
+        for j in range(k):
+            weights[j] /= max(total, 1e-300)
+            mean += weights[j] * followed[at, j]
+        for j in range(k):
+            away = followed[at, j] - mean
+            variance += weights[j] * (away * away)
+            squares += weights[j] * weights[j]
+        effective, deviation = 1.0 / max(squares, LEAST), math.sqrt(variance)
+        stands_out = abs(mean) / max(abs(mean) + deviation / math.sqrt(effective), LEAST)
+        found[0, at], found[1, at], found[2, at] = mean, deviation, stands_out * effective / (effective + prior)
