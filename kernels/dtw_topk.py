@@ -2,22 +2,18 @@
 
 Same convention as `kernels.dtw`. A lower bound rules out most patterns: LB_Keogh (Keogh & Ratanamahatana 2005) from
 the window to the pattern's envelope and, the other way round, from the pattern to the window's envelope (Lemire 2009),
-with exact first and last cells as in LB_Kim. Survivors go through the vector kernel a block at a time, and a block
-ends early when all of it is beyond the k-th best.
+with exact first and last cells as in LB_Kim. It is taken over sums of `_SEGMENT` steps (piecewise aggregation), which
+makes it a little weaker and much cheaper. Patterns then go through the vector kernel a block at a time, roughly in the
+order of their bounds, until the bounds exceed the k-th best distance.
 
-Exact even in the last bit: a bound adds the terms in the order in which a warping path meets them, each no larger than
-the path's own, and rounding is monotone, so the computed bound never exceeds the computed distance.
-
-The library stays in its own order. Blocks in the order of a k-d tree over eight principal components, each with one
-bound for all of its patterns, were built and taken out again: on 100,000 windows of the shipped panel that bound rules
-out 52 % of the blocks at m = 64 and 62 % at 128 (0.1 and 0.5 % in the panel's order), but the limit is tight later, and
-the search as a whole took 0.98 and 0.88 of the time at k = 10 (ratios 1.02, 0.94 to 1.10, and 1.13, 1.09 to 1.20; 12
-interleaved rounds of processor time, load 22), 1.15 and 0.99 at k = 32, 1.33 and 1.00 for windows of another market,
-and more at 20,000 patterns in every case.
+Exact even in the last bit: each bound is lowered by more than rounding can have moved it and the computed distance.
 """
 
 from __future__ import annotations
 
+import functools
+import math
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -28,12 +24,32 @@ from kernels.checks import checked, checked_band, read_only, shaped
 from kernels.compiled import BORROWING, njit
 from kernels.dtw_batch import block_distances, library_distances_batch, new_row, pack_patterns
 from kernels.readiness import is_compiled
-from kernels.simd import LANES, load, maximum, multiply_add, splat, square_root, store, subtract
+from kernels.simd import (
+    LANES,
+    SQUARE,
+    aligned_zeros,
+    load,
+    maximum,
+    multiply_add,
+    splat,
+    square_root,
+    store,
+    subtract,
+    transpose,
+)
 
 _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
-_TAKEN: Final = np.float32(np.nan)
-"""The bound of a pattern that was already compared: no limit admits it."""
+
+_SEGMENT: Final = 4
+"""Steps that a bound sums up. The first and the last step are segments of their own."""
+
+_ROUNDING: Final = 1e-6
+"""Several times the relative error that one float32 operation adds."""
+
+_BUCKETS: Final = 128
+_SORTED_FRACTION: Final = 0.6
+"""Bounds below this fraction of their mean are sorted, into `_BUCKETS` equal ranges. The others seldom matter."""
 
 _PRUNED_STEPS_MIN: Final = 16
 """In shorter windows every distance costs less than the bounds."""
@@ -41,7 +57,7 @@ _PRUNED_STEPS_MIN: Final = 16
 _TOGETHER: Final = 8
 """Windows whose bounds are made in one pass over the library: with its envelopes it seldom fits a cache."""
 
-_PART: Final = 4 * LANES
+_PART: Final = 8 * LANES
 """Patterns that they pass over at a time."""
 
 
@@ -56,6 +72,11 @@ class PackedLibrary(NamedTuple):
     """Lower envelopes in the layout of `blocks`."""
     upper: NDArray[np.float32]
     band: int
+    segments: NDArray[np.float32] | None = None
+    """float32 [blocks, segments, 3, LANES]: each segment's sum of the pattern, its lower and its upper envelope,
+    divided by the square root of the segment's length. The search reads these in place of `lower` and `upper`."""
+    largest: float = 0.0
+    """The largest magnitude in `patterns`."""
 
 
 def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
@@ -63,7 +84,22 @@ def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
     blocks = pack_patterns(patterns)
     band = checked_band(band)
     lower, upper = pattern_envelopes(np.ascontiguousarray(patterns), band)
-    return PackedLibrary(np.ascontiguousarray(patterns), blocks, pack_patterns(lower), pack_patterns(upper), band)
+    parts, m = (blocks, pack_patterns(lower), pack_patterns(upper)), patterns.shape[1]
+    edges = _segment_edges(m)
+    segments = aligned_zeros(len(blocks), len(edges) - 1, len(parts), LANES)
+    for segment, (first, stop) in enumerate(pairwise(edges)):
+        for at, part in enumerate(parts):
+            segments[:, segment, at] = part[:, first:stop].sum(axis=1, dtype=np.float64) / math.sqrt(stop - first)
+    # Every warping path begins and ends in the corners, so these steps have no envelope.
+    segments[:, (0, -1), 1:] = segments[:, (0, -1), :1]
+    largest = float(max(patterns.max(), -patterns.min()))
+    return PackedLibrary(np.ascontiguousarray(patterns), *parts, band, segments, largest)
+
+
+@functools.lru_cache(maxsize=8)
+def _segment_edges(m: int) -> NDArray[np.int64]:
+    """Return the first step of each segment, followed by m."""
+    return read_only(np.array(sorted({0, *range(1, m - 1, _SEGMENT), m - 1, m}), np.int64))
 
 
 def library_topk(
@@ -88,10 +124,10 @@ def library_topk(
         raise ValueError(f"the library is packed for band {library.band}, not {band}: pack it again")
     if not 1 <= k <= n:
         raise ValueError(f"k must lie between 1 and the {n} patterns of the library, got {k}")
-    known = hulls is not None
-    hulls = shaped("hulls", hulls if known else np.empty((0, 2, m), np.float32), np.float32, 3)
-    if known and hulls.shape != (len(windows), 2, m):
-        raise ValueError(f"hulls have shape {hulls.shape}; {len(windows)} windows of {m} steps need another")
+    if hulls is not None and (hulls := shaped("hulls", hulls, np.float32, 3)).shape != (len(windows), 2, m):
+        raise ValueError(
+            f"hulls have shape {hulls.shape}; {len(windows)} windows of {m} steps need {(len(windows), 2, m)}"
+        )
     if not is_compiled("dtw_topk_short" if m < _PRUNED_STEPS_MIN else "dtw_topk"):
         return numpy_dtw.nearest(library_distances_batch(windows, library.blocks, n, library.band), k)
     indices = np.empty((windows.shape[0], k), np.int64)
@@ -99,65 +135,124 @@ def library_topk(
     if m < _PRUNED_STEPS_MIN:
         _smallest(library_distances_batch(windows, library.blocks, n, library.band), indices, distances)
         return indices, distances
-    blocks, lower, upper = (read_only(part.reshape(-1)) for part in (library.blocks, library.lower, library.upper))
-    _search(windows, hulls, read_only(library.patterns), blocks, lower, upper, library.band, indices, distances)
+    if library.segments is None:
+        library = pack_library(library.patterns, band)
+    assert library.segments is not None
+    if hulls is None:
+        hulls = read_only(_hulls(windows, library.band))
+    summaries = np.empty((len(windows), len(_segment_edges(m)), 3), np.float32)
+    _summarise(windows, hulls, _segment_edges(m), library.largest, summaries)
+    bounds = np.empty((min(_TOGETHER, len(windows)), len(library.blocks) * LANES), np.float32)
+    block = aligned_zeros(m * LANES)
+    # Read-only as well, like the library in `kernels.dtw_batch`, so that numba compiles `block_distances` only once.
+    scratch = bounds, np.empty((3, n), np.uint32), np.empty(_BUCKETS, np.uint32), block, read_only(block)
+    patterns, segments = read_only(library.patterns.reshape(-1)), read_only(library.segments.reshape(-1))
+    _search(windows, summaries, patterns, segments, library.band, *scratch, indices, distances)
     return indices, distances
+
+
+@njit(cache=True, nogil=True, **BORROWING)
+def _summarise(windows: Any, hulls: Any, edges: Any, largest: float, summaries: Any) -> None:
+    """Fill summaries [q, segments + 1, 3] like `PackedLibrary.segments`.
+
+    The last row gets the factor and the offset that lower a bound for rounding. The sums' errors depend on the
+    magnitudes that went into them, and the offset also covers squares that underflow.
+    """
+    q, m = windows.shape
+    for w in range(q):
+        peak = largest
+        for segment in range(edges.size - 1):
+            total = low = high = 0.0
+            for i in range(edges[segment], edges[segment + 1]):
+                total, low, high = total + windows[w, i], low + hulls[w, 0, i], high + hulls[w, 1, i]
+                peak = max(peak, abs(windows[w, i]))
+            if segment == 0 or segment == edges.size - 2:
+                low = high = total
+            root = math.sqrt(edges[segment + 1] - edges[segment])
+            summaries[w, segment, 0] = total / root
+            summaries[w, segment, 1] = low / root
+            summaries[w, segment, 2] = high / root
+        summaries[w, edges.size - 1, 0] = max(1.0 - _ROUNDING * m, 0.0)
+        summaries[w, edges.size - 1, 1] = -(_ROUNDING * peak + 1e-18) * math.sqrt(m)
 
 
 @njit(cache=True, nogil=True)
 def _search(
     windows: Any,
-    hulls: Any,
+    summaries: Any,
     patterns: Any,
-    blocks: Any,
-    lower: Any,
-    upper: Any,
+    segments: Any,
     band: int,
+    bounds: Any,
+    order: Any,
+    ends: Any,
+    block: Any,
+    same_block: Any,
     indices: Any,
     distances: Any,
 ) -> None:
-    bounds = np.empty((min(_TOGETHER, windows.shape[0]), -(-patterns.shape[0] // LANES) * LANES), np.float32)
-    if not hulls.shape[0]:
-        hulls = _hulls(windows, band)
+    n, m, k = order.shape[1], windows.shape[1], distances.shape[1]
+    row, out, starts = new_row(m), np.empty(LANES, np.float32), np.empty(LANES, np.int64)
     for w in range(windows.shape[0]):
         if w % _TOGETHER == 0:
-            _bounds_together(windows[w : w + _TOGETHER], hulls[w : w + _TOGETHER], blocks, lower, upper, bounds)
-        _search_one(windows[w], patterns, bounds[w % _TOGETHER], band, indices[w], distances[w])
-
-
-@njit(cache=True)
-def _search_one(window: Any, patterns: Any, bound: Any, band: int, best_indices: Any, best: Any) -> None:
-    """bound: float32 [n or more], of each pattern; spoilt."""
-    n, m = patterns.shape
-    k = best.size
-    # the k most promising ones first, in whole vectors: they make the limit tight
-    n_seeds = min(n, -(-k // LANES) * LANES)
-    seeds = np.empty(n_seeds, np.int64)
-    seed_bounds = np.empty(n_seeds, np.float32)
-    lanes = np.empty(LANES, np.int64)
-    gathered = np.empty(m * LANES, np.float32)
-    row = new_row(m)
-    out = np.empty(LANES, np.float32)
-    best[:] = _INFINITY
-    best_indices[:] = n
-    seed_bounds[:] = _INFINITY
-    seeds[:] = n
-    for p in range(n):
-        _insert(seed_bounds, seeds, bound[p], p)
-    waiting = 0
-    for p in range(n_seeds + n):
-        candidate = seeds[p] if p < n_seeds else p - n_seeds
-        if bound[candidate] <= best[k - 1]:
-            lanes[waiting] = candidate
-            waiting += 1
-            bound[candidate] = _TAKEN
-        end_of_pass = p == n_seeds - 1 or p == n_seeds + n - 1
-        if waiting == LANES or (end_of_pass and waiting > 0):
-            _gather(patterns, lanes, waiting, gathered)
-            if block_distances(window, gathered, 0, band, row, out, best[k - 1]):
-                for lane in range(waiting):
-                    _insert(best, best_indices, out[lane], lanes[lane])
+            # A part of the library stays in the cache while several windows pass over it.
+            for first in range(0, bounds.shape[1], _PART):
+                for other in range(min(_TOGETHER, windows.shape[0] - w)):
+                    _lower_bounds(summaries[w + other], segments, first, bounds[other, first : first + _PART])
+        bound, best, best_indices = bounds[w % _TOGETHER], distances[w], indices[w]
+        scale = _order_roughly(bound, order, ends)
+        for place in range(k):
+            best[place], best_indices[place] = _INFINITY, n
+        p = 0
+        while p < n:
             waiting = 0
+            while p < n and waiting < LANES:
+                candidate = order[0, p]
+                p += 1
+                if bound[candidate] <= best[k - 1]:
+                    starts[waiting] = candidate * m
+                    waiting += 1
+                elif int(min(bound[candidate] * scale, _BUCKETS)) > best[k - 1] * scale:
+                    p = n  # all later buckets lie beyond the k-th best too
+            if not waiting:
+                break
+            for lane in range(waiting, LANES):
+                starts[lane] = starts[0]
+            _gather(patterns, m, starts, block)
+            # In this order blocks seldom end early, so watching for that would cost more than it saves.
+            block_distances(windows[w], same_block, np.int64(0), band, row, out, _INFINITY)
+            for lane in range(waiting):
+                if out[lane] <= best[k - 1]:
+                    _insert(best, best_indices, out[lane], starts[lane] // m)
+
+
+@njit(cache=True, **BORROWING)
+def _order_roughly(bound: Any, order: Any, ends: Any) -> float:
+    """Fill order[0] with the patterns, ordered by bucket (a counting sort). The other rows and `ends` are scratch.
+
+    A bucket is the whole part of the bound times the returned scale, or `_BUCKETS` if that is less.
+    """
+    n, total = order.shape[1], 0.0
+    samples = min(n, _BUCKETS)
+    for sample in range(samples):
+        total += bound[sample * (n // samples)]
+    scale: float = _BUCKETS * samples / max(_SORTED_FRACTION * total, 1e-30)
+    near, far = np.uint64(0), np.uint64(n - 1)
+    for p in range(n):
+        order[1, near] = order[0, far] = p  # without a branch, which would often be mispredicted
+        is_near = np.uint64(bound[p] * scale < _BUCKETS)
+        near, far = near + is_near, far + is_near - np.uint64(1)
+    for bucket in range(_BUCKETS):
+        ends[bucket] = 0
+    for p in range(near):
+        order[2, p] = int(bound[order[1, p]] * scale)
+        ends[order[2, p]] += 1
+    for bucket in range(1, _BUCKETS):
+        ends[bucket] += ends[bucket - 1]
+    for p in range(near):
+        ends[order[2, p]] -= 1
+        order[0, ends[order[2, p]]] = order[1, p]
+    return scale
 
 
 @njit(cache=True, nogil=True)
@@ -170,7 +265,7 @@ def _smallest(every: Any, indices: Any, distances: Any) -> None:
             _insert(distances[w], indices[w], every[w, p], p)
 
 
-@njit(cache=True)
+@njit(cache=True, **BORROWING)
 def _insert(values: Any, indices: Any, value: float, index: int) -> None:
     """Keep the smallest values in order, equal ones by index."""
     p = values.size - 1
@@ -185,50 +280,32 @@ def _insert(values: Any, indices: Any, value: float, index: int) -> None:
 
 
 @njit(cache=True, **BORROWING)
-def _gather(patterns: Any, lanes: Any, count: int, gathered: Any) -> None:
-    """The chosen patterns as one block; spare lanes repeat the first, so that a block still ends early."""
-    m = patterns.shape[1]
-    for lane in range(LANES):
-        pattern = patterns[lanes[lane if lane < count else 0]]
-        for j in range(m):
-            gathered[j * LANES + lane] = pattern[j]
+def _gather(patterns: Any, m: int, starts: Any, block: Any) -> None:
+    """Copy the patterns that begin at `starts` [LANES] of the flat library into one block."""
+    for lane in range(0, LANES, SQUARE):
+        for step in range(0, m, SQUARE):
+            column = min(step, m - SQUARE)  # the last square may overlap the one before
+            transpose(patterns, starts, lane, column, block, column * LANES + lane)
 
 
-@njit(cache=True)
-def _bounds_together(windows: Any, hulls: Any, blocks: Any, lower: Any, upper: Any, bounds: Any) -> None:
-    """`_lower_bounds` of each window. A part of the library stays in the second-level cache while all pass over it."""
-    m = windows.shape[1]
-    for first in range(0, bounds.shape[1], _PART):
-        part = slice(first * m, (first + _PART) * m)
-        for w in range(windows.shape[0]):
-            of_part = bounds[w, first : first + _PART]
-            _lower_bounds(windows[w], hulls[w], blocks[part], lower[part], upper[part], of_part)
-
-
-@njit(cache=True)
-def _lower_bounds(window: Any, hull: Any, blocks: Any, lower: Any, upper: Any, bounds: Any) -> None:
-    """bounds: float32 [blocks * LANES], on the scale of distances. The order of the sums matters, see the module."""
-    m = window.size
+@njit(cache=True, **BORROWING)
+def _lower_bounds(summary: Any, segments: Any, first: int, bounds: Any) -> None:
+    """Fill bounds [blocks * LANES], on the scale of distances, for the patterns from `first` on."""
+    count = summary.shape[0] - 1
     zero = splat(_ZERO)
-    for first in range(0, bounds.size, LANES):
-        base = first * m
-        difference = subtract(splat(window[0]), load(blocks, base))
-        to_pattern = multiply_add(difference, difference, zero)
-        to_window = to_pattern
-        for i in range(1, m - 1):
-            q = splat(window[i])
-            y = load(blocks, base + i * LANES)
-            out = maximum(subtract(q, load(upper, base + i * LANES)), subtract(load(lower, base + i * LANES), q))
+    for lane in range(0, bounds.size, LANES):
+        to_pattern = to_window = zero
+        for segment in range(count):
+            at = ((first + lane) * count + segment * LANES) * 3
+            q, y = splat(summary[segment, 0]), load(segments, at)
+            out = maximum(subtract(load(segments, at + LANES), q), subtract(q, load(segments, at + 2 * LANES)))
             out = maximum(out, zero)
             to_pattern = multiply_add(out, out, to_pattern)
-            out = maximum(subtract(y, splat(hull[1, i])), subtract(splat(hull[0, i]), y))
+            out = maximum(subtract(splat(summary[segment, 1]), y), subtract(y, splat(summary[segment, 2])))
             out = maximum(out, zero)
             to_window = multiply_add(out, out, to_window)
-        if m > 1:
-            difference = subtract(splat(window[m - 1]), load(blocks, base + (m - 1) * LANES))
-            to_pattern = multiply_add(difference, difference, to_pattern)
-            to_window = multiply_add(difference, difference, to_window)
-        store(bounds, first, square_root(maximum(to_pattern, to_window)))
+        bound = square_root(maximum(to_pattern, to_window))
+        store(bounds, lane, maximum(multiply_add(bound, splat(summary[count, 0]), splat(summary[count, 1])), zero))
 
 
 @njit(cache=True)

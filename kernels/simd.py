@@ -18,6 +18,7 @@ if internals_known():
         INSTRUCTIONS,
         LANES,
         PACKED,
+        SQUARE,
         load,
         maximum,
         minimum_non_negative,
@@ -29,12 +30,14 @@ if internals_known():
         square_root,
         store,
         subtract,
+        transpose,
     )
 else:
     from kernels.simd_plain import (
         INSTRUCTIONS,
         LANES,
         PACKED,
+        SQUARE,
         load,
         maximum,
         minimum_non_negative,
@@ -46,6 +49,7 @@ else:
         square_root,
         store,
         subtract,
+        transpose,
     )
 
 __all__ = [
@@ -53,6 +57,7 @@ __all__ = [
     "INSTRUCTIONS",
     "LANES",
     "PACKED",
+    "SQUARE",
     "aligned_zeros",
     "load",
     "maximum",
@@ -65,6 +70,7 @@ __all__ = [
     "square_root",
     "store",
     "subtract",
+    "transpose",
 ]
 
 CACHE_LINE: Final = 16

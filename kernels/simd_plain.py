@@ -12,6 +12,7 @@ from kernels.instruction_sets import NO_VECTORS
 INSTRUCTIONS: Final = NO_VECTORS
 LANES: Final[int] = INSTRUCTIONS.lanes
 PACKED: Final[int] = 1
+SQUARE: Final[int] = 1
 
 
 @njit(cache=True)
@@ -68,3 +69,8 @@ def smallest_lane(a: Any) -> Any:
 def pack(values: Any, index: Any, least: Any, out: Any, at: Any) -> Any:
     out[at] = values[index]
     return 1 if values[index] >= least else 0
+
+
+@njit(cache=True)
+def transpose(source: Any, starts: Any, first: Any, column: Any, target: Any, at: Any) -> None:
+    target[at] = source[starts[first] + column]

@@ -29,6 +29,8 @@ INSTRUCTIONS: Final = available(numba_config.CPU_FEATURES)[0]
 LANES: Final[int] = INSTRUCTIONS.lanes
 PACKED: Final[int] = 8 if INSTRUCTIONS.name in ("AVX-512", "AVX2") else 1
 """Numbers that `pack` looks at."""
+SQUARE: Final[int] = 8
+"""Rows and columns that `transpose` moves; LANES is a multiple of it."""
 
 _FLOATS: Final = ir.VectorType(ir.FloatType(), LANES)
 _BITS: Final = ir.VectorType(ir.IntType(32), LANES)
@@ -172,6 +174,47 @@ def smallest_lane(typing_context: Any, a: Any) -> Any:
         return builder.extract_element(builder.bitcast(bits, _FLOATS), ir.Constant(_INDEX, 0))
 
     return types.float32(a), codegen
+
+
+_TRANSPOSING: Final = (
+    (1, (0, 8, 2, 10, 4, 12, 6, 14), (1, 9, 3, 11, 5, 13, 7, 15)),
+    (2, (0, 1, 8, 9, 4, 5, 12, 13), (2, 3, 10, 11, 6, 7, 14, 15)),
+    (4, (0, 1, 2, 3, 8, 9, 10, 11), (4, 5, 6, 7, 12, 13, 14, 15)),
+)
+"""Three rounds swap the off-diagonal squares of 1, 2 and 4 numbers: the rows' distance, and each row's shuffle."""
+
+
+@intrinsic
+def transpose(typing_context: Any, source: Any, starts: Any, first: Any, column: Any, target: Any, at: Any) -> Any:
+    """transpose(flat float32 array, flat int64 array, index, offset, flat float32 array, element index).
+
+    For i and j below SQUARE: target[at + j * LANES + i] = source[starts[first + i] + column + j].
+    """
+
+    def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        floats, order = ir.VectorType(ir.FloatType(), SQUARE), ir.VectorType(_INDEX, SQUARE)
+        values, places, out = (
+            context.make_array(signature.args[k])(context, builder, arguments[k]).data for k in (0, 1, 4)
+        )
+
+        def address(data: Any, index: Any, offset: int) -> Any:
+            return builder.gep(data, [builder.add(index, index.type(offset))])
+
+        rows = []
+        for i in range(SQUARE):
+            start = builder.add(builder.load(address(places, arguments[2], i), typ=ir.IntType(64)), arguments[3])
+            row = builder.bitcast(address(values, start, 0), floats.as_pointer())
+            rows.append(builder.load(row, align=_FLOAT_BYTES, typ=floats))
+        for distance, *shuffles in _TRANSPOSING:
+            for i in (i for i in range(SQUARE) if not i & distance):
+                pair = rows[i], rows[i + distance]
+                rows[i], rows[i + distance] = (builder.shuffle_vector(*pair, order(list(each))) for each in shuffles)
+        for j, row in enumerate(rows):
+            place = builder.bitcast(address(out, arguments[5], j * LANES), floats.as_pointer())
+            builder.store(row, place, align=_FLOAT_BYTES)
+        return context.get_dummy_value()
+
+    return types.void(source, starts, types.intp, types.intp, target, types.intp), codegen
 
 
 @intrinsic

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import threading
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 from numba import from_dtype, types
@@ -17,11 +17,17 @@ from kernels.readiness import is_compiled
 FLOAT: Final = types.float64
 INTEGER: Final = types.int64
 
-helper: Final[Any] = register_jitable(error_model="numpy", **BORROWING)
-"""Decorates a function that kernels call; it is compiled with them, and stays plain Python otherwise."""
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _compiling: Final = threading.Lock()
 _compilers: Final[dict[str, list[Callable[[], None]]]] = {}
+
+
+def helper(function: _Function) -> _Function:
+    """Let kernels call `function`. It is compiled with them, and stays plain Python otherwise."""
+    register: Any = register_jitable
+    register(error_model="numpy", **BORROWING)(function)
+    return function
 
 
 def reads(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:

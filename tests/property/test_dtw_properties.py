@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from kernels.dtw import dtw_distance, dtw_distance_python, library_distances_scalar, z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
-from kernels.dtw_topk import _lower_bounds, envelope, library_topk, pack_library
+from kernels.dtw_topk import _lower_bounds, _segment_edges, _summarise, envelope, library_topk, pack_library
 
 Rows = NDArray[np.float32]
 VALUES = st.floats(-1e6, 1e6, width=32)
@@ -73,8 +73,11 @@ def lower_bounds(window: Rows, patterns: Rows, band: int) -> Rows:
     hull = np.empty((2, window.size), np.float32)
     envelope(window, band, hull[0], hull[1])
     bounds = np.empty(library.blocks.size // window.size, np.float32)
-    flat = (library.blocks.reshape(-1), library.lower.reshape(-1), library.upper.reshape(-1))
-    _lower_bounds(window, hull, *flat, bounds)
+    edges = _segment_edges(window.size)
+    summaries = np.empty((1, len(edges), 3), np.float32)
+    _summarise(window[None], hull[None], edges, library.largest, summaries)
+    assert library.segments is not None
+    _lower_bounds(summaries[0], library.segments.reshape(-1), 0, bounds)
     return bounds[: len(patterns)]
 
 
