@@ -37,6 +37,8 @@ TRADE_IDS: Final = 17
 EARLIER_SEGMENT: Final = 18
 """The previous segment that holds the order, or 0."""
 
+_NAMES_PER_QUERY: Final = 16
+_ANY_NAME: Final = f"SELECT 1 FROM names WHERE hash IN ({', '.join('?' * _NAMES_PER_QUERY)})"
 _INDEX_SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS segments (first INTEGER PRIMARY KEY, last INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS names (hash INTEGER PRIMARY KEY, segment INTEGER NOT NULL);
@@ -178,9 +180,12 @@ class JournalArchive:
 
     def holds_any(self, client_order_ids: Iterable[str]) -> bool:
         """Return whether any of these orders is archived."""
-        hashes = msgspec.json.encode(list(map(_hash, client_order_ids))).decode()
-        query = "SELECT 1 FROM json_each(?) AS wanted CROSS JOIN names ON names.hash = wanted.value LIMIT 1"
-        return self._db.execute(query, (hashes,)).fetchone() is not None
+        hashes = list(map(_hash, client_order_ids))
+        hashes += hashes[-1:] * (-len(hashes) % _NAMES_PER_QUERY)  # so that one compiled statement serves all
+        for first in range(0, len(hashes), _NAMES_PER_QUERY):
+            if self._db.execute(_ANY_NAME, hashes[first : first + _NAMES_PER_QUERY]).fetchall():
+                return True
+        return False
 
     def order(self, client_order_id: str) -> Row | None:
         """Return the newest archived version of an order, or None."""

@@ -90,8 +90,8 @@ class Archiver:
     def _oldest(self, count: int) -> Segment:
         reports = checked(self._db.execute("SELECT * FROM reports ORDER BY sequence LIMIT ?", (count,)))
         first, last = reports[0][0], reports[-1][0]
-        names = "SELECT client_order_id FROM reports WHERE sequence <= ?"
-        orders = checked(self._db.execute(f"SELECT * FROM orders WHERE client_order_id IN ({names})", (last,)))
+        keys = "(entry, client_order_id) IN (SELECT entry, client_order_id FROM reports WHERE sequence <= ?)"
+        orders = checked(self._db.execute(f"SELECT * FROM orders WHERE {keys}", (last,)))
         fills = "SELECT instrument, trade_id FROM reports WHERE sequence <= ?"
         costs = checked(self._db.execute(f"SELECT * FROM costs WHERE (instrument, trade_id) IN ({fills})", (last,)))
         trade_ids: dict[str, list[int]] = {report[REPORT_NAME]: [] for report in reports}
