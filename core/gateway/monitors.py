@@ -21,6 +21,7 @@ from core.model.scale import MarketScale
 from core.model.trade_changes import TradeChanges
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
+from core.runtime.service.systemd import journal
 from core.state.machine import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
@@ -89,6 +90,7 @@ class MonitorFeed:
         self._had.pop(operator, None)
 
     def event(self, severity: Severity, text: str) -> None:
+        journal(severity, mask_text(text))
         self._number += 1
         self._events.append((self._number, EventRow(time.time_ns(), severity, self._name, mask_text(text))))
 
