@@ -266,8 +266,11 @@ def application(channel: Channel, kind: int, values: Any = None, *, request_id: 
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
+_CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord))
+
+
 def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
-    values = {f.name: getattr(record, f.name) for f in fields(record)}
+    values = {name: getattr(record, name) for name in _CYCLE_FIELDS}
     values["toggles"] = record.toggles.as_dict()
     for name in _ARRAYS:
         values[name] = values[name].tobytes()

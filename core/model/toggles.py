@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from enum import StrEnum
+from functools import lru_cache
 from typing import Any
 
 
@@ -61,9 +62,7 @@ class Toggles:
 
     def as_dict(self) -> dict[str, bool | str]:
         """JSON-ready: field name to bool or string. Switches of a strategy are there only while they are on."""
-        values = {field.name: getattr(self, field.name) for field in fields(self)}
-        shown = {name: v for name, v in values.items() if v or name not in SWITCH_OF_KEY.values()}
-        return {name: str(v) if isinstance(v, StrEnum) else v for name, v in shown.items()}
+        return dict(_shown(self))
 
     def label(self) -> str:
         """Short and readable: `b s=capnp m=auto o- x z p c d=batch`, off ones with a minus."""
@@ -114,6 +113,13 @@ def word_of(toggles: Toggles, key: str, switches: Sequence[OwnSwitch] = ()) -> s
         return str(value)
     words = {switch.key: (switch.off, switch.on) for switch in switches}
     return words.get(key, ("off", "on"))[value]
+
+
+@lru_cache(maxsize=16)  # every cycle's record is sent with its toggles
+def _shown(toggles: Toggles) -> dict[str, bool | str]:
+    values = {field.name: getattr(toggles, field.name) for field in fields(toggles)}
+    shown = {name: v for name, v in values.items() if v or name not in SWITCH_OF_KEY.values()}
+    return {name: str(v) if isinstance(v, StrEnum) else v for name, v in shown.items()}
 
 
 BASELINE = Toggles()

@@ -7,6 +7,8 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import repeat
+from operator import mul
 from typing import Protocol
 
 import numpy as np
@@ -252,15 +254,11 @@ class NodeReporter:
 
     def _positions(self) -> tuple[PositionRow, ...]:
         spec, portfolio, marks = self.state.spec, self.state.portfolio, self._marks().tolist()
-        quantum, held = spec.quantum, portfolio.positions.tolist()
-        return tuple(
-            PositionRow(
-                instrument=instrument.symbol,
-                quantity=float(held[i]) * spec.lot_sizes[i],
-                average_price=portfolio.average_price(i) * spec.tick_sizes[i],
-                mark_price=float(marks[i]) * spec.tick_sizes[i],
-                realised=portfolio.realised[i] * quantum,
-                unrealised=portfolio.unrealised(i, marks[i]) * quantum,
-            )
-            for i, instrument in enumerate(spec.instruments)
+        columns = (
+            map(mul, map(float, portfolio.positions.tolist()), spec.lot_sizes),
+            map(mul, portfolio.average_prices(), spec.tick_sizes),
+            map(mul, map(float, marks), spec.tick_sizes),
+            map(mul, portfolio.realised, repeat(spec.quantum)),
+            map(mul, portfolio.unrealised_profits(marks), repeat(spec.quantum)),
         )
+        return tuple(map(PositionRow, spec.symbols, *columns))

@@ -14,6 +14,9 @@ from kernels import cache, readiness
 CAPTION: Final = "numpy kernels"
 """How the caption begins that stands beside everything computed meanwhile."""
 POLL_S: Final = 0.2
+SPARE: Final = ("dtw_topk", "dtw_topk_short", "dtw_pair", "dtw_scalar")
+"""Kernels that the default toggles never call, so a start does not wait for them to load."""
+SPARE_DELAY_S: Final = 2.0
 LAST_WORDS: Final = 300
 """Characters of what a compiler that failed said last."""
 
@@ -62,8 +65,9 @@ class KernelSwitch:
 
         self._missing = [kernel for kernel in KERNELS if not cache.is_compiled(kernel.name)]
         readiness.postpone(kernel.name for kernel in self._missing)
+        self._spare = [kernel for kernel in KERNELS if kernel.name in SPARE and kernel not in self._missing]
         for kernel in KERNELS:
-            if kernel not in self._missing:
+            if kernel not in self._missing and kernel not in self._spare:
                 kernel.warm()
 
     @property
@@ -78,6 +82,12 @@ class KernelSwitch:
             return ()
         of = len(readiness.TRADING)
         return (f"{CAPTION}: {of - len(self._missing)} of {of} compiled",)
+
+    async def load_spare(self) -> None:
+        """Load the `SPARE` kernels once the start is over. A cycle that needs one earlier loads it itself."""
+        await asyncio.sleep(SPARE_DELAY_S)
+        for kernel in self._spare:
+            await asyncio.to_thread(kernel.warm)
 
     async def run(self) -> None:
         """Switch each kernel over once it is in the cache, loading it in a thread; returns after the last."""

@@ -270,8 +270,10 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
 
     `proposals` PROPOSAL_DTYPE rows of known instruments, at most one an instrument.
     """
-    reduces = []
-    for _, quantity, _, _, _, instrument, side, _ in proposals.tolist():
-        buying, selling = portfolio.reserved_buy.item(instrument), portfolio.reserved_sell.item(instrument)
-        reduces.append(is_reduction(side, quantity, portfolio.positions.item(instrument), buying, selling))
-    return np.array(reduces, np.bool_)
+    held, buying, selling = portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
+    instruments, sides = proposals["instrument"], proposals["side"]
+    reduces: NDArray[np.bool_] = np.sign(held[instruments]) * sides < 0
+    for row in reduces.nonzero()[0].tolist():
+        _, quantity, _, _, _, at, side, _ = proposals.item(row)
+        reduces[row] = is_reduction(side, quantity, held.item(at), buying.item(at), selling.item(at))
+    return reduces

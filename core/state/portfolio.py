@@ -301,6 +301,11 @@ class Portfolio:
         side = 1 if held > 0 else -1
         return held * mark - side * self._open_value[instrument] - self._open_fees[instrument]
 
+    def unrealised_profits(self, marks: list[int]) -> list[int]:
+        """Return `unrealised` for every instrument."""
+        each = zip(self.positions.tolist(), marks, self._open_value, self._open_fees, strict=True)
+        return [held * mark - (value if held > 0 else -value) - fees for held, mark, value, fees in each]
+
     def equity(self, marks: NDArray[np.int64]) -> int:
         """Cash plus positions at `marks` int64[n] ticks, in quanta, exact."""
         if len(marks) > _FEW_INSTRUMENTS and float(np.abs(self.positions) @ marks.astype(np.float64)) < _INT64_SUM_MAX:

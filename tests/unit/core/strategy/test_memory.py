@@ -260,3 +260,17 @@ def test_the_record_of_a_side_ignores_the_other() -> None:
     assert mean[0] == pytest.approx(-0.75 / 1.5)
     assert evidence[0] == pytest.approx(1.5)
     assert record_of_side(trajectories, np.array([0], np.int8))[0][0] == 0.0
+
+
+def test_absorbed_lessons_count_at_once_and_reach_the_file_with_the_next_write(tmp_path: Path) -> None:
+    bank = filled_bank(tmp_path / "memory.sqlite", 4)
+    bank.absorb([trade(10, 0, 300), trade(11, 0, -300)])
+    assert (len(bank), bank._file.count(), bank.is_saved) == (6, 4, False)
+    assert bank.learn([trade(10, 0, 300)]) == Learned(0, 0, 1)
+    assert (len(bank), bank._file.count(), bank.is_saved) == (6, 6, True)
+    bank.absorb([trade(12, 0, 300)])
+    digest = bank.digest
+    bank.close()
+    reopened = ReasoningBank(tmp_path / "memory.sqlite", INSTRUMENTS, DIMENSIONS)
+    assert (len(reopened), reopened.digest) == (7, digest)
+    reopened.close()
