@@ -50,7 +50,7 @@ from core.state.entries import (
     sum_of,
 )
 from core.state.generations import Candidacy, Generations
-from core.state.limits import Limits, assess, check, is_critical, limit_values, reduces_only
+from core.state.limits import Limits, assess, limit_values, reduces_only
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, ClosedTrade, Fill, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
@@ -155,10 +155,10 @@ class SwarmState:
     units: bytes = field(init=False)
     """SHA-256 of the instruments with their ticks and lots, without which no price or quantity of the log means
     anything."""
-    assessed: deque[tuple[DecisionBatch, tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
+    assessed: deque[tuple[tuple[object, ...], tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
-    """What the limits say of the batches that were looked at, as long as the state stands: a leader asks often."""
+    """Results of `_assess` since the last change of the state, by its inputs: a leader asks several times."""
     tracks: PositionTracks = field(init=False)
     """Targets, stops and the course of each position, from the decisions that bring their closing prices."""
     generations: Generations = field(init=False)
@@ -418,8 +418,8 @@ class SwarmState:
         """What a proposer states of its proposals: the index it judges them behind, and the limits' verdict there,
         one `Veto` code by row; empty where all pass. `bars`: see `DecisionBatch`.
         """
-        vetoes = check(proposals, self.portfolio, marked(self.marks, proposals, bars), self.limits)
-        return self.applied_index, vetoes.tobytes() if vetoes.any() else b""
+        vetoes = self._assess(proposals, bars)[0].tobytes()
+        return self.applied_index, vetoes if any(vetoes) else b""
 
     def content_is_valid(self, payload: bytes, *, signatures: bool) -> bool:
         """The stateless check: well formed, known instruments, and (Byzantine mode) opinions of a quorum of distinct
@@ -462,21 +462,26 @@ class SwarmState:
             instruments = value.proposals["instrument"]
             known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
             known = known and self._bars_are_valid(value)
-            return known and any(self._assess(value)[1].tolist())
+            return known and any(self._assess(value.proposals, value.bars)[1].tobytes())
         return not isinstance(value, ReportBatch | LateOpinions)
 
-    def _assess(self, batch: DecisionBatch) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-        """`core.state.limits.assess` of what was decided, at its own marks."""
+    def _assess(
+        self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
+    ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
+        """Return `core.state.limits.assess` of proposals at their own marks. The arrays are shared: change nothing."""
+        portfolio = self.portfolio
+        arrays = proposals, self.marks, portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
+        inputs = *map(np.ndarray.tobytes, arrays), None if bars is None else bars.tobytes(), self.limits
         for known, found in self.assessed:
-            if known is batch:
+            if known == inputs:
                 return found
-        found = assess(batch.proposals, self.portfolio, marked(self.marks, batch.proposals, batch.bars), self.limits)
-        self.assessed.append((batch, found))
+        found = assess(proposals, portfolio, marked(self.marks, proposals, bars), self.limits)
+        self.assessed.append((inputs, found))
         return found
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
         """bool[k]: what the router sends to Byzantine consensus in auto mode. `bars`: see `DecisionBatch`."""
-        return is_critical(proposals, self.portfolio, marked(self.marks, proposals, bars), self.limits)
+        return self._assess(proposals, bars)[1].copy()
 
     def _decisions_are_valid(self, batch: DecisionBatch, members: Membership, signatures: bool) -> bool:
         rows, voters = batch.proposals, members.voter_keys
@@ -567,7 +572,7 @@ class SwarmState:
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
         """Return the `Veto` of each row in entry `index`: the first reason that applies."""
         rows = batch.proposals
-        reasons: list[Sequence[int]] = [self._assess(batch)[0].tobytes(), batch.limit_vetoes]
+        reasons: list[Sequence[int]] = [self._assess(rows, batch.bars)[0].tobytes(), batch.limit_vetoes]
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
             reasons.append([Veto.STALE_STATE.value] * rows.size)
         reasons.append(by_peers.tobytes())

@@ -158,7 +158,7 @@ def plan_of_agents(
     everything. Quantities are multiples of `order_lots`, by instrument. `limit_prices`: see `Orders.plan`.
     """
     chosen = config or DecisionConfig()
-    books = books_at(step, marks.tolist(), portfolio)
+    books = books_at(step, marks.tolist(), portfolio, with_history=False)
     orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)))
     weights, gross, gross_scale = _wanted(combined, sizing, chosen)
     # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.

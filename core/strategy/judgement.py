@@ -176,7 +176,7 @@ class PreTradeRisk:
         if self._market_day is None and now_ns // _DAY_NS != self._day:
             self._day, self._day_equity = now_ns // _DAY_NS, portfolio.equity(marks)
         room = self._room(now_ns if market_ns is None else market_ns)
-        books = books_at(0, marks.tolist(), portfolio)
+        books = books_at(0, marks.tolist(), portfolio, with_history=False)
         veto[orders] = self._check_orders(proposals.take(orders).tolist(), books, returns, math.inf, room)
         return veto
 

@@ -20,6 +20,7 @@ Course: TypeAlias = tuple[float, int, float, float]
 """Entry price, bars held, best price and worst price of a position; prices in ticks."""
 
 _FLAT: Course = (math.nan, 0, math.nan, math.nan)
+_NO_TRACKS = Tracks.undecided(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,8 +136,13 @@ def books_at(
     portfolio: Portfolio,
     tracks: PositionTracks | None = None,
     unsent: Iterable[OpenDecision] = (),
+    *,
+    with_history: bool = True,
 ) -> Books:
-    """Copy the account at `step`, without the reservations of `unsent`: orders that this step has already decided."""
+    """Copy the account at `step`, without the reservations of `unsent`: orders that this step has already decided.
+
+    Without `with_history` the entry prices and the tracks are empty: only a user's strategy and its stops read them.
+    """
     held = portfolio.positions.tolist()
     buying, selling = portfolio.reserved_buy.tolist(), portfolio.reserved_sell.tolist()
     for order in unsent:
@@ -153,8 +159,8 @@ def books_at(
         expected,
         portfolio.cash,
         portfolio.cash + _value(held, closes),
-        portfolio.average_prices(),
-        Tracks.undecided(len(held)) if tracks is None else tracks.before(step),
+        portfolio.average_prices() if with_history else [],
+        (Tracks.undecided(len(held)) if tracks is None else tracks.before(step)) if with_history else _NO_TRACKS,
     )
 
 
