@@ -112,7 +112,11 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
                 await editor.change([entry], old)
                 return entry
             await editor.change([entry])
-        if old is not None and (entry == old or role_of(entry) != role_of(old)):
+        if entry == old:
+            raise SessionError(f"the request has the key of {entry.name} itself; run `tradetui join` with --new-key")
+        if isinstance(wanted, JoinRequest) and entry.address and member_address(wanted.address) != entry.address:
+            raise SessionError(f"this host is {member_text(entry)} already; change its address with `tradetui move`")
+        if old is not None and role_of(entry) != role_of(old):
             raise SessionError(f"{entry.name} cannot replace {old.name}; name another member of the same role")
         if entry.role == "node" or (entry.role == "gateway" and old is not None):
             await editor.wait_until_ready(entry, wait_s, replaces, say)

@@ -45,6 +45,7 @@ def add_host_commands(commands: Any) -> None:
     join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
     join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")
     join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
+    join.add_argument("--new-key", action="store_true", help="join as a new member although this host is one already")
     join.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
     join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
     join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
@@ -126,7 +127,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     session = Session((arguments.session or sessions_root() / invitation.swarm).resolve())
     accept(session, invitation, seal, role, host_settings(invitation, arguments.config, given), say)
     if role:
-        print(ask_to_join(session, role, address, seal, say), flush=True)
+        print(ask_to_join(session, role, address, seal, say, new_key=arguments.new_key), flush=True)
     elif names := own_names(session):
         say(f"this host is {' and '.join(names)} of swarm {invitation.swarm}")
     else:

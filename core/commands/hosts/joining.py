@@ -21,6 +21,7 @@ from core.runtime.hosts.invitation import (
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
 from core.runtime.hosts.request import JoinRequest, encode_request, member_address
 from core.runtime.masking import mask_url
+from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.runtime.trust import session_actions
@@ -184,10 +185,27 @@ def check_address(role: str, address: str) -> None:
         member_address(address)
 
 
-def ask_to_join(session: Session, role: str, address: str, seal: Seal, say: Callable[[str], None]) -> str:
-    """Return the request for this host's admission. Its key is created unless one is already waiting."""
-    own_names(session)
-    identity = Identity.load_or_create(joining_key_file(session, role), 0)
+def ask_to_join(
+    session: Session, role: str, address: str, seal: Seal, say: Callable[[str], None], *, new_key: bool = False
+) -> str:
+    """Return the request for this host's admission.
+
+    A repeated request has the same key, unless that was revoked or `new_key` is set.
+    """
+    own = own_identities(session, role) if session.roster_file.exists() else []
+    file, former = joining_key_file(session, role), {each.public_key for each in known_members(session).history()}
+    if file.exists() and (new_key or (session.roster_file.exists() and Identity.load(file, 0).public_key in former)):
+        file.unlink()
+    if own and not new_key and not file.exists():
+        identity = own[-1][0]
+        say(f"this host is {own[-1][1].name} already; add --new-key to join as a new member")
+    else:
+        identity = Identity.load_or_create(file, 0)
+    settings = session.settings()
+    if role == "gateway" and settings.venue_address and not settings.venue_keys:
+        say(f"no --venue-keys was given, so the gateway needs {KEY_VARIABLE} and {SECRET_VARIABLE} when it starts")
+    if role == "recorder" and not settings.on_alert:
+        say("no --on-alert was given, so this recorder will send no alerts")
     request = JoinRequest(role, identity.public_key, address, seal)
     say(f"request fingerprint {fingerprint(request.digest)} ({role}{f' at {address}' if address else ''})")
     return encode_request(request, identity)

@@ -28,7 +28,7 @@ def lost_disk(name: str) -> SessionError:
     """Return the error with which a node ends that must not vote any more."""
     return SessionError(
         f"{name} has run before, but its log is gone, so it must not vote again. Join as a new member with `tradetui "
-        f"join --role node`, and have an operator run `tradetui admit --replace {name}`"
+        f"join --role node --new-key`, and have an operator run `tradetui admit --replace {name}`"
     )
 
 

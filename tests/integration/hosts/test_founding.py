@@ -14,6 +14,7 @@ from core.commands.hosts.joining import accept
 from core.launch.host import host_processes
 from core.runtime.hosts import invitation as invitations
 from core.runtime.hosts.invitation import decode_invitation, encode_invitation
+from core.runtime.hosts.request import decode_request
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, sessions_root
 from core.runtime.settings import load_settings
@@ -153,6 +154,18 @@ def test_a_gateway_on_a_second_host_needs_an_outside_venue(operator: Session, tm
     asyncio.run(found_swarm(operator, FOUNDERS))
     with pytest.raises(SessionError, match="needs an outside venue"):
         join(operator, Session(tmp_path / "standby"), "gateway")
+
+
+def test_a_member_that_joins_again_keeps_its_key_unless_it_asks_for_a_new_one(on: Run, operator: Session) -> None:
+    host = asyncio.run(found_swarm(operator, FOUNDERS))["node-2"]
+    file = operator.directory.with_name("invitation")
+    file.write_bytes(invite(operator)[1])
+    words = "join", str(file), "--session", str(host.directory), "--role", "node", "--address", "127.0.0.1:1"
+    _, request, told = on("host", *words)
+    assert "this host is node-2 already" in told
+    assert decode_request(request).public_key == host.roster().get(2).public_key
+    assert [key.name for key in host.directory.rglob("*.key")] == ["node-2.key"]
+    assert decode_request(on("host", *words, "--new-key")[1]).public_key != host.roster().get(2).public_key
 
 
 def test_old_sessions_are_removed_but_not_a_joined_one(
