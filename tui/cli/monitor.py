@@ -267,7 +267,7 @@ async def _show(
     """Run the monitor; True when the swarm is to be stopped, as it is when `watched` has changed. `notice` stands in
     its event log; `leaving` is told how the swarm stands once the screen is closed."""
     from core.client.client import SwarmClient
-    from core.client.remote.seats import MissingKeyError
+    from core.client.seats import MissingKeyError
     from core.model.records import Severity, strategy_faults, strategy_warnings
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, SessionError, sessions_root

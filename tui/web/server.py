@@ -175,7 +175,7 @@ def _token(request: web.Request) -> str:
 
 
 def _is_locked(path: Path) -> bool:
-    """Whether a process holds this identity's lock (see `core.client.remote.seats`)."""
+    """Whether a process holds this identity's lock (see `core.client.seats`)."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -79,7 +79,7 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 
 @contextlib.contextmanager
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
-    from core.client.remote.seats import take_seat
+    from core.client.seats import take_seat
     from core.runtime.session import Session, SessionError
     from core.runtime.session_use import in_use
     from core.runtime.trust import untrusted_actions

@@ -6,8 +6,8 @@ from rich.console import Console
 from rich.text import Text
 
 from core.client.client import linked
-from core.client.remote.seats import MissingKeyError
 from core.client.remote.stop import stop_members
+from core.client.seats import MissingKeyError
 from core.runtime.consoles import print_error
 from core.runtime.plain_text import plain
 from core.runtime.session import Session, SessionError, stop_session
