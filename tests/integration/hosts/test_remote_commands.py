@@ -145,7 +145,7 @@ async def commands(logs: Path) -> None:
     assert "equity" in await run("pnl")
 
     assert (await run("stop")).endswith("desk: stopped\n")
-    await until(lambda: len(exits) == len(swarm.roles))
+    await asyncio.wait_for(until(lambda: len(exits) == len(swarm.roles)), 60)
     assert set(exits.values()) == {EXIT_STOPPED}
 
 

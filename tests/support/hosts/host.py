@@ -19,6 +19,7 @@ import pytest
 from platformdirs import user_cache_path
 
 from core.runtime.module_command import ONE_THREAD
+from core.runtime.process_care import EXIT_STOPPED
 from tests.support.hosts import launcher
 from tests.support.hosts.network import Network, run
 from tests.support.hosts.sandbox import libfaketime
@@ -119,11 +120,11 @@ class Host:
         return output
 
     def start(self, *arguments: object, on_exit: Callable[[Host, int], None] = lambda host, code: None) -> None:
-        """Run a command as this host's service: restart it whenever it ends, unless it reports damage."""
+        """Run a command as this host's service: restart it whenever it ends, unless damaged or stopped."""
 
         async def supervise() -> None:
             code = 0
-            while code != EXIT_DAMAGED:
+            while code not in (EXIT_DAMAGED, EXIT_STOPPED):
                 self._note(f"starting tradetui {' '.join(map(str, arguments))}")
                 self._starting_at = self.log.stat().st_size
                 self.process = Process(self, arguments, [Path(os.devnull), self.log, self.log])
