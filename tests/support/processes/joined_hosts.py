@@ -122,11 +122,14 @@ async def orders_arrive(exchange: ExchangeProcess, what: str, count: int = 10) -
 
 
 async def settle(client: SwarmClient) -> None:
-    """Halt trading, and wait until the log has booked every order."""
+    """Halt trading, and wait until no order is in doubt and the log has stopped growing."""
     await client.change_trading(TradingState.HALTED, "the test is over")
     await until(lambda: not client.snapshot().orders_in_doubt, PATIENCE_S, "the end of all doubts")
-    cycles = client.snapshot().cycles_total + 20
-    await until(lambda: client.snapshot().cycles_total > cycles, PATIENCE_S, "the last reports")
+    last_index = None
+    while last_index != (
+        last_index := max(each.replica.commit_index for each in client.snapshot().nodes if each.replica)
+    ):
+        await asyncio.sleep(3)
 
 
 def check_against_exchange(host: Session, node: int, events: list[VenueEvent]) -> str:
