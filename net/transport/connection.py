@@ -121,7 +121,7 @@ class LinkConnection(QuicConnection):
         return key.public_bytes_raw() if isinstance(key, Ed25519PublicKey) else None
 
     def renew_keys(self) -> None:
-        """Ask for new keys before the present ones have protected too many packets; to be called at every heartbeat.
+        """Ask for new keys before the present ones have protected too many packets; to be called with every ping.
 
         Either end may ask, and both change over: so each counts from when it sees other keys.
         """

@@ -306,7 +306,9 @@ class Link:
             framer = self._framers[stream_id] = Framer(limit)
         try:
             for body in framer.feed(data):
-                if self.state is UP:
+                if self.state is UP and body[0] > _LINK_FRAME_MAX and self.peer is not None:
+                    self._host.deliver(self.peer, body)
+                elif self.state is UP:
                     self._on_frame(body)
                 elif self.dials:
                     self._on_frame_of_acceptor(body)
@@ -428,7 +430,8 @@ class Link:
     def post(self, kind: StreamKind, round_id: int, data: bytes) -> bool:
         """Send a framed message, or queue it while the peer is slow; False when the queue is full and it was shed."""
         settings = self._host.settings
-        if self.queue or not self._window_takes(len(data)):
+        fits = self.unacknowledged_bytes + len(data) <= settings.window_bytes
+        if self.queue or not (fits or self._window_takes(len(data))):
             too_many = len(self.queue) >= settings.queue_messages_max
             if too_many or self.queued_bytes + len(data) > settings.queue_bytes_max:
                 return False
@@ -501,10 +504,11 @@ class Link:
     # Heartbeat and end
 
     def ping_if_idle(self, now: float, heartbeat_s: float) -> None:
-        """Ping when nothing left for a heartbeat, and now and then for the round trip's sake."""
+        """Ping when nothing left for a heartbeat, and every fifth heartbeat to measure the round trip."""
         idle_s = now - max(self.last_ping_at, self.last_sent_at)
         if idle_s >= heartbeat_s or now - self.last_ping_at >= 5 * heartbeat_s:
             self.last_ping_at = now
+            self.quic.renew_keys()
             self.write_control(framing.clock_frame(LinkFrame.PING, now))
 
     def close(self, reason: str, *, refused: bool) -> None:

@@ -381,7 +381,6 @@ class PeerLinks:
                 if now - link.last_heard_at > dead_after_s:
                     link.close(f"no heartbeat for {dead_after_s:g} s", refused=False)
                 else:
-                    link.quic.renew_keys()
                     link.ping_if_idle(now, heartbeat_s)
             elif link.dials:
                 answered = link.datagrams_received > 0

@@ -229,12 +229,13 @@ def _write_blob(value: bytes, out: bytearray, at: int) -> None:
 
 
 def _read_blob(data: bytes, at: int, cursor: int) -> tuple[bytes, int]:
-    size, start = _list_pointer(data, at, cursor, _DATA_LIST)
-    end = start + size
-    cursor = end + -size % _WORD_BYTES
-    if cursor > len(data):
+    # `_list_pointer`, inlined: nearly every message has two blobs.
+    word = _WORD.unpack_from(data, at)[0]
+    end = cursor + (word >> 35)
+    following = end + (cursor - end) % _WORD_BYTES
+    if word & _LIST_MASK != (cursor - at - _WORD_BYTES) >> 1 | _DATA_LIST or following > len(data):
         raise NotCanonical
-    return data[start:end], cursor
+    return data[cursor:end], following
 
 
 def _list_pointer(data: bytes, at: int, cursor: int, code: int) -> tuple[int, int]:

@@ -6,7 +6,7 @@ sender chose, so switching is the sender's alone, message by message.
 
 from __future__ import annotations
 
-from typing import Any, Final, Protocol, cast
+from typing import Any, Final, Protocol
 
 from net import messages
 from net.messages import Message
@@ -93,4 +93,5 @@ def decode(data: bytes) -> Message:
             f"invalid message header: unknown codec ({codec}) or message kind ({number}), or a non-zero "
             f"reserved field ({reserved})"
         )
-    return cast(Message, reader.decode(kind, data[HEADER_BYTES:]))
+    message: Message = reader.decode(kind, data[HEADER_BYTES:])
+    return message

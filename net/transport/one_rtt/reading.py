@@ -49,8 +49,11 @@ from net.transport.udp import Address
 
 ROUND_TRIP_EVERY_S: Final = 0.001
 """Acknowledgements that follow sooner give no new sample: aioquic counts no round trip as shorter than this."""
+SPARSE_ROUND_TRIP_EVERY_S: Final = 0.05
+"""The same interval while only single packets are in flight: neither pacing nor the window matters then."""
 IDLE_TIMER_GRAIN_S: Final = 0.01
-"""The idle timer is not put off again within so long: little of the many seconds that ours has."""
+IDLE_TIMER_GRAIN_FRACTION: Final = 0.01
+"""The idle timer is restarted at most once per this share of the idle timeout, and once per `IDLE_TIMER_GRAIN_S`."""
 PACKETS_UNACKNOWLEDGED_MAX: Final = 8
 """So many in a row are acknowledged at once: a sender of much waits for that."""
 # A member of an enumeration is slow to look up.
@@ -62,7 +65,7 @@ _STREAM_OFFSET_MAX: Final = (1 << 62) - 1
 class ReadingConnection(LinkConnection):
     """Reads the short way while it is steady, which changes the time that it takes and little else.
 
-    Round trips are measured at most once a millisecond, and the idle timer is up to `IDLE_TIMER_GRAIN_S` early.
+    Round trips are measured at most once a millisecond, and the idle timer is up to a hundredth of its time early.
     """
 
     _one_rtt: OneRtt | None = None
@@ -71,7 +74,7 @@ class ReadingConnection(LinkConnection):
 
     Found by `SteadyConnection`; whatever may change it puts it back to False.
     """
-    _idle_timer_set_at = _round_trip_measured_at = -math.inf
+    _idle_restart_at = _round_trip_measured_at = -math.inf
     _acknowledge_from = 0
     """The packet that is acknowledged without delay."""
     _credit_due_at = 0.0
@@ -131,7 +134,8 @@ class ReadingConnection(LinkConnection):
         # Whatever closes a connection ends that it is plain, which is quicker to see.
         if not self._plain and (self._state in END_STATES or self._close_pending):
             return True
-        self._restart_idle_timer(now)
+        if now >= self._idle_restart_at:
+            self._restart_idle_timer(now)
         self._ack_eliciting_sent_since_receipt = False
         space.largest_received_packet = number
         space.largest_received_time = now
@@ -150,12 +154,10 @@ class ReadingConnection(LinkConnection):
         return True
 
     def _restart_idle_timer(self, now: float) -> None:
-        if now - self._idle_timer_set_at < IDLE_TIMER_GRAIN_S:
-            return
-        self._idle_timer_set_at = now
         idle_s, peers_s = self._configuration.idle_timeout, self._remote_max_idle_timeout
         if peers_s is not None and peers_s < idle_s:
             idle_s = peers_s
+        self._idle_restart_at = now + max(IDLE_TIMER_GRAIN_S, idle_s * IDLE_TIMER_GRAIN_FRACTION)
         self._close_at = now + max(idle_s, 3 * self._loss.get_probe_timeout())
 
     def _read_frames(self, payload: bytes, space: Any, now: float) -> bool:
@@ -269,6 +271,7 @@ class ReadingConnection(LinkConnection):
         if fin:
             receiver._final_size = offset + length
             receiver.is_finished = True
+            self._plain = False  # the stream may have to be discarded
         return True
 
     def _read_ack(self, buffer: Buffer, space: Any, now: float) -> bool:
@@ -295,7 +298,12 @@ class ReadingConnection(LinkConnection):
         if largest > space.largest_acked_packet:
             space.largest_acked_packet = largest
         newest, eliciting = None, False
-        for number in [number for number in sent if smallest <= number <= largest]:
+        every_s = ROUND_TRIP_EVERY_S if space.ack_eliciting_in_flight > 2 else SPARSE_ROUND_TRIP_EVERY_S
+        for number in [*sent]:
+            if number > largest:
+                break
+            if number < smallest:
+                continue
             newest = sent.pop(number)
             if newest.is_ack_eliciting:
                 eliciting = True
@@ -306,7 +314,7 @@ class ReadingConnection(LinkConnection):
                 handler(ACKED, *arguments)
         if newest is None:
             return
-        if eliciting and newest.packet_number == largest and now - self._round_trip_measured_at >= ROUND_TRIP_EVERY_S:
+        if eliciting and newest.packet_number == largest and now - self._round_trip_measured_at >= every_s:
             self._round_trip_measured_at = now
             _measure_round_trip(loss, now - newest.sent_time, delay_s, now)
         if sent and next(iter(sent)) < space.largest_acked_packet:

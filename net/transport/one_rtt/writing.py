@@ -54,6 +54,11 @@ class SteadyConnection(ReadingConnection):
     most 16,384 packets back.
     """
 
+    _written: tuple[QuicStream, ...] = ()
+    """The streams written since the last packet. While the connection is plain, no others have anything to send."""
+    _ends_streams = False
+    """Whether this side has ever ended a stream. Any acknowledgement may then finish one, which has to be discarded."""
+
     # What may give the connection something else to say than stream data
 
     def send_stream_data(self, stream_id: int, data: bytes, end_stream: bool = False) -> None:
@@ -61,8 +66,10 @@ class SteadyConnection(ReadingConnection):
         own = not stream_id & ONE_WAY_BIT or stream_id & 0x01 != self._is_client
         if stream is None or end_stream or not own or not _append(stream.sender, data):
             super().send_stream_data(stream_id, data, end_stream)
-            if self._streams_blocked_pending:
-                self._plain = False
+            self._plain = False
+            self._ends_streams |= end_stream
+        elif stream not in self._written:
+            self._written += (stream,)
 
     def send_datagram_frame(self, data: bytes) -> None:
         self._plain = False
@@ -85,6 +92,8 @@ class SteadyConnection(ReadingConnection):
         super().close(*arguments, **named)
 
     def handle_timer(self, now: float) -> None:
+        if self._plain and now < (self._close_at or now) and (self._loss_at is None or now < self._loss_at):
+            return  # only an acknowledgement is due, which the next packet carries
         self._plain = False
         super().handle_timer(now)
 
@@ -195,13 +204,13 @@ class SteadyConnection(ReadingConnection):
 
     def _build_short(self, now: float) -> bytes | None:
         """The one packet that holds all that waits; b"" where nothing does; None where aioquic must build."""
-        steady = self._one_rtt
+        steady, written, self._written = self._one_rtt, self._written, ()
         if steady is None or not (self._plain or self._is_steady(steady)):
             return None
         space = steady.space
         waiting: list[tuple[QuicStream, range]] = []
         finished, stream_bytes, new_bytes = False, 0, 0
-        for stream in self._streams_queue:
+        for stream in written if self._plain and not self._ends_streams else self._streams_queue:
             sender = stream.sender
             if sender.is_finished and stream.receiver.is_finished:
                 finished = True
@@ -245,7 +254,8 @@ class SteadyConnection(ReadingConnection):
         room -= 1 + len(self._peer_cid.cid) + PACKET_NUMBER_BYTES + TAG_BYTES + ACK_FRAME.size
         if stream_bytes > room or self._remote_max_data_used + new_bytes > self._remote_max_data:
             return False
-        return loss._pacer.packet_time is None or loss._pacer.next_send_time(now=now) is None
+        # The pacer always allows a burst of two datagrams.
+        return loss._cc.bytes_in_flight < self._max_datagram_size or loss._pacer.next_send_time(now=now) is None
 
     def _discard_finished(self) -> None:
         for stream_id in [stream_id for stream_id, stream in self._streams.items() if stream.is_finished]:
@@ -273,11 +283,9 @@ class SteadyConnection(ReadingConnection):
                 ACK_FRAME.pack(ACK_TYPE, EIGHT_BYTES | received.stop - 1, TWO_BYTES | delay, 0, TWO_BYTES | reach)
             )
             space.ack_at = None
-        delivery = [self._take_pending(stream, pending, parts) for stream, pending in waiting]
-        if len(self._streams_queue) > len(waiting):
-            served = {stream for stream, _ in waiting}
-            rest = [stream for stream in self._streams_queue if stream not in served]
-            self._streams_queue = rest + [stream for stream, _ in waiting]
+        delivery = []
+        for stream, pending in waiting:
+            delivery.append(self._take_pending(stream, pending, parts))
         number = self._packet_number
         first = FIXED_BIT | (self._spin_bit << 5) | (steady.receive.key_phase << 2) | (PACKET_NUMBER_BYTES - 1)
         datagram = seal_packet(first, self._peer_cid.cid, number, b"".join(parts), steady)
@@ -290,12 +298,12 @@ class SteadyConnection(ReadingConnection):
         if eliciting:
             space.ack_eliciting_in_flight += 1
             loss._time_of_last_sent_ack_eliciting_packet = now
+            if loss._cc.bytes_in_flight >= self._max_datagram_size:
+                loss._pacer.update_after_send(now=now)
             loss._cc.on_packet_sent(packet=packet)
-            if not self._ack_eliciting_sent_since_receipt:
+            if not self._ack_eliciting_sent_since_receipt and now >= self._idle_restart_at:
                 self._restart_idle_timer(now)
-                self._ack_eliciting_sent_since_receipt = True
-        if loss._pacer.packet_time is not None:
-            loss._pacer.update_after_send(now=now)
+            self._ack_eliciting_sent_since_receipt = True
         self.packets_built_short += 1
         return datagram
 
