@@ -55,6 +55,9 @@ class ConsensusSettings:
     """Maximum number of waiting payloads that a leader combines into one BATCH entry; 1: one entry each."""
     first_rules: int = FIRST_RULES
     """The rules of the log's first epoch (`net.consensus.epoch`). All nodes must agree on them."""
+    spare_batch_s: float = 0.005
+    """Raft: while entries keep coming faster than this, a follower that the last commit did not need gets them in
+    batches at this interval. If another follower stalls, one commit waits up to this long. 0: never batch."""
 
     @property
     def history_entries(self) -> int:

@@ -83,7 +83,7 @@ class Submissions:
 
     def decided(self, content: Content) -> None:
         """Strike `content` off where it was one of ours."""
-        oldest = self.oldest
+        oldest = next(iter(self._counts), None)
         # Whatever is submitted behind one that was lost must not put off that this one is handed over again.
         if self.settle(content) and content == oldest:
             self.hand_over_at = None

@@ -53,7 +53,8 @@ class TransportSettings:
     frame_bytes_max: int = 16 << 20
     ack_delay_s: float = 0.02
     """How long an acknowledgement waits to be included in a reply."""
-    loopback_datagram_bytes: int = 4_096
+    loopback_datagram_bytes: int = 8_192
+    """UDP payload on loopback. Earlier releases cannot read longer datagrams."""
     datagram_bytes: int = 1_200
     """UDP payload on any other path."""
     congestion_control: str = "reno"

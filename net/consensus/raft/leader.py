@@ -24,6 +24,9 @@ from net.messages import (
 MESSAGE_PAYLOAD_BYTES = 512 * 1024
 """Entries of one AppendEntries; half of what the wire lets pass (`net.wire`), for the codecs' own bytes."""
 
+IDLE_GAP_BATCHES = 4
+"""A pause between appends counts as at most this many times `spare_batch_s`."""
+
 Content = tuple[EntryKind, bytes]
 
 
@@ -56,6 +59,9 @@ class RaftLeader:
         self._commit_push_at: float | None = None
         self._commit_push_delay_s = settings.commit_push_delay_s
         self._own_term_index = 0
+        self._appended_at = 0.0
+        self._append_gap_s = IDLE_GAP_BATCHES * settings.spare_batch_s
+        """Moving average of the time between appends."""
         self._shared: AppendEntries | None = None
 
     @property
@@ -134,12 +140,19 @@ class RaftLeader:
     def _append(self, contents: Sequence[Content], now: float) -> None:
         state = self._state
         first, term = state.log.last_index + 1, state.term
-        entries = tuple(Entry(first + offset, term, kind, payload) for offset, (kind, payload) in enumerate(contents))
+        entries = tuple([Entry(first + offset, term, kind, payload) for offset, (kind, payload) in enumerate(contents)])
         state.log.put(first, entries)
+        gap_s = min(now - self._appended_at, IDLE_GAP_BATCHES * self._settings.spare_batch_s)
+        self._appended_at, self._append_gap_s = now, self._append_gap_s + (gap_s - self._append_gap_s) / 8
+        is_push_needed = False
         for progress in self._progress.values():
             self._send_append(progress, now)
+            is_push_needed |= progress.sent_commit < state.commit_index and progress.batch_at is None
+        if not is_push_needed:
+            self._commit_push_at = None
         state.persist_entries(first, entries)
-        self._advance_commit(now)
+        if state.quorum < 2:
+            self._advance_commit(now)
 
     def _send_append(self, progress: Progress, now: float, even_if_empty: bool = False, push: bool = False) -> None:
         """Send what the follower lacks, as far as its window allows, in messages of bounded size.
@@ -148,8 +161,15 @@ class RaftLeader:
         message carries the commit index alone.
         """
         state = self._state
-        if progress.state is ProgressState.PROBE and not even_if_empty:
-            return
+        progress.batch_at = None
+        last_index = state.log.last_index
+        if not even_if_empty:
+            if progress.state is ProgressState.PROBE or progress.next_index > last_index:
+                return
+            batch_s = self._settings.spare_batch_s
+            if progress.is_spare and self._append_gap_s < batch_s and now < progress.sent_at + batch_s:
+                progress.batch_at = progress.sent_at + batch_s
+                return
         if progress.next_index <= state.log.base_index:
             progress.lacks_entries()
             # The commit index is of no use to it; pushed again and again, it would put off the heartbeat whose reply
@@ -161,7 +181,7 @@ class RaftLeader:
         while True:
             first = progress.next_index
             held = max(progress.match_index, progress.assumed_index)
-            limit = min(held + window + 1 - first, most, state.log.last_index + 1 - first)
+            limit = min(held + window + 1 - first, most, last_index + 1 - first)
             if limit <= 0 and not even_if_empty:
                 return
             progress.sent(self._send_entries(progress, first, max(limit, 0), now, push))
@@ -227,9 +247,11 @@ class RaftLeader:
         progress.match(match_index)
         if counts and match_index > progress.counted_index:
             progress.counted_index = match_index
-            self._advance_commit(now)
+            if match_index > state.commit_index:
+                self._advance_commit(now)
         self._send_append(progress, now)
-        self._continue_transfer(progress, counts)
+        if self._begun_transfer is not None:
+            self._continue_transfer(progress, counts)
 
     def _on_conflict(self, progress: Progress, reply: AppendEntriesReply, counts: bool, now: float) -> None:
         """§5.3: back up to where the follower says, and probe from there.
@@ -252,10 +274,12 @@ class RaftLeader:
     def _advance_commit(self, now: float) -> None:
         """§5.3, §5.4.2: the highest index that a majority holds, if its entry is of the current term."""
         state = self._state
-        held = quorum_value((progress.counted_index for progress in self._voters), state.quorum)
+        held = quorum_value([progress.counted_index for progress in self._voters], state.quorum)
         index = min(int(held), state.log.last_index) if self._voters else state.log.last_index
         if index > state.commit_index and state.log.term_at(index) == state.term:
             state.commit_to(index)
+            for progress in self._progress.values():
+                progress.is_spare = progress.counted_index < index
             if self._progress:
                 self._commit_push_at = now + self._commit_push_delay_s
 
@@ -294,6 +318,8 @@ class RaftLeader:
         for progress in self._progress.values():
             if now >= progress.sent_at + settings.heartbeat_interval_s:
                 self._send_append(progress, now, even_if_empty=True)
+            elif progress.batch_at is not None:
+                self._send_append(progress, now)
             elif pushing and progress.sent_commit < state.commit_index:
                 self._send_append(progress, now, even_if_empty=True, push=True)
 
@@ -302,10 +328,10 @@ class RaftLeader:
         due = self._quorum_check_at
         if self._commit_push_at is not None:
             due = min(due, self._commit_push_at)
-        if self._transfer is not None:
+        if self._begun_transfer is not None and self._transfer is not None:
             due = min(due, self._transfer.deadline)
         for progress in self._progress.values():
-            due = min(due, progress.sent_at + self._settings.heartbeat_interval_s)
+            due = min(due, progress.batch_at or progress.sent_at + self._settings.heartbeat_interval_s)
         return due
 
     # -- leadership transfer (thesis §3.10) ------------------------------------------------------------------------

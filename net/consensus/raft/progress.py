@@ -67,6 +67,10 @@ class Progress:
     """Refusals of rounds before this one answer what was sent before the last back-up."""
     assumed_index: int = 0
     """What it is taken to hold until it tells: the window counts from here or from `match_index`."""
+    is_spare: bool = False
+    """Whether the last commit was reached without this follower."""
+    batch_at: float | None = None
+    """When a spare follower gets the entries that were held back; None if there are none."""
 
     def acknowledge(self, round_: int, sent_at: float | None, now: float) -> None:
         """A counting reply to `round_` came at `now`."""

@@ -54,6 +54,11 @@ class ReplicaOrdering:
     def _leader_key(self) -> tuple[int, int, int] | None:
         """Epoch, term and leader, once an entry of that term is decided: then the fate of all before it is known."""
         log = self._log
+        if log.raft is not None:
+            # Asked after every message. A term that has been settled stays so.
+            state, known = log.raft.state, self._submissions.handed_to
+            if known == (state.epoch.number, state.term, state.leader):
+                return known
         leader = log.leader
         if leader is None or not log.settled:
             return None
@@ -74,20 +79,21 @@ class ReplicaOrdering:
     def hand_over_waiting(self, now: float) -> None:
         """Hand waiting submissions to a leader that has become known."""
         waiting, auto = self._submissions, self._log.auto
-        if len(waiting) and waiting.handed_to != (key := self._leader_key()):
+        count, key = len(waiting), self._leader_key()
+        if count and waiting.handed_to != key:
             waiting.handed_to = key
             if key is not None:
                 if auto is not None:
                     auto.clear()
                 self._hand_over(waiting.next(), now)
-        elif not waiting:
-            if (key := self._leader_key()) != waiting.handed_to and auto is not None:
+        elif not count:
+            if key != waiting.handed_to and auto is not None:
                 auto.clear()
             waiting.handed_to = key
             waiting.hand_over_at = None
         elif waiting.owes_more and waiting.handed_to is not None:
             self._hand_over(waiting.next(), now)
-        if waiting.hand_over_at is None and waiting and waiting.handed_to is not None:
+        if waiting.hand_over_at is None and count and waiting.handed_to is not None and waiting:
             waiting.hand_over_at = now + self._settings.progress_timeout_s
 
     def hand_over_again(self, now: float) -> None:
@@ -155,7 +161,7 @@ class ReplicaOrdering:
     def note_disks(self, now: float) -> None:
         """Where another epoch runs than at the last call: remember who votes from another disk since now."""
         log = self._log
-        if log.epoch == self._noted_epoch:
+        if log.running_epoch.number == self._noted_epoch:
             return
         disks = {member.node: member.incarnation for member in log.membership.members}
         self._disk_named_at |= {node: now for node, disk in disks.items() if self._disks.get(node, disk) != disk}

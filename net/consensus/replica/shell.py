@@ -42,6 +42,7 @@ LATE_S: Final = 0.05
 """A timer that fires so late says that the process could not run."""
 READ_FIRST_S: Final = 0.005
 """So long what has arrived meanwhile is read before the core is told how late it is."""
+IMMINENT_S: Final = 0.002
 
 
 class Wire(Protocol):
@@ -331,11 +332,13 @@ class ReplicaShell:
         deadline = self._core.next_deadline()
         if deadline is None or self._stopped:
             return
+        now = self._clock()
         if self._timer is not None:
-            if self._timer_at <= deadline:
+            # An early timer is left to fire, unless that is imminent: under load it would then fire for every entry.
+            is_imminent = self._timer_at < deadline and now < self._timer_at < now + IMMINENT_S
+            if self._timer_at <= deadline and not is_imminent:
                 return
             self._timer.cancel()
-        now = self._clock()
         self._timer_at, self._fires_at = deadline, max(deadline, now)
         self._timer = self._loop.call_later(in_whole_milliseconds(deadline - now), self._tick)
 

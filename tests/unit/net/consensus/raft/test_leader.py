@@ -351,3 +351,46 @@ def test_reads_that_wait_when_the_core_is_dropped_are_to_be_asked_again() -> Non
     follower.read_index(3, 1.0)
     assert reads(follower.drop_reads()) == [(3, None)]
     assert leader.drop_reads() == follower.drop_reads() == []
+
+
+def loaded(entries: int, gap_s: float) -> tuple[RaftCore, float]:
+    """Return a leader of four after a run of entries that node 3 always acknowledged last, and the time."""
+    leader, now = settled(n=4), 1.0
+    for _ in range(entries):
+        now += gap_s
+        effects = leader.propose([b"x"], now)
+        for peer in (1, 2, 3):
+            for message in appends(effects, peer):
+                index = message.prev_log_index + len(message.entries)
+                leader.step(peer, AppendEntriesReply(0, leader.term, peer, True, index, 0, 0, True), now)
+    return leader, now
+
+
+def test_under_load_a_follower_beyond_the_quorum_gets_its_entries_in_batches() -> None:
+    leader, now = loaded(13, 1e-5)
+    effects = leader.propose([b"y"], now)
+    assert [len(appends(effects, peer)) for peer in (1, 2, 3)] == [1, 1, 0]
+    due = leader.next_deadline()
+    assert now < due <= now + SETTINGS.spare_batch_s
+    batch = appends(leader.tick(due), 3)[-1]
+    assert len(batch.entries) > 1
+    assert (batch.entries[-1].index, batch.leader_commit) == (leader.log.last_index, leader.commit_index)
+    assert leader.next_deadline() > due
+
+
+def test_a_spare_follower_takes_the_place_of_one_that_stalls() -> None:
+    leader, now = loaded(13, 1e-5)
+    leader.propose([b"y"], now)
+    now = leader.next_deadline()
+    leader.tick(now)
+    for peer in (1, 3):
+        leader.step(peer, AppendEntriesReply(0, leader.term, peer, True, leader.log.last_index, 0, 0, True), now)
+    assert leader.commit_index == leader.log.last_index
+    assert appends(leader.propose([b"z"], now), 3)
+
+
+@pytest.mark.parametrize(("entries", "gap_s"), [(3, 1e-5), (40, 0.01)])
+def test_a_short_burst_or_a_low_rate_reaches_every_follower_at_once(entries: int, gap_s: float) -> None:
+    leader, now = loaded(entries, gap_s)
+    effects = leader.propose([b"y"], now)
+    assert [len(appends(effects, peer)) for peer in (1, 2, 3)] == [1, 1, 1]
