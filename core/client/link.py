@@ -378,6 +378,18 @@ class SwarmLink:
         marks.update((answer["node"], answer["until_ns"]) for answer in answers)
         return gathered(answers)
 
+    async def recent_trace(self, window_ns: int) -> SwarmTrace:
+        """Return what the reachable nodes did in the last `window_ns`, without gateway and venue."""
+        body = {"after_ns": -max(1, window_ns)}
+        asked = (
+            self._ask(each.node, Control.TRACE, body, TRACE_TIMEOUT_S)
+            for each in self.snapshot().nodes
+            if each.reachable
+        )
+        return gathered(
+            each for each in await asyncio.gather(*asked) if isinstance(each, dict) and not each.get("refused")
+        )
+
     async def _ask_traces(self, marks: Mapping[int, int]) -> list[dict[str, Any]]:
         snapshot = self.snapshot()
         reached = [node.node for node in snapshot.nodes if node.reachable]

@@ -22,6 +22,7 @@ import duckdb
 from core.client.alerting import SessionAlerter
 from core.client.alerts import Alert
 from core.client.client import SwarmClient
+from core.client.coordination_samples import CoordinationSampler
 from core.client.market_keeper import keep_market
 from core.client.notify.files import ForgivingSession, try_lock
 from core.client.notify.peers import RecorderPeers
@@ -317,13 +318,14 @@ async def run_recorder_process(
                     await asyncio.sleep(HEARD_ALL_POLL_S)
         HEALTH.why_not_ready = watching.why_not_ready
         ready()
+        sampler = CoordinationSampler(client.recent_trace)
         is_last = False
         while not is_last:
             is_last = await _is_set_within(stopping, PUSH_INTERVAL_S)
             (changed, lost), snapshot = changes.take(), client.snapshot()
             if lost:
                 complain(_LOST_ORDERS.format(lost))
-            keeper.offer(snapshot, changed)
+            keeper.offer(sampler.annotate(snapshot) if settings.recording_mb_max else snapshot, changed)
             problems = (keeper.problem, prices.result() if prices is not None and prices.done() else "")
             await watching.look(snapshot, changed, filter(None, problems))
 

@@ -394,6 +394,16 @@ class GatewayRow:
 
 
 @dataclass(frozen=True, slots=True)
+class CoordinationSample:
+    """The time of `quic_coordination` in the cycles that were sampled under `toggles`."""
+
+    toggles: Toggles
+    cycles: int
+    totals_ms: tuple[float, ...]
+    """The sum over these cycles for each of `core.tracing.coordination.PARTS`."""
+
+
+@dataclass(frozen=True, slots=True)
 class SwarmSnapshot:
     """Everything a screen needs, taken at one instant; immutable, so a frozen view costs nothing.
 
@@ -445,6 +455,8 @@ class SwarmSnapshot:
     """Orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
     """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
+    coordination: tuple[CoordinationSample, ...] = ()
+    """Only in recordings: what the recorder has sampled since it started."""
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:

@@ -34,6 +34,7 @@ from core.state.limits import reduces_only
 from core.state.machine import SwarmState
 from core.state.snapshot import is_proven
 from core.strategy.trader import Trader
+from core.tracing.coordination import with_steps_timed
 from core.tracing.tracer import CycleTracer
 from kernels.readiness import postponed
 from net.consensus.batch import Batcher, BatchPolicy
@@ -83,6 +84,8 @@ class Cycle:
         self._last_end_ns = 0
         self._answered_s = 0.0
         self._numpy_kernels = 0
+        self.record_activity: Callable[[tuple[int, int, int]], None] = lambda interval: None
+        """Receives the intervals in which this node's own code runs during coordination."""
         self.settle: Callable[[int], Awaitable[None]] | None = None
         """If set, the strategy is asked only after this has booked the orders of earlier steps."""
 
@@ -137,7 +140,7 @@ class Cycle:
                 is_wanted = self._single_round is not None and self._single_round.applies(toggles)
                 self._has_bars_confirmed = is_wanted and await self._prices.bar_check.is_confirmed(step)
                 self._first_answered = None
-            decided = await self._coordinate(step, proposals, toggles)
+            decided = await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
         if orders := accepted if self.settle is None else self._orders_of(step):
             with tracer.span("order_execution"):
@@ -187,7 +190,8 @@ class Cycle:
         if len(rounds) == 1:
             return await rounds[0]
         # Where one fails the others still come to their end: the next cycle must not begin beside them.
-        ended = await asyncio.gather(*rounds, return_exceptions=True)
+        timed = [with_steps_timed(each, self.record_activity) for each in rounds]
+        ended = await asyncio.gather(*timed, return_exceptions=True)
         return [item for part in ended for item in _result(part)]
 
     async def _decide_in_turn(

@@ -191,6 +191,7 @@ class Node(FormerNodeMethods):
             self._prices,
             self._single_round,
         )
+        cycle.record_activity = self._trace.activity.append
         self._leader = Leader(
             self._settings,
             self._state,
@@ -413,7 +414,9 @@ class Node(FormerNodeMethods):
                 "change",
             )
         self._agreement.start(self._log, wire, self._observer)
-        self._deliver = self._trace.timed(Work.CONSENSUS, self._agreement.shell.deliver)
+        self._deliver = self._agreement.shell.deliver
+        self._agreement.shell.on_work = self._trace.add_consensus
+        self._endpoint.record_activity = self._trace.activity.append
         self._observer.apply_toggles()
         self._observer.tell_members()
         for gateway in self._state.generations.keys:

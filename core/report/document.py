@@ -13,6 +13,7 @@ from core.report.profit import EquityCurve
 from core.report.report import Report, earned_figures, under_what
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import plain
+from core.tracing.coordination import PARTS
 
 NOT_MEASURED = "not measured"
 
@@ -176,14 +177,24 @@ def _quic(report: Report) -> Section:
         ("waiting for votes", f"{q.consensus_ms:.3f} ms"),
         ("waiting for opinions", f"{q.opinions_ms:.3f} ms"),
     )
-    return Section(
-        "QUIC",
-        (
-            ReportTable(
-                ("per cycle", ""), rows, f"Exclusive time unless stated otherwise; {_footing(report)}.", wrapped=(1,)
-            ),
-        ),
+    caption = f"Exclusive time unless stated otherwise; {_footing(report)}."
+    return Section("QUIC", (ReportTable(("per cycle", ""), rows, caption, wrapped=(1,)), *_coordination(report)))
+
+
+def _coordination(report: Report) -> tuple[Block, ...]:
+    sample = report.evidence.coordination
+    if sample is None or not (whole_ms := sum(sample.totals_ms)):
+        return (Paragraph("Coordination is not split into transport, work and waiting: no cycle was sampled."),)
+    rows = tuple(
+        (part, f"{total_ms / sample.cycles:.3f}", f"{total_ms / whole_ms:.1%}")
+        for part, total_ms in zip(PARTS, sample.totals_ms, strict=False)
     )
+    caption = (
+        f"Where the time of quic_coordination goes, in {sample.cycles:,} sampled cycles. Transport is encoding, "
+        "encrypting, sending and receiving on any node. Work is judging, voting, syncing and applying. While waiting, "
+        "packets are in flight or a node has no CPU core."
+    )
+    return (ReportTable(("coordination", "ms per cycle", "share"), rows, caption),)
 
 
 def _dtw(report: Report) -> Section:

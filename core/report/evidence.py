@@ -14,7 +14,7 @@ from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
-from core.model.records import CycleRecord, OrderState, SwarmSnapshot, own_switches
+from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
 from core.report.stored_experiments import read_valid_experiments
@@ -78,6 +78,8 @@ class Evidence:
     changes: tuple[ChangeCount, ...] = ()
     """Changed trades by reason, over the whole session."""
     are_changes_complete: bool = False
+    coordination: CoordinationSample | None = None
+    """None if no cycle was sampled under `toggles`."""
 
     def in_words(self, toggles: Toggles) -> str:
         """`toggles`, with the switches of the user's own strategy by the names that it gives them."""
@@ -149,6 +151,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         all_orders_ended=dict(Counter(state for step, state in ends if step in all_steps)),
         changes=last.changes,
         are_changes_complete=last.are_changes_complete,
+        coordination=next((each for each in last.coordination if each.toggles == chosen), None),
     )
 
 

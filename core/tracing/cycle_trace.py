@@ -12,8 +12,10 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import IntEnum
-from itertools import takewhile
+from itertools import chain, takewhile
 from typing import Any, Final
+
+import numpy as np
 
 from core.model.spans import NAMES, ROOT
 from net.frozen import dataclass
@@ -33,6 +35,7 @@ class Work(IntEnum):
     CONSENSUS = 1
 
 
+_CONSENSUS: Final = int(Work.CONSENSUS)
 WORK_NAMES = {Work.JUDGING: "judges proposals", Work.CONSENSUS: "handles messages"}
 
 
@@ -102,12 +105,25 @@ class OrderInterval:
 
 
 @dataclass(frozen=True, slots=True)
+class Activity:
+    """When one node sent, received and handled messages (`core.tracing.coordination`)."""
+
+    node: int
+    since_ns: int
+    """Earlier intervals may be missing."""
+    intervals: bytes
+    """int64[k, 3]: kind (`net.transport.settings.SENDING` and the following), start and end in ns."""
+
+
+@dataclass(frozen=True, slots=True)
 class SwarmTrace:
     """The latest cycles, oldest first, and what all nodes, the gateway and the session's own venue did meanwhile."""
 
     cycles: tuple[CycleTrace, ...] = ()
     work: tuple[WorkInterval, ...] = ()
     orders: tuple[OrderInterval, ...] = ()
+    activity: tuple[Activity, ...] = ()
+    """Nodes of earlier releases report none."""
 
     def orders_of(self, cycle: CycleTrace) -> list[OrderInterval]:
         """Return a cycle's order intervals, matched by market step, or by order id for those of the venue."""
@@ -122,6 +138,11 @@ class TraceBuffer:
     node: int
     cycles: deque[CycleTrace] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
     work: deque[tuple[int, int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
+    activity: deque[tuple[int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
+
+    def add_consensus(self, start_ns: int, end_ns: int) -> None:
+        """Record one turn of the replica."""
+        self.work.append((_CONSENSUS, start_ns, end_ns, -1))
 
     def timed(self, work: Work, act: Callable[..., Any], *, names_step: bool = False) -> Callable[..., Any]:
         """`act`, with its time kept as `work`. `names_step`: its first argument is the market step that it is for."""
@@ -137,7 +158,9 @@ class TraceBuffer:
         return wrapped
 
     def to_dict(self, after_ns: int = 0) -> dict[str, Any]:
-        """MessagePack-ready: what ended after `after_ns` of this machine's clock."""
+        """MessagePack-ready: what ended after `after_ns` of this machine's clock; if negative, counted from now."""
+        if after_ns < 0:
+            after_ns += time.perf_counter_ns()
         cycles = [
             [c.cycle, c.leader, c.start_ns, c.end_ns, [list(i) for i in c.intervals], c.step]
             for c in self.cycles
@@ -145,6 +168,10 @@ class TraceBuffer:
         ]
         work = [list(each) for each in takewhile(lambda each: each[2] > after_ns, reversed(self.work))]
         told = {"node": self.node, **clock_now(), "cycles": cycles, "work": work[::-1]}
+        if self.activity:
+            rows = np.fromiter(chain.from_iterable(self.activity), "<i8").reshape(-1, 3)
+            since_ns = max([after_ns, *(kept[0][2] for kept in (self.work, self.activity) if len(kept) == WORK_KEPT)])
+            told["activity"] = [since_ns, rows[rows[:, 2] > after_ns].tobytes()]
         own = {c.cycle: [list(each) for each in c.own] for c in self.cycles if c.own and c.end_ns > after_ns}
         return told | {"own": own} if own else told
 
@@ -169,6 +196,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
     cycles: list[CycleTrace] = []
     work: list[WorkInterval] = []
     orders: list[OrderInterval] = []
+    activity: list[Activity] = []
     for answer in answers:
         shift, node = _shift_ns(answer), answer["node"]
         for cycle, leader, start, end, spans, step in answer["cycles"]:
@@ -176,6 +204,10 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
             own = tuple((name, a + shift, b + shift) for name, a, b in answer.get("own", {}).get(cycle, ()))
             cycles.append(CycleTrace(cycle, leader, start + shift, end + shift, intervals, step, own))
         work += [WorkInterval(node, Work(w), a + shift, b + shift, step) for w, a, b, step in answer["work"]]
+        if "activity" in answer:
+            since_ns, packed = answer["activity"]
+            rows = np.frombuffer(packed, "<i8").reshape(-1, 3) + np.array([0, shift, shift], np.int64)
+            activity.append(Activity(node, since_ns + shift, rows.tobytes()))
         orders += [
             OrderInterval(Stage(stage), a + shift, b + shift, step, tuple(names), error_type, problem)
             for stage, a, b, step, names, error_type, problem in answer.get("orders", ())
@@ -184,6 +216,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
         tuple(sorted(cycles, key=lambda each: each.cycle)),
         tuple(sorted(work, key=lambda each: each.start_ns)),
         tuple(sorted(orders, key=lambda each: each.start_ns)),
+        tuple(activity),
     )
 
 
@@ -196,6 +229,7 @@ def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
         newest,
         tuple(each for each in trace.work if each.end_ns >= since_ns),
         tuple(each for each in trace.orders if each.end_ns >= since_ns),
+        trace.activity,
     )
 
 

@@ -27,7 +27,16 @@ from net.transport.fast_path import connection_type
 from net.transport.http import Http3Server
 from net.transport.link import CLOSED, UP, Connection, Link, stream_kind
 from net.transport.peers import Peer, PeerLinks
-from net.transport.settings import Instrument, LinkStatus, PeerEvent, PeerEventKind, TransportSettings
+from net.transport.settings import (
+    HANDLING,
+    RECEIVING,
+    SENDING,
+    Instrument,
+    LinkStatus,
+    PeerEvent,
+    PeerEventKind,
+    TransportSettings,
+)
 from net.transport.udp import PLAIN, Address, EmulatedSender
 from net.wire.codec import CodecKind, WireError, decode, encode
 
@@ -57,6 +66,9 @@ class Endpoint(PeerLinks):
     """Receives the datagrams that belong to no connection, and returns whether it had a use for them."""
     roster_may_lag = False
     """Whether callers may name peers that the roster lacks, as a log does that is ahead or behind. Those are absent."""
+
+    record_activity: Callable[[tuple[int, int, int]], None] | None = None
+    """Receives (kind, start, end) of each busy interval, in ns of `time.perf_counter_ns`."""
 
     # Life
 
@@ -286,7 +298,7 @@ class Endpoint(PeerLinks):
         self._flush_due = False
         if not self._dirty or self._udp is None or not self._open:
             return
-        start = time.perf_counter_ns() if self.instrument is not None else 0
+        start = time.perf_counter_ns()
         dirty, self._dirty = self._dirty, []
         for link in dirty:
             link.dirty = False
@@ -302,8 +314,11 @@ class Endpoint(PeerLinks):
                 self._forget(link)
             else:
                 self._arm_timer(link)
+        end = time.perf_counter_ns()
         if self.instrument is not None:
-            self.instrument.sent(start, time.perf_counter_ns())
+            self.instrument.sent(start, end)
+        if self.record_activity is not None:
+            self.record_activity((SENDING, start, end))
 
     # Receiving
 
@@ -311,9 +326,12 @@ class Endpoint(PeerLinks):
         assert self._udp is not None
         # What is set off here leaves at the end, together: the loop need not call for it another time.
         self._flush_due = True
+        start = time.perf_counter_ns()
         try:
             self._take_in(self._udp.receive(DATAGRAMS_PER_TURN))
         finally:
+            if self.record_activity is not None:
+                self.record_activity((RECEIVING, start, time.perf_counter_ns()))
             self.flush()
 
     def _take_in(self, datagrams: Iterable[tuple[bytes, Address]]) -> None:
@@ -386,17 +404,20 @@ class Endpoint(PeerLinks):
 
     def deliver(self, peer: int, body: bytes) -> None:
         """A frame of a proven peer: decode it and hand it up."""
-        start = time.perf_counter_ns() if self.instrument is not None else 0
+        start = time.perf_counter_ns()
         try:
             message = decode(body)
         except WireError:
             self.messages_malformed += 1
             return
+        decoded = time.perf_counter_ns()
         if self.instrument is not None:
-            self.instrument.serialized(start, time.perf_counter_ns())
+            self.instrument.serialized(start, decoded)
         self.messages_received += 1
         self._peers[peer].heard()
         self._hand_up(peer, message)
+        if self.record_activity is not None:
+            self.record_activity((HANDLING, decoded, time.perf_counter_ns()))
 
     def deliver_early(self, link: Link, peer_id: int, body: bytes) -> bool:
         """A message in early data, under a ticket of `peer_id`; False where it is none that may be heard twice.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import StrEnum
-from typing import Literal, Protocol
+from typing import Final, Literal, Protocol
 
 from net.former_names import first_is_not, former_arguments
 from net.frozen import dataclass
@@ -12,6 +12,11 @@ from net.transport.udp import LinkModels
 from net.wire.kinds import CodecKind
 
 QuicLibrary = Literal["aioquic", "qh3"]
+
+SENDING: Final = 0
+RECEIVING: Final = 1
+HANDLING: Final = 2
+"""The kinds of interval that an endpoint passes to `record_activity`; HANDLING is the time in `on_message`."""
 
 
 @former_arguments("quic", "links", when=first_is_not(str))

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from core.analysis.statistics import OWN_PARENT
 from core.model.spans import DEPTH, INDEX, NAMES, PARENT, ROOT
+from core.tracing.coordination import split_coordination
 from core.tracing.cycle_trace import STAGE_NAMES, WORK_NAMES, CycleTrace, Stage, SwarmTrace, Work
 from tui.figures import milliseconds, shortened
 from tui.view import View
@@ -78,7 +79,7 @@ class WaterfallPanel(TablePanel):
         cycle = trace.cycles[-1]
         name = 33 if width >= 100 else 26
         room = max(8, width - name - 9)
-        spans, work = _spans(cycle), [*_work(trace, cycle), *_orders(trace, cycle)]
+        spans, work = _spans(cycle), [*_coordination(trace, cycle), *_work(trace, cycle), *_orders(trace, cycle)]
         if not self.table.is_arranged:
             spans = _largest(spans, max(1, height - 1 - len(work)))
         end = f"{milliseconds((cycle.end_ns - cycle.start_ns) / 1e6)} ms"
@@ -119,6 +120,13 @@ def _spans(cycle: CycleTrace) -> list[Lane]:
             "own" if depth == 1 else "inside",
         )
         for depth, name in order
+    ]
+
+
+def _coordination(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
+    return [
+        Lane(RowKey("coordination", part), f"coordination: {part}", intervals, "inside")
+        for part, intervals in split_coordination(trace, cycle).items()
     ]
 
 

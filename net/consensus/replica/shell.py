@@ -142,6 +142,8 @@ class ReplicaShell:
         self._last_read = 0
         self._stopped = False
         self.syncs = 0
+        self.on_work: Callable[[int, int], None] | None = None
+        """Receives the start and end of each turn of the core, with its sync, in ns of `time.perf_counter_ns`."""
 
     def start(self) -> None:
         self._ask(lambda: self._core.start(self._clock()))
@@ -229,6 +231,7 @@ class ReplicaShell:
         """
         if self._stopped:
             return
+        start_ns = time.perf_counter_ns()
         try:
             effects = ask()
         except Exception as error:
@@ -240,6 +243,8 @@ class ReplicaShell:
             self._apply(effects)
         except Exception as error:
             self._fail(error)
+        if self.on_work is not None:
+            self.on_work(start_ns, time.perf_counter_ns())
 
     def _fail(self, error: Exception) -> None:
         self.stop()

@@ -1,0 +1,102 @@
+"""Splits the time of `quic_coordination` into transport, remote work, the leader's work and waiting.
+
+The span's name suggests QUIC, but most of it passes in other nodes. Every node records when it moves packets and when
+it works, and each instant of the span goes to the first of these that applies:
+
+1. remote work: another node judges proposals, or handles, syncs or applies entries;
+2. the leader's work: it builds, syncs or applies entries;
+3. transport: some node encodes, decodes, encrypts, sends or receives;
+4. waiting: no node does any of that. Packets are in flight, or a node waits for a CPU core.
+
+The intervals are wall time, so a node that is preempted in the middle of one still counts as busy.
+"""
+
+from __future__ import annotations
+
+import time
+import types
+from collections.abc import Callable, Coroutine, Generator
+from typing import Any, Final, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.spans import INDEX
+from core.tracing.cycle_trace import CycleTrace, SwarmTrace
+from net.transport.settings import HANDLING, RECEIVING, SENDING
+
+PARTS: Final = ("transport", "remote work", "leader's work", "waiting")
+
+Intervals = list[tuple[int, int]]
+_Result = TypeVar("_Result")
+_COORDINATION: Final = INDEX["quic_coordination"]
+_ENCODING: Final = INDEX["quic_message_serialization"], INDEX["quic_network_send"]
+
+
+def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Intervals]:
+    """Return the intervals of each of `PARTS`, in ns. Returns nothing unless the nodes' records cover the cycle."""
+    spans = np.array(cycle.intervals, np.int64).reshape(-1, 3)
+    whole = spans[spans[:, 0] == _COORDINATION, 1:]
+    nodes = {each.node for each in trace.activity}
+    if not whole.size or cycle.leader not in nodes or any(each.since_ns > whole.min() for each in trace.activity):
+        return {}
+    first_ns, last_ns = int(whole.min()), int(whole.max())
+    rows = {each.node: [np.frombuffer(each.intervals, np.int64).reshape(-1, 3)] for each in trace.activity}
+    for work in trace.work:
+        if work.node in nodes and work.end_ns > first_ns and work.start_ns < last_ns:
+            rows[work.node].append(np.array([(HANDLING, work.start_ns, work.end_ns)]))
+    encoding = spans[np.isin(spans[:, 0], _ENCODING)]
+    encoding[:, 0] = SENDING
+    rows[cycle.leader].append(encoding)
+    by_node = {node: np.concatenate(parts) for node, parts in rows.items()}
+    edges = np.concatenate([whole.ravel(), *(each[:, 1:].ravel() for each in by_node.values())])
+    edges = np.unique(edges.clip(first_ns, last_ns))
+    # From here on, each array has one element for each segment between two edges.
+    transport, remote, own = np.zeros((3, edges.size - 1), np.bool_)
+    for node, each in by_node.items():
+        sending, receiving, handling = (
+            _covered(edges, each[each[:, 0] == k, 1:]) for k in (SENDING, RECEIVING, HANDLING)
+        )
+        # Receiving encloses handling, which may enclose sending.
+        transport |= sending | receiving
+        (own if node == cycle.leader else remote)[handling & ~sending] = True
+    parts = np.select([~_covered(edges, whole), remote, own, transport], [-1, 1, 2, 0], default=3)
+    starts, ends = edges[:-1], edges[1:]
+    return {
+        name: list(zip(starts[parts == k].tolist(), ends[parts == k].tolist(), strict=True))
+        for k, name in enumerate(PARTS)
+    }
+
+
+def _covered(edges: NDArray[np.int64], intervals: NDArray[np.int64]) -> NDArray[np.bool_]:
+    """Return for each segment between two `edges` whether one of `intervals`, [k, 2], covers it."""
+    begun, ended = (np.searchsorted(np.sort(column), edges[:-1], "right") for column in intervals.T)
+    return begun > ended
+
+
+async def with_steps_timed(
+    work: Coroutine[Any, Any, _Result], record: Callable[[tuple[int, int, int]], None]
+) -> _Result:
+    """Await `work`, and record each stretch in which it runs, rather than waits, as HANDLING."""
+    return await _timed_steps(work, record)
+
+
+@types.coroutine
+def _timed_steps(
+    work: Coroutine[Any, Any, _Result], record: Callable[[tuple[int, int, int]], None]
+) -> Generator[Any, Any, _Result]:
+    resume: Callable[[Any], Any] = work.send
+    value: Any = None
+    while True:
+        start_ns = time.perf_counter_ns()
+        try:
+            awaited = resume(value)
+        except StopIteration as stop:
+            result: _Result = stop.value
+            return result
+        finally:
+            record((HANDLING, start_ns, time.perf_counter_ns()))
+        try:
+            resume, value = work.send, (yield awaited)
+        except BaseException as error:
+            resume, value = work.throw, error
