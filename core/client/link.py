@@ -23,7 +23,6 @@ from core.model.order_history import DeniedDecision, OrderHistory, denied_decisi
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
 from core.runtime.endpoints import monitor_transport_settings, peer_name
-from core.runtime.hosts.admission import learn_of_admission
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.remote.service import MemberService, stop_this_process
 from core.runtime.session import GATEWAY_ID, Session, SessionError
@@ -194,8 +193,6 @@ class SwarmLink:
 
         Raises SessionError when as many monitors are attached as there are identities for them.
         """
-        if self.session is not None:
-            await learn_of_admission(self.session)
         seat, roster = self._place.open()
         self._identity = Identity(member_id(seat.id), seat.signing_key)
         peers = self._place.first_peers()

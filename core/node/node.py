@@ -52,6 +52,7 @@ from core.runtime.hosts.own_keys import load_identity
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.remote.service import MemberService
+from core.runtime.service.health import HEALTH
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
@@ -61,7 +62,7 @@ from core.strategy.trader import Trader
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
-from net.messages import Application, Channel, Committed, GossipDelta, GossipDigest, Message
+from net.messages import Application, Channel, Committed, ConsensusMessage, GossipDelta, GossipDigest, Message
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
 from net.transport.http import PlainHttpServer
@@ -86,7 +87,7 @@ class Node(FormerNodeMethods):
         self._identity = identity = load_identity(session, f"node-{node}", node)
         self._background: set[asyncio.Task[object]] = set()
         self._session = session
-        self._deliver: Callable[[int, Message], None] | None = None
+        self._deliver: Callable[[int, ConsensusMessage], None] | None = None
         folder = session.folder(f"node-{node}")
         chain = session.roster_chain()
         roster = chain.roster
@@ -423,6 +424,7 @@ class Node(FormerNodeMethods):
             self._endpoint.dial(gateway)
         self._spawn(self._gateways.run())
         self._telemetry.start()
+        HEALTH.why_not_ready = self._reporter.why_not_ready
         self._spawn(self._learn_forever())
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
