@@ -137,7 +137,7 @@ class Cycle:
         proposals = proposals[self._state.decided_step[proposals["instrument"]] < step]
         with tracer.coordination():
             if self._prices is not None:
-                is_wanted = self._single_round is not None and self._single_round.applies(toggles)
+                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
                 self._has_bars_confirmed = is_wanted and await self._prices.bar_check.is_confirmed(step)
                 self._first_answered = None
             decided = await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
@@ -250,7 +250,7 @@ class Cycle:
             proposals = beyond_limits(proposals, self._state.limits)
         bars = self._bars_of(proposals)
         deadline_ms, single = self._new_deadline(), self._single_round
-        if single is not None and self._has_bars_confirmed and single.applies(toggles):
+        if single is not None and self._has_bars_confirmed and single.applies(toggles, deadline_ms):
             batch = self._batch(step, proposals, bars, (), deadline_ms, overlimit)
             payload = encode_decisions(batch, toggles.serialization)
             if toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload):

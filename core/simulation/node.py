@@ -89,6 +89,7 @@ class SimulatedNode:
         self.lie = ""
         """One of `core.simulation.peers.LIES` while this node misleads the gateway about opinions."""
         self._single_round = SingleRound(state, self.opinions, self, tracer)
+        self._single_round.approve(self._deadline_ms())  # as after a first cycle: all clocks are right at the start
         self._orders = OrderFlow(self, GATEWAY_ID, tracer, self._certify, lambda reason: None, self._single_round)
         stand_in, checkpoint = cast(Any, self), cast(Any, SimpleNamespace(entries_unproven=0))
         self._leader = Leader(
@@ -246,7 +247,8 @@ class SimulatedNode:
             self._appetite.steps -= 1
             self.process.wake()
             # Always in one round if possible, also where the real cycle would expect vetoes and take two.
-            batch = self._decide(step, has_opinions=not single.is_on(toggles))
+            is_single = single.is_on(toggles) and single.is_approved(self._deadline_ms())
+            batch = self._decide(step, has_opinions=not is_single)
             payloads.append(encode_decisions(batch, toggles.serialization))
             if toggles.optimistic_execution:
                 self._orders.prepare(self._epoch, self.state.applied_index + 1, payloads[-1])
@@ -259,10 +261,13 @@ class SimulatedNode:
             await self._orders.execute(accepted, toggles, len(SYMBOLS), Fence(*self.place()))
         return SimpleNamespace(step=0)
 
+    def _deadline_ms(self) -> int:
+        return self._deadlines.at(time.time_ns() // 1_000_000)
+
     def _decide(self, step: int, *, has_opinions: bool) -> DecisionBatch:
         rows = np.array([self._proposal(step, at) for at in range(len(SYMBOLS))], PROPOSAL_DTYPE)
         generation = self.state.generations.current.number
-        deadline_ms = self._deadlines.at(time.time_ns() // 1_000_000) if generation else 0
+        deadline_ms = self._deadline_ms() if generation else 0
         peers = self._world.chance.sample([node for node in NODES if node != self._node], 2)
         opinions = tuple(self._opinion(peer, rows, deadline_ms) for peer in peers if has_opinions)
         batch = DecisionBatch(step, self._node, rows, opinions, *self.state.judge_limits(rows))

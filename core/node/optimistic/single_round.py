@@ -6,6 +6,8 @@ gateway decides each order once: it sends it, or reports it as vetoed, which clo
 
 from __future__ import annotations
 
+import math
+import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
@@ -23,6 +25,8 @@ from net.consensus.payload_batch import payloads_of
 
 KEPT_MAX: Final = 4_096
 """Batches whose opinions are kept. Opinions that are dropped are gathered again when they are needed."""
+CLOCK_JUMP_MS: Final = 1_000
+"""If the leader's clock moves ahead by more than this, its deadlines must pass the peers' check again."""
 
 Prepare = Callable[[int, int, bytes], None]
 
@@ -42,15 +46,28 @@ class SingleRound:
         self._log = log
         self._tracer = tracer
         self._is_optimistic = False
+        self._approved_ms = -math.inf
+        """The last deadline that passed the peers' check, less the monotonic time at which it did."""
         self._is_pipelined = False
         self._gathered: dict[tuple[int, int], bytes] = {}
         """Encoded `LateOpinions` by log index and part, oldest first."""
         self._unlogged: deque[bytes] = deque(maxlen=KEPT_MAX)
         self._vetoed = 0
 
-    def applies(self, toggles: Toggles) -> bool:
+    def applies(self, toggles: Toggles, deadline_ms: int) -> bool:
         """Return whether the next batch may take one round, unless it is critical."""
-        return self._is_optimistic and self.is_on(toggles)
+        return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
+
+    def is_approved(self, deadline_ms: int) -> bool:
+        """Return whether a deadline is no further ahead than one that the peers accepted.
+
+        Their veto would come too late: if the gateway fails first, the order is in doubt until its deadline.
+        """
+        return deadline_ms - time.monotonic() * 1e3 <= self._approved_ms + CLOCK_JUMP_MS
+
+    def approve(self, deadline_ms: int) -> None:
+        """Record that the peers have just accepted this deadline."""
+        self._approved_ms = deadline_ms - time.monotonic() * 1e3
 
     def is_on(self, toggles: Toggles) -> bool:
         """Return whether the toggles and the log's rules allow single rounds."""
@@ -84,7 +101,10 @@ class SingleRound:
         """Learn from the opinions in a committed batch whether vetoes are likely."""
         voters = len(self._state.membership.voters)
         vetoes = tally(batch.proposals, {each.peer: each.opinions for each in batch.opinions}, voters)
-        self._learn(vetoes[batch.proposals["side"] != 0].tolist())
+        on_orders = vetoes[batch.proposals["side"] != 0].tolist()
+        self._learn(on_orders)
+        if 0 in on_orders:
+            self.approve(batch.deadline_ms)
 
     def _learn(self, vetoes: list[int]) -> None:
         """Take two rounds while vetoes are likely to repeat: a vetoed order would hold its exposure for a cycle or two,

@@ -110,6 +110,9 @@ MUTATIONS = {
     "a node that has forgotten its opinion consents": Mutation(
         ((Opinions._recalled, "Veto.STALE_DATA", "Veto.NONE"),), VETO_IGNORED, 8, kind=SINGLE_ROUND
     ),
+    "a single round takes a deadline that no peer has checked": Mutation(
+        ((SingleRound.is_approved, "return deadline_ms", "return True or deadline_ms"),), STUCK, 110, kind=SINGLE_ROUND
+    ),
     "a new leader does not gather the opinions again": Mutation(
         ((SingleRound.complete, "if place not in", "if False and place not in"),), STUCK, 3, kind=SINGLE_ROUND
     ),

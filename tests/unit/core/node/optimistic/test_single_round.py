@@ -117,10 +117,12 @@ def test_a_new_leader_gets_the_first_opinions_and_a_node_that_lost_them_vetoes(
 @pytest.mark.parametrize(("veto", "goes_on"), [(Veto.NONE, True), (Veto.MEMORY, True), (Veto.CLOCK_SKEW, False)])
 def test_the_leader_returns_to_two_rounds_while_vetoes_are_likely(veto: Veto, goes_on: bool) -> None:
     swarm = Swarm(veto)
-    assert not swarm.leader.applies(OPTIMISED), "a new leader starts with two rounds"
+    swarm.leader.approve(DEADLINE_MS)
+    assert not swarm.leader.applies(OPTIMISED, DEADLINE_MS), "a new leader starts with two rounds"
     asyncio.run(swarm.decide())
-    assert swarm.leader.applies(OPTIMISED) is goes_on
-    assert not swarm.leader.applies(replace(OPTIMISED, consensus=Consensus.BFT))
+    assert swarm.leader.applies(OPTIMISED, DEADLINE_MS) is goes_on
+    assert not swarm.leader.applies(OPTIMISED, DEADLINE_MS + 3_600_000), "the clock has jumped"
+    assert not swarm.leader.applies(replace(OPTIMISED, consensus=Consensus.BFT), DEADLINE_MS)
 
 
 def test_a_node_that_applied_the_entry_first_judges_without_its_reservations() -> None:
