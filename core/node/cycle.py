@@ -10,7 +10,6 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.cuts import Cut, cut_masks
 from core.model.records import CycleRecord
 from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
@@ -130,11 +129,9 @@ class Cycle:
         trader.vote(tracer)
         trader.assess_risk(tracer)
         proposals = trader.propose(tracer)
-        # The band is a part of the built-in agents' own rule, so it changes only the trades of a user's strategy.
-        cuts = (each for each in trader.cuts if self._settings.strategy or each.cut is not Cut.BAND)
-        self._cuts = cut_masks(cuts) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
+        self._cuts = trader.logged_cuts() if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
         await self._answer_others()
-        proposals = proposals[self._state.decided_step[proposals["instrument"]] < step]
+        proposals = proposals.compress(self._state.decided_step[proposals["instrument"]] < step)
         with tracer.coordination():
             if self._prices is not None:
                 is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
@@ -182,10 +179,10 @@ class Cycle:
             rows = (proposals[row : row + 1] for row in range(proposals.size))
             return await self._decide_in_turn(step, rows, toggles, reports=True)
         critical = self._critical(proposals, toggles)
-        lines = [[batch] for batch in await self._batches(proposals[~critical])]
+        lines = [[batch] for batch in await self._batches(proposals.compress(~critical))]
         if critical.any():
             # One after another: whether a batch needs its witness depends on what those before it have added.
-            lines.append(await self._batches(proposals[critical]))
+            lines.append(await self._batches(proposals.compress(critical)))
         rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
         if len(rounds) == 1:
             return await rounds[0]

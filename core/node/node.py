@@ -426,6 +426,7 @@ class Node(FormerNodeMethods):
         self._telemetry.start()
         HEALTH.why_not_ready = self._reporter.why_not_ready
         self._spawn(self._learn_forever())
+        self._spawn(self._kernels.load_spare())
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())
@@ -491,7 +492,7 @@ class Node(FormerNodeMethods):
             self._event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
     async def _learn_forever(self) -> None:
-        """A follower learns from closed trades once a second; the leader does in its cycle."""
+        """Learn from closed trades, and write the new lessons to disk, once a second."""
         alone = 0
         while True:
             await asyncio.sleep(LEARN_INTERVAL_S)
@@ -501,8 +502,7 @@ class Node(FormerNodeMethods):
                 self._observer.dial_everybody()
             if self._checkpoint.entries_unproven:
                 self._endpoint.broadcast(self._observer.peers(), application(Channel.CONTROL, Control.PROOFS_WANTED))
-            if not self._leader.leads:
-                self._trader.learn()
+            self._trader.learn()
 
     # What the transport tells.
 
