@@ -57,6 +57,7 @@ from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
+from core.state.late_opinions import portfolio_before
 from core.state.snapshot import genesis_state
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
@@ -306,7 +307,7 @@ class Node(FormerNodeMethods):
     def _judge(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void] | None:
         if self._prices is None and step > int(self._state.decided_step.max()) + STEPS_AHEAD_MAX:
             return None
-        opinions = self._trader.judge(step, proposals, proposed_ns)
+        opinions = self._trader.judge(step, proposals, proposed_ns, portfolio_before(self._state, step, proposals))
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
 
     def _answer_now(self, sender: int, request: Application) -> None:
