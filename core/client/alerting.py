@@ -206,7 +206,7 @@ class Alerter:
                 self._fail(f"on_alert: {outcome.failure}")
         else:
             self._failures = 0
-            self._refusals.pop(kind, None)
+            self._refusals.clear()  # Otherwise a stream of lesser alerts could keep a refused one waiting.
             self._allowance.count(time.monotonic())
             self.ledger.delivered(kind, entry)
             self._look.set()

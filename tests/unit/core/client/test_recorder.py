@@ -251,6 +251,19 @@ def test_a_message_that_the_receiver_refuses_holds_up_no_other(tmp_path, hook):
     assert [each["kind"] for each in hook.accepted()] == ["gateway"]
 
 
+def test_a_halt_that_was_refused_once_waits_for_one_lesser_alert_at_most(tmp_path, hook):
+    hook.respond = lambda body: Response(200 if hook.requests else 404)
+
+    async def main():
+        alerts = SessionAlerter(session_in(tmp_path, on_alert=hook.url), lambda sentence: None)
+        alerts.alerter.tell(Alert(Severity.ERROR, kind, kind) for kind in ("a", "b", "halted"))
+        await until(lambda: len(hook.accepted()) == 3)
+        await alerts.close()
+
+    asyncio.run(main())
+    assert [each["kind"] for each in hook.accepted()] == ["a", "halted", "b"]
+
+
 @pytest.mark.parametrize("damage", ["flipped", "folder"])
 def test_a_damaged_queue_is_reported_and_stops_no_alert(tmp_path, hook, damage):
     session = session_in(tmp_path, on_alert=hook.url)
