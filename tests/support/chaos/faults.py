@@ -72,7 +72,7 @@ class Faults:
         """Return whether the swarm is not halted, and a quorum, a gateway and the exchange can reach each other."""
         if self._halt_turn.locked() or self._monitor.snapshot().trading == "halted":
             return False
-        members = {"node": [], "gateway": [], "recorder": []}
+        members = {"node": [], "gateway": []}
         unfit = {*self._unfit, "erased"}
         for host, role in self._swarm.roles.items():
             successor = self._successors.get(host)

@@ -22,10 +22,8 @@ from tests.support.hosts import market
 from tests.support.hosts.host import CommandError
 from tests.support.hosts.swarm import HostedSwarm, session_of
 
-SETTINGS = {
-    "checkpoint_interval_entries": 128,  # so that logs are cut, and late members need a checkpoint
-    "kill_after_link_loss_s": 12,  # so that the longest outages halt trading
-}
+SETTINGS = {"checkpoint_interval_entries": 64}
+"""Logs are cut often, so that members that lag or join need a checkpoint."""
 FILLS_MIN_S = 200 / 180
 LIMITS = judge.Limits(100 * market.ORDER_MAX, 100 * market.POSITION_MAX, 100 * market.GROSS_MAX, market.PRICE_CENTS_MIN)
 

@@ -11,13 +11,13 @@ from tests.support.hosts.host import Host
 from tests.support.hosts.network import Network
 
 PORT = 9000
-SYMBOLS = [f"S{k:02}" for k in range(10)]
-STEPS_S = 2
-ROUND_STEPS = 5
+SYMBOLS = [f"S{k:02}" for k in range(12)]
+STEPS_S = 1
+ROUND_STEPS = 4
 ROUND_S = ROUND_STEPS / STEPS_S
 """The time between two orders of one instrument."""
 PRICE_CENTS_MIN = 9_999
-ORDER_MAX, POSITION_MAX, GROSS_MAX = 25_000, 10_000, 101_000
+ORDER_MAX, POSITION_MAX, GROSS_MAX = 25_000, 10_000, 121_000
 STRATEGY = f"""
 import numpy as np
 from tradetui import Strategy, Targets
@@ -28,9 +28,9 @@ class InTurn(Strategy):
         turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
         return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.0095)
 """
-"""Reverses two positions per step, each from 95 % of its limit, so a trade repeated under a new id breaks the limit."""
+"""Reverses three positions per step, each from 95 % of its limit, so a trade repeated under a new id breaks the limit."""
 # The latency keeps orders in flight for a part of each step, where faults can catch them.
-FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 100ms --orders 50000/10s --weights 6000000/1m"
+FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 150ms --orders 50000/10s --weights 6000000/1m"
 
 
 def _prices() -> str:

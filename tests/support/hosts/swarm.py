@@ -39,7 +39,7 @@ def session_of(host: Host) -> Session:
 
 
 class HostedSwarm:
-    """Four nodes, two gateways, a recorder, the operator's machine and an exchange."""
+    """Four nodes, two gateways, the operator's machine and an exchange."""
 
     def __init__(self, logs: Path, on_exit: Callable[[Host, int], None]) -> None:
         self._logs, self._on_exit = logs, on_exit
@@ -66,7 +66,7 @@ class HostedSwarm:
         self.exchange.connect(self.operator)
         keys = give_credentials(self.operator, self.exchange)
         await self.operator.tradetui("init", NAME, "--config", "swarm.toml", "--venue-keys", keys)
-        self.roles = {self.new_host(): role for role in (*["node"] * 4, *["gateway"] * 2, "recorder")}
+        self.roles = {self.new_host(): role for role in (*["node"] * 4, *["gateway"] * 2)}
         invitation = await self.operator.tradetui("invite")
         for host, role in self.roles.items():
             await self._admit(host, role, await self._join(host, role, invitation))
@@ -103,9 +103,8 @@ class HostedSwarm:
     def gather(self, folder: Path) -> Session:
         """Copy the operator's session and every member's state into one session, as docs/storage.md describes."""
         shutil.copytree(session_of(self.operator).directory, folder)
-        for host, role in self.roles.items():
-            if role != "recorder":
-                shutil.copytree(session_of(host).directory / self.names[host], folder / self.names[host])
+        for host in self.roles:
+            shutil.copytree(session_of(host).directory / self.names[host], folder / self.names[host])
         return Session(folder)
 
 
