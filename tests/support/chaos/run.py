@@ -106,6 +106,8 @@ class Run:
 
     def _note(self, text: str) -> None:
         self._timeline.append((time.time(), text))
+        with (self._folder / "timeline.txt").open("a", encoding="utf-8") as file:  # in case the run is killed
+            file.write(f"{time.time() - self._start_s:7.2f} {text}\n")
 
     def _orders(self) -> list[judge.Order]:
         return judge.read_orders(self._swarm.exchange.record())
