@@ -87,8 +87,8 @@ class Faults:
         self._note(f"{host} ended with code {code}")
         is_expected = code == -signal.SIGKILL or host in self._successors
         if not is_expected and not (host in self._flipped if code == EXIT_DAMAGED else self._excused[host]):
-            self.crashes.append(f"{self._swarm.names[host]} on {host} ended with code {code}")
-        if code == EXIT_DAMAGED:
+            self.crashes.append(f"the process on {host} ended with code {code}")
+        if code == EXIT_DAMAGED and host in self._swarm.roles:
             self._successors.setdefault(host, host)
 
     async def replace_hosts(self) -> None:

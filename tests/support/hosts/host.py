@@ -10,6 +10,7 @@ import multiprocessing.forkserver
 import os
 import shutil
 import signal
+import socket
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -55,8 +56,8 @@ def _fork_server() -> multiprocessing.context.ForkServerContext:
 class Process:
     """`tradetui ARGUMENTS` on a host."""
 
-    def __init__(self, host: Host, arguments: tuple[object, ...], streams: list[Path]) -> None:
-        call = (host.name, host.environment, list(map(str, arguments)), streams)
+    def __init__(self, host: str, environment: dict, arguments: tuple[object, ...], streams: list[Path]) -> None:
+        call = (host, environment, list(map(str, arguments)), streams)
         self._process = _fork_server().Process(target=launcher.run_tradetui, args=call)
         self._process.start()
         self.pid = self._process.pid
@@ -100,23 +101,26 @@ class Host:
         self.process: Process | None = None
         """The service's process, while it runs."""
         self._service: asyncio.Task[None] | None = None
-        self._starting_at: int | None = None
-        """Where the output of a process that is still starting begins in the log."""
+        self._is_ready = False
+        self._notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._notify.bind(f"{self.home}.notify")
+        asyncio.get_running_loop().add_reader(self._notify, self._notified)
 
     def __repr__(self) -> str:
         return self.name
 
-    async def tradetui(self, *arguments: object, given: str = "") -> str:
+    async def tradetui(self, *arguments: object, given: bytes = b"") -> bytes:
         """Run a command with `given` as its input, and return its output. Raises CommandError."""
         with tempfile.TemporaryDirectory(dir="/run") as folder:
             streams = [Path(folder) / name for name in ("in", "out", "errors")]
-            streams[0].write_text(given, encoding="utf-8")
-            code = await Process(self, arguments, streams).wait()
-            output, errors = (path.read_text(encoding="utf-8") for path in streams[1:])
-        line = f"tradetui {' '.join(map(str, arguments))}"
-        self._note(f"{line}: exit code {code}\n{output[:2_000]}{errors}")
+            streams[0].write_bytes(given)
+            code = await Process(self.name, self.environment, arguments, streams).wait()
+            output, errors = (path.read_bytes() for path in streams[1:])
+        shown = (b"" if arguments[0] == "invite" else output) + errors
+        text = f"tradetui {' '.join(map(str, arguments))} on {self.name}: exit code {code}\n{shown.decode()}"
+        self.note(text)
         if code:
-            raise CommandError(f"{line} on {self.name}: exit code {code}\n{output[:2_000]}{errors}")
+            raise CommandError(text)
         return output
 
     def start(self, *arguments: object, on_exit: Callable[[Host, int], None] = lambda host, code: None) -> None:
@@ -125,14 +129,14 @@ class Host:
         async def supervise() -> None:
             code = 0
             while code not in (EXIT_DAMAGED, EXIT_STOPPED):
-                self._note(f"starting tradetui {' '.join(map(str, arguments))}")
-                self._starting_at = self.log.stat().st_size
-                self.process = Process(self, arguments, [Path(os.devnull), self.log, self.log])
+                self.note(f"starting tradetui {' '.join(map(str, arguments))}")
+                environment = self.environment | {"NOTIFY_SOCKET": self._notify.getsockname()}
+                self.process = Process(self.name, environment, arguments, [Path(os.devnull), self.log, self.log])
                 try:
                     code = await self.process.wait()
                 finally:
-                    self.process = None
-                self._note(f"the service ended with code {code}")
+                    self.process, self._is_ready = None, False
+                self.note(f"the service ended with code {code}")
                 on_exit(self, code)
                 await asyncio.sleep(RESTART_S)
 
@@ -140,10 +144,12 @@ class Host:
 
     def is_ready(self) -> bool:
         """Return whether the service runs and has finished starting."""
-        if self._starting_at is not None and b"ready\n" in self.log.read_bytes()[self._starting_at :]:
-            self._starting_at = None
-            self._note("the service is ready")
-        return self.process is not None and self._starting_at is None
+        return self.process is not None and self._is_ready
+
+    def _notified(self) -> None:
+        if b"READY=1" in self._notify.recv(4_096) and self.process is not None:
+            self._is_ready = True
+            self.note("the service is ready")
 
     def signal(self, number: int) -> None:
         """Send a signal to the service's process, if it runs."""
@@ -157,7 +163,7 @@ class Host:
             await asyncio.wait([self._service])
         for path in self.home.iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
-        self._note("the disk was erased")
+        self.note("the disk was erased")
 
     def set_clock(self, offset_s: int) -> None:
         """Set how far this host's clock is from the machine's. Its processes follow within a second."""
@@ -175,6 +181,7 @@ class Host:
                         filler.write(bytes(size))
             yield
 
-    def _note(self, text: str) -> None:
+    def note(self, text: str) -> None:
+        """Add a line to the host's log."""
         with self.log.open("a", encoding="utf-8") as log:
             log.write(f"--- {time.time():.3f} {text.rstrip()}\n")

@@ -28,7 +28,7 @@ class InTurn(Strategy):
         turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
         return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.0095)
 """
-"""Reverses three positions per step, each from 95 % of its limit, so a trade repeated under a new id breaks the limit."""
+"""Reverses three positions per step, each at 95 % of its limit, so a trade repeated under a new id breaks it."""
 # The latency keeps orders in flight for a part of each step, where faults can catch them.
 FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 150ms --orders 50000/10s --weights 6000000/1m"
 

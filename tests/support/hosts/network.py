@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import os
 import subprocess
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+from tests.support.hosts import sandbox
 
 SUBNET = "10.77.0"
 """The sandbox itself is .254. No fault affects its links."""
@@ -26,10 +27,10 @@ def inside(host: str) -> tuple[str, ...]:
 
 
 class Network:
-    """Hosts by name. The names resolve, through a private /etc/hosts."""
+    """Hosts by name. `NAME` and `NAME.example` resolve through a private /etc/hosts."""
 
     def __init__(self) -> None:
-        if os.getppid() != 1 or Path("/proc/1/comm").read_text(encoding="utf-8") != "sh\n":
+        if not sandbox.is_inside:
             raise RuntimeError("a Network changes interfaces and mounts, so it must be created through `in_sandbox`")
         self.addresses: dict[str, str] = {}
         self._tables = (f"fault{number}" for number in itertools.count())
@@ -48,7 +49,7 @@ class Network:
         inner = f"link set lo up\naddress add {address}/24 dev uplink\nlink set uplink up\n"
         run(*inside(host), "ip", "-batch", "-", script=inner)
         with self._names.open("a", encoding="utf-8") as names:
-            names.write(f"{address} {host}\n")
+            names.write(f"{address} {host} {host}.example\n")
         return address
 
     def forward(self, host: str, port: int, server: str) -> None:

@@ -6,12 +6,14 @@ caller does, even by SIGKILL. Nothing has a name outside, so any number of sandb
 
 from __future__ import annotations
 
+import asyncio
 import os
 import pickle
 import shutil
 import subprocess
 import sys
 import tempfile
+import traceback
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, TypeVar
@@ -24,6 +26,8 @@ TOOLS = ("ip", "nft", "mount", "nsenter", "setpriv", "unshare")
 UNSHARE = ("unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc")
 # The shell stays as process 1, where it reaps orphans.
 INIT = 'mount -t tmpfs -o mode=755 none /run && mount -t tmpfs none /dev/shm && "$@"; exit $?'
+
+is_inside = False
 
 
 def libfaketime() -> Path | None:
@@ -66,9 +70,8 @@ def in_sandbox(function: Callable[..., Coroutine[Any, Any, T]], *arguments: obje
 
 def serve(result_descriptor: int) -> None:
     """Make the call that `in_sandbox` wrote to standard input. Exit at once afterwards: the kernel does the rest."""
-    import asyncio
-    import traceback
-
+    global is_inside
+    is_inside = True
     try:
         function, arguments = pickle.load(sys.stdin.buffer)
         result = asyncio.new_event_loop().run_until_complete(function(*arguments))

@@ -86,19 +86,19 @@ class HostedSwarm:
             self.roles[new] = self.roles.pop(old)
             await old.destroy()
 
-    async def _rejoin(self, host: Host, role: str) -> str:
+    async def _rejoin(self, host: Host, role: str) -> bytes:
         shutil.rmtree(host.home / "tradetui", ignore_errors=True)
         return await self._join(host, role, await self.operator.tradetui("invite"))
 
-    async def _join(self, host: Host, role: str, invitation: str) -> str:
+    async def _join(self, host: Host, role: str, invitation: bytes) -> bytes:
         flags: list[object] = ["--role", role, "--address", f"{host.address}:{PORT}"]
         if role == "gateway":
             flags += ["--venue-keys", give_credentials(host, self.exchange)]
         return await host.tradetui("join", "-", *flags, given=invitation)
 
-    async def _admit(self, host: Host, role: str, request: str, *flags: str) -> None:
+    async def _admit(self, host: Host, role: str, request: bytes, *flags: str) -> None:
         output = await self.operator.tradetui("admit", "-", "--role", role, *flags, given=request)
-        self.names[host] = re.findall(r"^admitted ([\w-]+)", output, re.MULTILINE)[-1]
+        self.names[host] = re.findall(r"^admitted ([\w-]+)", output.decode(), re.MULTILINE)[-1]
 
     def gather(self, folder: Path) -> Session:
         """Copy the operator's session and every member's state into one session, as docs/storage.md describes."""
