@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 CACHE_FOLDER: Final = "fetched"
 RECORDING: Final = "recording.duckdb"
 PAST_CYCLES_S: Final = 10.0
+ROUNDS_MAX: Final = 3
+"""A round is repeated if a download was interrupted, or a member connected late."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +130,17 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
         )
 
     wants_cycles = Part.RECORDING in parts
-    async with linked(session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT) as link:
-        contacts = await contact_members(link)
-        results = link.snapshot().results
-        downloads = await download(contacts, parts, session.folder(f"{CACHE_FOLDER}/members"), announce)
+    async with linked(
+        session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT, push_interval_s=1.0
+    ) as link:
+        # Each round takes new snapshots of all members, which must follow one another; the cache makes that cheap.
+        for _ in range(ROUNDS_MAX):
+            contacts = await contact_members(link)
+            results = link.snapshot().results
+            downloads = await download(contacts, parts, session.folder(f"{CACHE_FOLDER}/members"), announce)
+            failed = [each.contact for each in downloads if each.problem]
+            if not any(not each.problem or link.is_linked(each.entry.id) for each in failed):
+                break
         _link_files(session, view.directory, downloads)
         missing = [f"the records of {each.contact.entry.name}: {each.problem}" for each in downloads if each.problem]
         if wants_cycles and not (view.directory / RECORDING).exists():

@@ -83,7 +83,7 @@ async def kills(logs: Path) -> list[float]:
     with swarm.network.dropping((node.name, other) for node in nodes[:2] for other in swarm.network.addresses):
         await asyncio.sleep(SETTLE_S)
         assert (await status(swarm.operator))["reason"].startswith("no quorum")
-        assert "committed: trading is halted" not in await swarm.operator.tradetui("kill")
+        assert "committed: trading is halted" not in (await swarm.operator.tradetui("kill")).decode()
         sent = order_times_s(swarm)
         killed = [host.process for host in gateways]
         for host in gateways:
@@ -110,8 +110,12 @@ def test_no_order_leaves_after_a_kill_even_without_a_quorum_and_across_restarts(
 async def commands(logs: Path) -> None:
     exits: dict[Host, int] = {}
     swarm = HostedSwarm(logs, exits.__setitem__)
-    await swarm.found({"toggles": "optimised", "pace": "8/s", "checkpoint_interval_entries": 128})
-    run, home = swarm.operator.tradetui, swarm.operator.home
+    await swarm.found({"toggles": "optimised", "pace": "8/s", "checkpoint_interval_entries": 128}, "recorder")
+    home = swarm.operator.home
+
+    async def run(*words: object) -> str:
+        return (await swarm.operator.tradetui(*words)).decode()
+
     await until_orders_flow(swarm, 80)
     found = await status(swarm.operator)
     assert found["state"] == "trading"

@@ -59,14 +59,14 @@ class HostedSwarm:
         self.exchange.connect(host)
         return host
 
-    async def found(self, settings: dict[str, object]) -> None:
-        """Create the swarm and start its processes."""
+    async def found(self, settings: dict[str, object], *more_roles: str) -> None:
+        """Create the swarm, with a further host for each of `more_roles`, and start its processes."""
         await self.exchange.start()
         write_settings(self.operator.home / "swarm.toml", self.exchange.settings(self.operator.home) | settings)
         self.exchange.connect(self.operator)
         keys = give_credentials(self.operator, self.exchange)
         await self.operator.tradetui("init", NAME, "--config", "swarm.toml", "--venue-keys", keys)
-        self.roles = {self.new_host(): role for role in (*["node"] * 4, *["gateway"] * 2)}
+        self.roles = {self.new_host(): role for role in (*["node"] * 4, *["gateway"] * 2, *more_roles)}
         invitation = await self.operator.tradetui("invite")
         for host, role in self.roles.items():
             await self._admit(host, role, await self._join(host, role, invitation))
@@ -91,7 +91,9 @@ class HostedSwarm:
         return await self._join(host, role, await self.operator.tradetui("invite"))
 
     async def _join(self, host: Host, role: str, invitation: bytes) -> bytes:
-        flags: list[object] = ["--role", role, "--address", f"{host.address}:{PORT}"]
+        flags: list[object] = ["--role", role]
+        if role != "recorder":
+            flags += ["--address", f"{host.address}:{PORT}"]
         if role == "gateway":
             flags += ["--venue-keys", give_credentials(host, self.exchange)]
         return await host.tradetui("join", "-", *flags, given=invitation)
