@@ -29,7 +29,7 @@ from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
 from core.client.remote.stop import stop_members
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
-from core.model.records import Fault, Severity
+from core.model.records import Fault, Severity, SwarmSnapshot
 from core.model.resolution import OrderInDoubt, Resolution
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
@@ -491,6 +491,14 @@ async def running_epoch(client: SwarmClient) -> Epoch:
     return epoch_from_dict(reply)
 
 
+def _next_leader(snapshot: SwarmSnapshot, members: Membership) -> int | None:
+    """Return who should lead after a change of the members. Without a name, trading waits for an election."""
+    if snapshot.leader in members.voters:
+        return snapshot.leader
+    reached = {each.node: each.replica.commit_index for each in snapshot.nodes if each.reachable and each.replica}
+    return max(filter(reached.__contains__, members.voters), key=reached.__getitem__, default=None)
+
+
 async def change_members(
     client: SwarmClient, change: Callable[[Membership], Membership], rules: int | None = None
 ) -> None:
@@ -507,8 +515,7 @@ async def change_members(
         later_rules = None if rules == epoch.rules else rules
         if after == epoch.membership and later_rules is None:
             return
-        leader = client.snapshot().leader
-        hint = leader if leader in after.voters else None
+        hint = _next_leader(client.snapshot(), after)
         payload = sign_change(epoch, after, hint, identity.id, identity.sign, later_rules)
         reply = await client.ask_leader(Control.CHANGE_MEMBERS, {"change": payload})
         if isinstance(reply, dict) and reply.get("refused"):
