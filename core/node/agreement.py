@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from core.model.records import Fault
 from core.node.faults import FaultyWire
+from core.runtime.endpoints import timer_scale
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
 from core.state.entries import HOLDS_DECISIONS, Applied, payload_kind
@@ -204,6 +205,7 @@ def recover_replica(
         mode=MODE_OF[state.toggles.consensus],
         leader_hint=0,
         settings=ConsensusSettings(
+            heartbeat_interval_s=0.1 * timer_scale(settings),
             election_timeout_min_s=timeout_s,
             election_timeout_max_s=2 * timeout_s,
             checkpoint_interval_entries=settings.checkpoint_interval_entries,

@@ -11,6 +11,11 @@ from net.transport.settings import PeerEvent, TransportSettings
 from net.transport.udp import parse_links
 
 
+def timer_scale(settings: Settings) -> float:
+    """Return how much longer heartbeat intervals and link timeouts are, because `election_timeout_ms` was raised."""
+    return max(1.0, settings.election_timeout_ms / Settings.model_fields["election_timeout_ms"].default)
+
+
 def transport_settings(settings: Settings) -> TransportSettings:
     """For nodes and the gateway. What the toggles say is set as they change.
 
@@ -21,13 +26,15 @@ def transport_settings(settings: Settings) -> TransportSettings:
         raise ConfigError(f"quic = {settings.quic!r}: {trouble}")
     links = parse_links(settings.link)
     slowest_s = max(model.delay_s + model.jitter_s for model in (links.default, *links.pairs.values()))
+    patience = timer_scale(settings)
     return TransportSettings(
+        heartbeat_s=0.1 * patience,
         links=links,
         congestion_control=settings.congestion_control,
         quic=settings.quic,
-        dead_after_s=0.5 + 8 * slowest_s,
+        dead_after_s=0.5 * patience + 8 * slowest_s,
         monitor_dead_after_s=3.0 + 8 * slowest_s,
-        unanswered_dial_s=1.0 + 8 * slowest_s,
+        unanswered_dial_s=1.0 * patience + 8 * slowest_s,
     )
 
 

@@ -8,6 +8,7 @@ import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import replace
+from pathlib import Path
 
 from core.client.client import SwarmClient
 from core.model.records import Fault as Lie
@@ -213,7 +214,8 @@ class Faults:
         host.signal(signal.SIGKILL)
         await until(lambda: host.process is None)
         folder = session_of(host).directory / self._swarm.names[host]
-        sizes = {path: path.stat().st_size for path in sorted(folder.rglob("*")) if path.is_file()}
+        files = filter(Path.is_file, sorted(folder.rglob("*")))
+        sizes = {path: len(path.read_bytes().rstrip(b"\0")) for path in files}  # a log ends in unused space
         offset = sum(sizes.values()) * millionths // 1_000_000
         for path, size in sizes.items():
             if offset < size:

@@ -22,8 +22,10 @@ from tests.support.hosts import market
 from tests.support.hosts.host import CommandError
 from tests.support.hosts.swarm import HostedSwarm, session_of
 
-SETTINGS = {"checkpoint_interval_entries": 64}
-"""Logs are cut often, so that members that lag or join need a checkpoint."""
+SETTINGS = {
+    "checkpoint_interval_entries": 64,  # so that members that lag or join need a checkpoint
+    "election_timeout_ms": 900,  # heartbeats take most of the CPU time; this makes pauses longer, not shorter
+}
 FILLS_MIN_S = 200 / 180
 LIMITS = judge.Limits(100 * market.ORDER_MAX, 100 * market.POSITION_MAX, 100 * market.GROSS_MAX, market.PRICE_CENTS_MIN)
 

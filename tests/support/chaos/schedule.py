@@ -80,7 +80,7 @@ def schedule(seed: int, mode: str, length_s: float, gap_s: float) -> list[Fault]
             deck = [kind for kind in DECK if kind is not Kind.LIAR or mode == "bft"]
             source.shuffle(deck)
         faults.append(_fault(source, deck.pop(), start_s, min(source.uniform(*LENGTH_S), length_s - start_s)))
-        start_s += gap_s * source.uniform(0.4, 1.6)
+        start_s += gap_s * source.uniform(0.6, 1.4)
     return faults
 
 

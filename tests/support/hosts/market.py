@@ -30,7 +30,7 @@ class InTurn(Strategy):
 """
 """Reverses three positions per step, each at 95 % of its limit, so a trade repeated under a new id breaks it."""
 # The latency keeps orders in flight for a part of each step, where faults can catch them.
-FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 150ms --orders 50000/10s --weights 6000000/1m"
+FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 100ms --orders 50000/10s --weights 6000000/1m"
 
 
 def _prices() -> str:

@@ -1,11 +1,12 @@
-"""What is said of a link that was refused: a node of our own is no stranger."""
+"""The timers of links, and what is said of a link that was refused: a node of our own is no stranger."""
 
 from __future__ import annotations
 
 import pytest
 
-from core.runtime.endpoints import refusal
+from core.runtime.endpoints import refusal, transport_settings
 from core.runtime.session import GATEWAY_ID
+from core.runtime.settings import load_settings
 from net.identity import Roster
 from net.transport.link import HandshakeRefusal
 from net.transport.settings import PeerEvent, PeerEventKind
@@ -43,3 +44,9 @@ ROSTER = Roster(
 def test_a_refused_link_is_told_with_whose_it_is(peer: int | None, reason: str, port: int, said: str) -> None:
     event = PeerEvent(PeerEventKind.REFUSED, peer, reason, False, ("127.0.0.1", port))
     assert refusal(event, ROSTER) == said
+
+
+@pytest.mark.parametrize(("timeout_ms", "timers_s"), [(100, (0.1, 0.5)), (600, (0.1, 0.5)), (1_200, (0.2, 1.0))])
+def test_link_timers_grow_with_the_election_timeout(timeout_ms: int, timers_s: tuple[float, float]) -> None:
+    chosen = transport_settings(load_settings(election_timeout_ms=timeout_ms))
+    assert (chosen.heartbeat_s, chosen.dead_after_s) == timers_s
