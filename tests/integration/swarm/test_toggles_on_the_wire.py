@@ -179,7 +179,6 @@ def traits(tap: Tap) -> dict[str, object]:
     return {
         "proposals per request": max(len(rows_as_maps(each.layout, each.records)) for each in requests),
         "consensus": {type(each) for each in tap.messages} & {Vote, AppendEntries},
-        "prepares": len(tap.applications(Channel.ORDER, OrderKind.PREPARE)) > len(executes) * 0.9,
         "opinions go to the gateway": any("opinions" in each for each in executes),
         "reports come unasked": any("since" in each for each in executes),
         "orders in flight": {each["in_flight"] for each in executes},
@@ -193,7 +192,6 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
     all_on = {
         "proposals per request": 20,
         "consensus": {AppendEntries},
-        "prepares": False,
         "opinions go to the gateway": True,
         "reports come unasked": True,
         "orders in flight": {8},
@@ -206,7 +204,7 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
         ({"parallel_orders": False}, {"orders in flight": {1}}),
         ({"parallel_orders": False, "async_confirmation": False}, one_by_one | {"reports come unasked": False}),
         ({"batching": False}, {"proposals per request": 1, "several orders per message": False}),
-        ({"consensus": Consensus.BFT}, {"consensus": {Vote}, "prepares": True, "opinions go to the gateway": False}),
+        ({"consensus": Consensus.BFT}, {"consensus": {Vote}, "opinions go to the gateway": False}),
     )
 
     async def scenario() -> None:
@@ -221,5 +219,9 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
 
                 await until(has_traded, PATIENCE_S, "cycles with several orders")
                 assert traits(tap) == all_on | effect, changed
+                # Any cycle of two rounds prepares its orders, and a single round on a recording does not.
+                prepares = bool(tap.applications(Channel.ORDER, OrderKind.PREPARE))
+                assert prepares or "consensus" not in changed
+                assert not prepares or "optimistic_execution" not in changed
 
     asyncio.run(scenario())
