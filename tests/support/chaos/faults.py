@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import replace
-from pathlib import Path
 
 from core.client.client import SwarmClient
 from core.model.records import Fault as Lie
@@ -53,6 +53,8 @@ class Faults:
         """Deliberate halts, by reason."""
         self.crashes: list[str] = []
         """Exits that no fault explains."""
+        self.damaged: list[str] = []
+        """The members in whose files a bit was flipped."""
         self._unfit = Counter[str]()
         self._frozen = Counter[Host]()
         self._cuts = Counter[tuple[str, str]]()
@@ -165,8 +167,8 @@ class Faults:
                     self._successors[host] = host
                 case Kind.MEMBER_CHANGE, _:
                     self._successors[host] = self._swarm.new_host()
-                case Kind.FLIPPED_BIT, int(millionths):
-                    await self._flip(host, millionths)
+                case Kind.FLIPPED_BIT, int(seed):
+                    await self._flip(host, seed)
                 case Kind.LIAR, str(lie):
                     await self._lie(host, Lie(lie), fault.length_s)
                 case Kind.TOGGLE, "m":
@@ -209,24 +211,24 @@ class Faults:
         self._clocks[host] += offset_s
         host.set_clock(self._clocks[host])
 
-    async def _flip(self, host: Host, millionths: int) -> None:
+    async def _flip(self, host: Host, seed: int) -> None:
         """Flip one bit of a member's stored state, and kill the member so that it reads its files again."""
         host.signal(signal.SIGKILL)
         await until(lambda: host.process is None)
         folder = session_of(host).directory / self._swarm.names[host]
-        files = filter(Path.is_file, sorted(folder.rglob("*")))
-        sizes = {path: len(path.read_bytes().rstrip(b"\0")) for path in files}  # a log ends in unused space
-        offset = sum(sizes.values()) * millionths // 1_000_000
-        for path, size in sizes.items():
-            if offset < size:
-                with path.open("r+b") as file:
-                    file.seek(offset)
-                    byte = file.read(1)[0]
-                    file.seek(offset)
-                    file.write(bytes([byte ^ 1 << millionths % 8]))
-                self._note(f"flipped a bit of byte {offset} of {size} in {path.relative_to(folder.parent)}")
-                break
-            offset -= size
+        source = random.Random(seed)
+        # A node's log or a gateway's journal gets half of the flips.
+        files = [path for path in sorted(folder.rglob("*")) if path.is_file() and path.read_bytes().strip(b"\0")]
+        main = [path for path in files if path.parent == folder and path.name.startswith(("log", "orders."))]
+        if files:
+            path = source.choice(source.choice([files, main or files]))
+            used = path.read_bytes().rstrip(b"\0")  # a log ends in unused space
+            offset = source.randrange(len(used))
+            with path.open("r+b") as file:
+                file.seek(offset)
+                file.write(bytes([used[offset] ^ 1 << source.randrange(8)]))
+            self._note(f"flipped a bit of byte {offset} of {len(used)} in {path.relative_to(folder.parent)}")
+            self.damaged.append(self._swarm.names[host])
         self._flipped.add(host)
         await asyncio.sleep(RESTART_S + DAMAGE_NOTICED_S)
 

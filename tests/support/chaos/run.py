@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 import time
 from collections import Counter
@@ -93,7 +94,7 @@ class Run:
         try:
             await self._trade()
             books = await self._close_books()
-        except* (_GaveUpError, CommandError) as errors:
+        except* (_GaveUpError, CommandError, ValueError) as errors:
             outcome.problems += map(str, errors.exceptions)
         outcome.faults, outcome.halts = faults.applied, faults.halts
         outcome.problems += faults.crashes
@@ -182,16 +183,26 @@ class Run:
         async with _within(45, "the results of all orders"):
             await until(is_settled)
         held = {row.instrument: round(row.quantity) for row in self._monitor.snapshot().positions}
-        try:
-            await self._swarm.operator.tradetui("verify")
-        except CommandError as error:
-            self._outcome.problems.append(str(error))
+        await self._verify()
         filled, closed = Counter[str](), set()
         with order_sources(self._swarm.gather(Path("/run/gathered"))) as sources:
             for report in complete_reports(sources):
                 filled[report.name] += report.lots
                 closed.update([report.name] if report.state in FINAL_STATES else [])
         return judge.Books({name: filled[name] for name in closed}, [held.get(each, 0) for each in market.SYMBOLS])
+
+    async def _verify(self) -> None:
+        """Run `tradetui verify`, which may find the bits that were flipped and nothing else."""
+        file = self._folder / "verify.json"
+        try:
+            await self._swarm.operator.tradetui("verify", "--json", file)
+        except CommandError:
+            if not file.exists():
+                raise
+        for finding in json.loads(file.read_bytes())["findings"]:
+            is_flipped = finding["subject"].partition("/")[0] in self._faults.damaged
+            if finding["rule"] != "files are intact" or not is_flipped:
+                self._outcome.problems.append(f"verify: {finding}")
 
     def _judge(self, books: judge.Books | None) -> None:
         outcome, orders = self._outcome, self._orders()

@@ -46,7 +46,7 @@ DETAILS = {
     Kind.OUTAGE: ("unreachable", "refusing", "frozen"),
     Kind.LIAR: ("equivocating", "lying", "over the limits", "silent"),
     Kind.TOGGLE: tuple("bsoxzpcmm"),  # `m` switches to the other consensus mode for the fault's length
-    Kind.FLIPPED_BIT: range(1_000_000),  # the place, in millionths of the host's stored state
+    Kind.FLIPPED_BIT: range(1_000_000),  # the seed that chooses the file and the bit
 }
 
 Link = tuple[str, str]
