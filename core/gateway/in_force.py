@@ -32,7 +32,7 @@ from net.consensus.membership import Membership, MembershipError, byzantine_faul
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from net.consensus.replica.warrant import Warrants, as_entry
 from net.messages import Committed, Mode
-from net.storage.files import replace_file
+from net.storage.files import read_checked, replace_file, with_checksum
 from net.storage.records import RecordError, WarrantRecord, decode_record
 
 
@@ -160,11 +160,12 @@ class TradingGate:
 
     def _keep(self, change: TradingChange) -> None:
         """Store a change with the latest applied timestamp. If that differs from its own, its signature is invalid."""
-        replace_file(self._file, encode_trading(replace(change, pressed_ns=self.pressed_ns)), durable=True)
+        data = encode_trading(replace(change, pressed_ns=self.pressed_ns))
+        replace_file(self._file, with_checksum(data), durable=True)
 
     def _read(self) -> None:
         try:
-            change = decode_trading(self._file.read_bytes())
+            change = decode_trading(read_checked(self._file))
         except FileNotFoundError:
             return
         except ValueError:
@@ -189,7 +190,7 @@ class LimitsGate:
         self._signed_ns = 0
         if file.exists():
             try:
-                change = decode_limits(file.read_bytes())
+                change = decode_limits(read_checked(file))
             except ValueError as error:
                 raise ValueError(
                     f"{file} is damaged ({error}); remove it and set the limits again with `tradetui limits`"
@@ -211,7 +212,7 @@ class LimitsGate:
             raise ValueError(f"refused a change of the limits by {change.signer}, who may not make such changes")
         if change.signed_ns <= self._signed_ns:
             return False
-        replace_file(self._file, encode_limits(change), durable=True)
+        replace_file(self._file, with_checksum(encode_limits(change)), durable=True)
         self.limits, self._signed_ns = change.limits, change.signed_ns
         return True
 
@@ -285,7 +286,7 @@ class GatewayMembers:
 
     def _read(self) -> tuple[Membership, dict[int, Mode], dict[int, int]] | None:
         try:
-            data, rows = msgpack.unpackb(self._file.read_bytes())
+            data, rows = msgpack.unpackb(read_checked(self._file))
             modes = {int(epoch): Mode(mode) for epoch, mode, *_ in rows} or {1: Mode.BFT}
             rules = {int(epoch): int(later[0]) if later else FIRST_RULES for epoch, _, *later in rows}
             return decode_membership(data), modes, rules or {1: FIRST_RULES}
@@ -293,7 +294,5 @@ class GatewayMembers:
             return None
 
     def _write(self, membership: Membership, modes: dict[int, Mode], rules: dict[int, int]) -> None:
-        # The first rules are not written: release 0.1 reads rows of two.
-        later = {epoch: (each,) for epoch, each in rules.items() if each != FIRST_RULES}
-        rows = [(epoch, int(mode), *later.get(epoch, ())) for epoch, mode in sorted(modes.items())]
-        replace_file(self._file, msgpack.packb((encode_membership(membership), rows)), durable=True)
+        rows = [(epoch, int(mode), rules[epoch]) for epoch, mode in sorted(modes.items())]
+        replace_file(self._file, with_checksum(msgpack.packb((encode_membership(membership), rows))), durable=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import zlib
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +13,8 @@ SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 """Makes a SQLite connection sync as `sync_file` does, in commits and checkpoints. It has an effect only on macOS."""
 
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
+_CHECKED: Final = b"\xc1crc"
+"""Starts a file with a checksum. No MessagePack value starts with this byte."""
 
 
 def sync_file(descriptor: int, *, data_only: bool = False) -> None:
@@ -47,6 +50,22 @@ def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
     temporary.replace(path)
     if durable:
         sync_folder(path.parent)
+
+
+def with_checksum(data: bytes) -> bytes:
+    """Return the content of a small file whose damage `read_checked` detects."""
+    return _CHECKED + zlib.crc32(data).to_bytes(4, "little") + data
+
+
+def read_checked(path: Path) -> bytes:
+    """Return the data given to `with_checksum`, or all of an earlier release's file. Raises OSError or ValueError."""
+    content = path.read_bytes()
+    if not content.startswith(_CHECKED):
+        return content
+    data = content[len(_CHECKED) + 4 :]
+    if with_checksum(data) != content:
+        raise ValueError("its checksum does not match")
+    return data
 
 
 def sync_folder(folder: Path) -> None:

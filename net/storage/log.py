@@ -53,7 +53,9 @@ class LogDamaged(LogError):
 
     def __init__(self, path: Path, offset: int, reason: str) -> None:
         super().__init__(
-            f"{path}: damaged at byte {offset}: {reason}; restore the file or let the node catch up from its peers"
+            f"{path}: damaged at byte {offset}: {reason}. Do not restore it from a backup, which lacks later votes. On "
+            "one machine, move the file away and let the node catch up from its peers; on several hosts, join this "
+            "host again as a new node"
         )
         self.path = path
         self.offset = offset

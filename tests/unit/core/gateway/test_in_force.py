@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from core.gateway.in_force import GatewayMembers
+from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
+from core.state.limits import limits_for_equity
+from core.state.signed_changes import TradingState, sign_limits, sign_trading
 from net.consensus.epoch import first_epoch, next_epoch, sign_change
 from net.consensus.membership import Member, Membership, MembershipError, all_voters, encode_membership
 from net.consensus.replica.warrant import Warrants, warrant_for
@@ -78,3 +81,34 @@ def test_voters_who_all_came_while_the_gateway_was_away_are_believed_on_an_opera
     members_known.take_warrant(6, record)
     assert members_known.heard(6, epoch.number, Mode.BFT, said)
     assert members_known.membership.voters == (4, 5, 6, 7)
+
+
+def each_byte_damaged(file: Path) -> Iterator[None]:
+    whole = file.read_bytes()
+    for at in range(len(whole)):
+        file.write_bytes(whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :])
+        yield
+
+
+def test_a_flipped_bit_changes_no_key_mode_or_epoch(tmp_path: Path) -> None:
+    members = GatewayMembers(FIRST, Mode.BFT, tmp_path / "members")
+    assert [members.heard(node, 2, Mode.BFT, encode_membership(FIVE)) for node in (0, 1)] == [False, True]
+    for _ in each_byte_damaged(tmp_path / "members"):
+        again = GatewayMembers(FIRST, Mode.BFT, tmp_path / "members")
+        assert (again.membership, again.modes) == (FIRST, {1: Mode.BFT})
+
+
+def test_a_flipped_bit_in_the_trading_state_is_noticed_and_means_halted(tmp_path: Path) -> None:
+    halt = sign_trading(TradingState.HALTED, 10**18, OPERATOR, "a test", signer(OPERATOR_KEY))
+    assert TradingGate(AUTHORITIES, 100, tmp_path / "trading").hear(halt)
+    for _ in each_byte_damaged(tmp_path / "trading"):
+        gate = TradingGate(AUTHORITIES, 100, tmp_path / "trading")
+        assert (gate.state, gate.reason, gate.pressed_ns) == (TradingState.HALTED, "trading is damaged", 0)
+
+
+def test_a_flipped_bit_changes_no_limit(tmp_path: Path) -> None:
+    first, change = limits_for_equity(10**9), sign_limits(limits_for_equity(10**8), 1, OPERATOR, signer(OPERATOR_KEY))
+    assert LimitsGate(AUTHORITIES, first, tmp_path / "limits").committed(change)
+    for _ in each_byte_damaged(tmp_path / "limits"):
+        with pytest.raises(ValueError, match="is damaged"):
+            LimitsGate(AUTHORITIES, first, tmp_path / "limits")
