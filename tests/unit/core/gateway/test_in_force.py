@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgpack
 import pytest
 
 from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
@@ -112,3 +113,9 @@ def test_a_flipped_bit_changes_no_limit(tmp_path: Path) -> None:
     for _ in each_byte_damaged(tmp_path / "limits"):
         with pytest.raises(ValueError, match="is damaged"):
             LimitsGate(AUTHORITIES, first, tmp_path / "limits")
+
+
+def test_a_file_of_an_earlier_release_is_read_without_a_checksum(tmp_path: Path) -> None:
+    (tmp_path / "members").write_bytes(msgpack.packb((encode_membership(FIVE), [(2, int(Mode.RAFT))])))
+    members = GatewayMembers(FIRST, Mode.BFT, tmp_path / "members")
+    assert (members.membership, members.modes, members.rules) == (FIVE, {2: Mode.RAFT}, {2: 1})

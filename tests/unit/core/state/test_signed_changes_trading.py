@@ -19,6 +19,7 @@ from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content, still_matters
 from net.consensus.payload_batch import encode_payloads
 from net.messages import Committed, EntryKind
+from net.storage.files import with_checksum
 from tests.support.gateway.guard import byzantine, led, make_guard, payload_of
 from tests.support.state.machine import KEYS, batch, committed, proposals
 from tests.support.state.trading import ACTIVE, HALTED, REDUCING, TRADING_KEYS, press, state_with_operator
@@ -139,7 +140,7 @@ def test_a_halt_is_on_disk_under_its_name_once_it_is_obeyed(tmp_path: Path, monk
     monkeypatch.setattr("net.storage.files.sync_folder", lambda folder: synced.append((folder / "gate").read_bytes()))
     halt = press(HALTED, 5)
     TradingGate(TRADING_KEYS, GATEWAY_ID, tmp_path / "gate").hear(halt)
-    assert synced == [encode_trading(halt)]
+    assert synced == [with_checksum(encode_trading(halt))]
 
 
 def test_a_word_that_cannot_be_kept_is_obeyed_all_the_same(tmp_path: Path) -> None:
