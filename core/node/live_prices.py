@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.market.live.bar_feed import BarFeed
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
-from core.model.proposals import BAR_DTYPE, BAR_VALUES, bar_rows, veto_quorum
+from core.model.proposals import BAR_DTYPE, bar_rows, veto_quorum
 from core.model.records import Fault, MarketStatus, Severity
 from core.node.opinions import OpinionKind
 from core.node.optimistic.bar_check import BarCheck
@@ -141,14 +141,13 @@ class LivePrices:
 
     def adopt(self, rows: NDArray[np.void]) -> None:
         """Believe these bars, BAR_DTYPE, whatever the exchange told this node."""
-        changed = [int(row["step"]) for row in rows if self._put(row)]
+        changed = [row[0] for row in rows.tolist() if self._put(row)]
         if changed:
             self._trader.prices_changed(min(changed))
             self._feed.woken()
 
-    def _put(self, row: np.void) -> bool:
-        first, high, low, close, volume = (int(row[name]) for name in BAR_VALUES)
-        step, instrument = int(row["step"]), int(row["instrument"])
+    def _put(self, row: tuple[int, ...]) -> bool:
+        step, first, high, low, close, volume, instrument = row
         was_here = not self._bars.lacks(self._bars.first + step, instrument)
         changed = self._bars.put(self._bars.first + step, instrument, (first, high, low, close, volume), agreed=True)
         if changed and was_here and step > self._last_differing:

@@ -125,7 +125,7 @@ def test_vetoes_that_follow_the_commit_leave_the_trades_of_the_backtest(tmp_path
     settings["var_budget_fraction"] = 0.01
     expected = backtest_orders(settings, 100, has_stops=True)
     assert expected != unlimited
-    assert asyncio.run(swarm_orders(tmp_path, settings, 100, "optimised", rough=True, vetoes=True)) == expected
+    assert asyncio.run(swarm_orders(tmp_path, settings, 100, "optimised,m=raft", rough=True, vetoes=True)) == expected
 
 
 @pytest.mark.prove
