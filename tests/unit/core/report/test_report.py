@@ -16,6 +16,7 @@ from core.client.place import LocalPlace
 from core.client.recorder import recording_file
 from core.client.recording import Moment, SessionRecording
 from core.commands.report import parse_days
+from core.model.records import CoordinationSample
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, pressed
 from core.report.comparison import load_series
@@ -144,6 +145,24 @@ def test_what_an_experiment_was_measured_under_stands_beside_it(report):
     assert under["m"] == "", "not measured"
     for text in (to_markdown(document_of(report)), to_html(document_of(report), {})):
         assert "venue latency 3 ms (injected)" in text
+
+
+@pytest.mark.slow
+def test_coordination_is_split_by_the_sample_of_the_profiled_toggles(report, tmp_path):
+    assert "no cycle was sampled" in to_markdown(document_of(report))
+    session = recorded_session(tmp_path)
+    recording = SessionRecording(recording_file(session))
+    last = recording.snapshot(recording.span_ns()[1], 0, 0, 0)
+    samples = (CoordinationSample(OPTIMISED, 1, (1.0,) * 4), CoordinationSample(BASELINE, 2, (2.0, 10.0, 3.0, 5.0)))
+    recording.append([Moment(replace(last, taken_ns=last.taken_ns + 1, coordination=samples))])
+    recording.close()
+    _, split = _section(replace(report, evidence=read_evidence(session, BASELINE)), "QUIC")
+    assert split.rows == (
+        ("transport", "1.000", "10.0%"),
+        ("remote work", "5.000", "50.0%"),
+        ("leader's work", "1.500", "15.0%"),
+        ("waiting", "2.500", "25.0%"),
+    )
 
 
 def _section(report, title):
