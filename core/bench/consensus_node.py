@@ -34,7 +34,7 @@ from net.identity import Identity, Roster
 from net.messages import Application, Committed, EntryKind, GossipDelta, GossipDigest, Message, Mode
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
-from net.transport.settings import TransportSettings
+from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, TransportSettings
 from net.wire.kinds import CodecKind
 
 PAYLOAD_BYTES = 128
@@ -135,7 +135,11 @@ class BenchNode:
         assert entry.address is not None
         self._identity = identity
         quic = config["quic"]
-        transport = TransportSettings(codec=CodecKind.MSGPACK_COLUMNS, quic=quic[node % len(quic)])
+        transport = TransportSettings(
+            codec=CodecKind.MSGPACK_COLUMNS,
+            quic=quic[node % len(quic)],
+            loopback_datagram_bytes=LOOPBACK_DATAGRAM_BYTES_MAX,
+        )
         self._endpoint = Endpoint(identity, roster, entry.address, transport, self._on_message, lambda event: None)
         self._log = DurableLog(folder / f"node-{node}" / "log", config["durability"])
         claim_incarnation(self._log, folder / "keys" / f"node-{node}.started")

@@ -7,7 +7,7 @@ from core.runtime.settings import ConfigError, Settings
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
 from net.transport.fast_path import qh3_trouble
 from net.transport.loopback import host_port, is_loopback
-from net.transport.settings import PeerEvent, TransportSettings
+from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, PeerEvent, TransportSettings
 from net.transport.udp import parse_links
 
 
@@ -30,6 +30,7 @@ def transport_settings(settings: Settings) -> TransportSettings:
     return TransportSettings(
         heartbeat_s=0.1 * patience,
         links=links,
+        loopback_datagram_bytes=LOOPBACK_DATAGRAM_BYTES_MAX,
         congestion_control=settings.congestion_control,
         quic=settings.quic,
         dead_after_s=0.5 * patience + 8 * slowest_s,

@@ -29,6 +29,7 @@ from net.transport.link import CLOSED, UP, Connection, Link, stream_kind
 from net.transport.peers import Peer, PeerLinks
 from net.transport.settings import (
     HANDLING,
+    LOOPBACK_DATAGRAM_BYTES_MAX,
     RECEIVING,
     SENDING,
     Instrument,
@@ -48,7 +49,6 @@ DATAGRAMS_PER_TURN: Final = 64
 """Read from the socket before the loop gets another turn."""
 IDEMPOTENT: Final = (GossipDigest, FetchEntries, ReadIndex)
 """Questions: hearing one twice does no harm, so they may ride in early data."""
-_READ_BYTES_MIN: Final = 8_192
 _ACKNOWLEDGED_POLL_S: Final = 0.005
 
 # aioquic warns about every malformed packet of a stranger. Refusals are counted and told by name instead.
@@ -74,7 +74,9 @@ class Endpoint(PeerLinks):
 
     async def start(self) -> tuple[str, int]:
         """Bind and listen; gives the bound address. Raises OSError when the address is taken or not ours."""
-        read_bytes = max(_READ_BYTES_MIN, self.settings.loopback_datagram_bytes, self.settings.datagram_bytes)
+        read_bytes = max(
+            LOOPBACK_DATAGRAM_BYTES_MAX, self.settings.loopback_datagram_bytes, self.settings.datagram_bytes
+        )
         self._udp = self._open_socket(*self._listen, self.settings.socket_buffer_bytes, read_bytes)
         self._open = True
         self._loop = asyncio.get_running_loop()

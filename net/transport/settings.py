@@ -13,6 +13,10 @@ from net.wire.kinds import CodecKind
 
 QuicLibrary = Literal["aioquic", "qh3"]
 
+LOOPBACK_DATAGRAM_BYTES_MAX: Final = 8_192
+"""The longest datagram that every endpoint reads, whatever its own settings. Nodes use it: a packet costs nearly the
+same at any size."""
+
 SENDING: Final = 0
 RECEIVING: Final = 1
 HANDLING: Final = 2
@@ -58,8 +62,7 @@ class TransportSettings:
     frame_bytes_max: int = 16 << 20
     ack_delay_s: float = 0.02
     """How long an acknowledgement waits to be included in a reply."""
-    loopback_datagram_bytes: int = 8_192
-    """UDP payload on loopback. Earlier releases cannot read longer datagrams."""
+    loopback_datagram_bytes: int = 4_096
     datagram_bytes: int = 1_200
     """UDP payload on any other path."""
     congestion_control: str = "reno"
