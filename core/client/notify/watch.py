@@ -14,6 +14,7 @@ from core.analysis.drift import DriftTracker
 from core.client.alerts import FAILED, HALTED, UNHEARD_S, Alert, alerts, market_of, quorum, voters
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
+from core.model.order_ends import LATE_VETOES
 from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot
 from core.runtime.plain_text import plain
 from net.identity import RosterEntry
@@ -98,6 +99,8 @@ class AlertWatch:
             del self._refused[name]
         is_placed = any(order.state in _PLACED for order in changed)
         self._refused_looks = 0 if is_placed else self._refused_looks + bool(fresh)
+        # A veto is routine, also when it comes after the commit and so leaves a denied order.
+        fresh = [order for order in fresh if order.reason not in LATE_VETOES]
         if not fresh:
             return []
         last = fresh[-1]

@@ -90,6 +90,12 @@ def test_long_steps_and_a_finished_run_are_no_alert(resting):
     assert watched(resting, 2 * IDLE_LOOKS, advances=False) == []
 
 
+def test_an_order_that_the_nodes_vetoed_is_no_alert():
+    watch = AlertWatch()
+    vetoed = replace(HEALTHY.orders[0], state=OrderState.DENIED, reason="vetoed after the commit: memory")
+    assert [watch.look(HEALTHY, changed, HEALTHY.taken_ns) for changed in ([], [vetoed])] == [[], []]
+
+
 def test_orders_that_are_all_refused_end_trading_until_one_is_placed():
     watch, texts, order = AlertWatch(), [], HEALTHY.orders[0]
     for look in range(REFUSED_LOOKS + STANDS_LOOKS + 1):
