@@ -77,7 +77,7 @@ def spread(made: Path, name: str) -> Session:
 async def upgrade(folder: Path, release: Path, toggles: str) -> None:
     async with trading_site(folder) as (processes, exchange, settings):
         own = {"venue_keys": str(exchange.keys_file)}
-        chosen = json.dumps(settings | own | {"toggles": toggles})
+        chosen = json.dumps(settings | own | {"toggles": toggles, "pace": "5/s"})
         await asyncio.to_thread(subprocess.run, [*python_of(release, CREATE), chosen, folder / "made"], check=True)
         hosts = {name: spread(folder / "made", name) for name in (*COMMANDS, "operator-0")}
         operator, old = hosts["operator-0"], python_of(release, "from tui.entry import main; main()")
