@@ -22,8 +22,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "batching"),
         Key("s", "serialization",
             "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. No clear gain with 20"
-            " instruments. It is made for large batches, which have no published result. To measure it with 500"
-            " instruments: `tradetui bench toggles s`",
+            " instruments. It is made for large batches. To measure it with 500 instruments:"
+            " `tradetui bench toggles s`",
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (bft), Raft, or auto, where critical decisions need a Byzantine certificate. Raft"
@@ -37,8 +37,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "optimistic_execution"),
         Key("x", "multiplexing",
             "stream multiplexing: one ordered QUIC stream per peer, or one per message kind and eight on which"
-            " rounds rotate. Shortens the slowest rounds when packets are lost with many rounds in flight; a gain in"
-            " cycle time has not been shown. To measure it: `tradetui bench toggles x`",
+            " rounds rotate. Shortens the slowest rounds when packets are lost with many rounds in flight. Without"
+            " loss it makes no clear difference to a cycle. To measure it: `tradetui bench toggles x`",
             "stream_multiplexing"),
         Key("z", "0-RTT",
             "0-RTT: a full handshake at each reconnect, or a resumed connection with early data. Pays only when"
@@ -57,7 +57,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."
             " Pruned top-k shortens pattern matching in large libraries, but gives no clear gain in cycle time up to"
-            " 10,000 patterns. To measure 40,000, which have no published result: `tradetui bench toggles d`",
+            " 10,000 patterns. To measure it with 40,000: `tradetui bench toggles d`",
             "dtw_kernel"),
         Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
