@@ -150,7 +150,10 @@ MUTATIONS = {
         0,
     ),
     "an order is sent after its deadline": Mutation(
-        (FULL_WINDOW, (Placement._reason_to_withhold, "if request.deadline_ms and", "if False and")), UNCOUNTED, 157
+        (FULL_WINDOW, (Placement._reason_to_withhold, "if request.deadline_ms and", "if False and")),
+        UNCOUNTED,
+        89,
+        Faults._freeze,
     ),
     "voters accept any deadline": Mutation(((Deadlines.is_too_far, "return ", "return False and "),), STUCK, 7),
     "a doubt ends at the deadline, without the 15 s": Mutation(
@@ -182,7 +185,7 @@ MUTATIONS = {
     "the log books a replaced generation's reports": Mutation(
         ((SwarmState._apply_reports, "!= (current.number, current.gateway)", "is None"),),
         UNCOUNTED + MISCOUNTED + STUCK,
-        0,
+        68,
         Faults._overtake_entries,
     ),
     "a restored journal is continued": Mutation(
@@ -192,7 +195,7 @@ MUTATIONS = {
     "balances are compared while an order is in doubt": Mutation(
         ((Reconciler._watched, "return []", "return [] if True else []"),),
         MISCOUNTED,
-        85,
+        107,
         Faults._lose_journal,
         background=(EARLY_BASELINE,),
     ),
@@ -218,7 +221,7 @@ MUTATIONS = {
     "a doubt ends by the gateway's clock instead of the venue's": Mutation(
         ((DoubtWatch._check, "await self._clock.venue_time_ms()", "__import__('time').time_ns() // 1_000_000"),),
         UNCOUNTED,
-        5,
+        21,
         _put_gateway_ahead,
         # Binance refuses lookups from a clock that is so far off, which hides the bug.
         background=((Exchange.handle, 'if "timestamp" in params', 'if method == "order.place"'),),
@@ -251,6 +254,6 @@ MUTATIONS = {
         ((Leader._has_late_decisions, "return is_late", "return False"),), STUCK, 20, _overtake_leader
     ),
     "a successor reports booked fills again": Mutation(
-        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 29
+        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 105
     ),
 }
