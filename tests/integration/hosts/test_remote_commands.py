@@ -66,6 +66,7 @@ async def kill_from_a_new_process(host: Host) -> float:
 async def kills(logs: Path) -> list[float]:
     swarm = HostedSwarm(logs, lambda host, code: None)
     await swarm.found({"toggles": "optimised", "pace": "8/s"})
+    await until_orders_flow(swarm)
     delays_s = []
     async with linked(session_of(swarm.operator), push_interval_s=1.0):  # an open monitor holds the same key
         for _ in range(KILLS):
