@@ -38,10 +38,11 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
     for name in SETTINGS_FLAGS:
         assert f"| `--{name.replace('_', '-')}" in sections["Flags for settings"]
-    assert text.count("`--venue-keys ") == 1
+    assert text.count("`--venue-keys VENUE_KEYS") == 1  # `join` has a flag of its own with this name
     assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {
         "tradetui",
         "tradetui run",
+        "tradetui init",
         "tradetui backtest",
         "tradetui bench monitor",
         "tradetui experiment",
