@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 import numpy as np
 from numba import from_dtype, types
-from numba.extending import register_jitable
+from numba.extending import overload, register_jitable
 
 from kernels.compiled import BORROWING, njit
 from kernels.readiness import is_compiled
@@ -19,6 +19,7 @@ INTEGER: Final = types.int64
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
+_OPTIONS: Final[Any] = {"error_model": "numpy", **BORROWING}
 _compiling: Final = threading.Lock()
 _compilers: Final[dict[str, list[Callable[[], None]]]] = {}
 
@@ -26,8 +27,21 @@ _compilers: Final[dict[str, list[Callable[[], None]]]] = {}
 def helper(function: _Function) -> _Function:
     """Let kernels call `function`. It is compiled with them, and stays plain Python otherwise."""
     register: Any = register_jitable
-    register(error_model="numpy", **BORROWING)(function)
+    register(**_OPTIONS)(function)
     return function
+
+
+def compiled_as(loop: Callable[..., None]) -> Callable[[_Function], _Function]:
+    """Return a decorator for a helper in numpy, for which compiled kernels run the equivalent `loop`.
+
+    Python would need so long for a loop over the whole history of a large market that heartbeats would be missed.
+    """
+
+    def declare(function: _Function) -> _Function:
+        overload(function, jit_options=_OPTIONS, strict=False)(lambda *_: loop)
+        return function
+
+    return declare
 
 
 def reads(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:
@@ -47,7 +61,7 @@ def kernel(group: str, *signature: Any) -> Callable[[Callable[..., None]], Calla
     """
 
     def declare(function: Callable[..., None]) -> Callable[..., None]:
-        compiled = njit(cache=True, error_model="numpy", **BORROWING)(function)
+        compiled = njit(cache=True, **_OPTIONS)(function)
 
         @functools.cache
         def compile_once() -> None:

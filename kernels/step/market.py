@@ -8,7 +8,7 @@ from typing import Any, Final
 import numpy as np
 
 from kernels.indicator_table import BAND_PERIOD, COLUMNS, Column
-from kernels.step.declare import FLOAT, fills, helper, kernel, reads
+from kernels.step.declare import FLOAT, compiled_as, fills, helper, kernel, reads
 
 LEAST: Final = 1e-12
 """Replaces a volatility, a deviation or a sum of weights that is 0."""
@@ -32,6 +32,32 @@ _INPUTS: Final = reads(1), reads(2), reads(1), reads(1)
 """Closes [n], indicators [n, COLUMNS], volatility [n] and long volatility [n]."""
 
 
+def _fill_returns_in_loops(history: Any, returns: Any, squares: Any) -> None:
+    for step in range(returns.shape[0]):
+        for at in range(returns.shape[1]):
+            change = returns[step, at] = history[at, step + 1] / history[at, step] - 1.0
+            squares[at] += change * change
+
+
+@compiled_as(_fill_returns_in_loops)
+def _fill_returns(history: Any, returns: Any, squares: Any) -> None:
+    """Fill `returns` [t - 1, n] from `history` [n, t], and the zeroed `squares` [n] with the summed squares."""
+    returns[:] = (history[:, 1:] / history[:, :-1] - 1.0).T
+    squares[:] = (returns * returns).cumsum(axis=0)[-1]  # unlike `sum`, this adds in the order of the loop
+
+
+def _sum_rows_in_loops(rows: Any, first: int, sums: Any) -> None:
+    for row in range(first, rows.shape[0]):
+        for at in range(rows.shape[1]):
+            sums[at] += rows[row, at]
+
+
+@compiled_as(_sum_rows_in_loops)
+def _sum_rows(rows: Any, first: int, sums: Any) -> None:
+    """Fill `sums` [n], which holds zeros, with the sum of `rows` [t, n] from row `first` on."""
+    sums[:] = rows[first:].cumsum(axis=0)[-1]
+
+
 @kernel("market", reads(2), fills(2), fills(2, contiguous=True), fills(1), fills(1), fills(1, contiguous=True))
 def read_prices(history: Any, table: Any, returns: Any, close: Any, volatility: Any, long_volatility: Any) -> None:
     """Fill `returns` [t - 1, n] and the last three arrays [n] from `history` [n, t].
@@ -42,11 +68,7 @@ def read_prices(history: Any, table: Any, returns: Any, close: Any, volatility: 
     steps, n = returns.shape
     for at in range(n):
         long_volatility[at] = 0.0
-    for step in range(steps):
-        for at in range(n):
-            change = history[at, step + 1] / history[at, step] - 1.0
-            returns[step, at] = change
-            long_volatility[at] += change * change
+    _fill_returns(history, returns, long_volatility)
     for at in range(n):
         close[at] = history[at, steps]
         long_volatility[at] = max(math.sqrt(long_volatility[at] / steps), LEAST)
@@ -86,9 +108,7 @@ def describe(close: Any, table: Any, volatility: Any, long: Any, returns: Any, f
     steps, n = returns.shape
     for k in range(len(_SPANS)):
         span = min(_SPANS[k], steps)
-        for step in range(steps - span, steps):
-            for at in range(n):
-                features[11 + k, at] += returns[step, at]
+        _sum_rows(returns, steps - span, features[11 + k])
         for at in range(n):
             features[11 + k, at] /= long[at] * math.sqrt(span)
     trends = storms = 0.0
