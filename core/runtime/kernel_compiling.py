@@ -16,7 +16,6 @@ CAPTION: Final = "numpy kernels"
 POLL_S: Final = 0.2
 SPARE: Final = ("dtw_topk", "dtw_topk_short", "dtw_pair", "dtw_scalar")
 """Kernels that the default toggles never call, so a start does not wait for them to load."""
-SPARE_DELAY_S: Final = 2.0
 LAST_WORDS: Final = 300
 """Characters of what a compiler that failed said last."""
 
@@ -84,8 +83,7 @@ class KernelSwitch:
         return (f"{CAPTION}: {of - len(self._missing)} of {of} compiled",)
 
     async def load_spare(self) -> None:
-        """Load the `SPARE` kernels once the start is over. A cycle that needs one earlier loads it itself."""
-        await asyncio.sleep(SPARE_DELAY_S)
+        """Load the `SPARE` kernels while the node connects. A cycle that needs one earlier loads it itself."""
         for kernel in self._spare:
             await asyncio.to_thread(kernel.warm)
 

@@ -17,7 +17,6 @@ def test_spare_kernels_are_loaded_after_the_start_and_never_answer_from_numpy(mo
     kernels = tuple(Kernel(name, partial(loaded.append, name)) for name in readiness.TRADING)
     monkeypatch.setattr("kernels.warm.KERNELS", kernels)
     monkeypatch.setattr("kernels.cache.is_compiled", lambda name: True)
-    monkeypatch.setattr("core.runtime.kernel_compiling.SPARE_DELAY_S", 0.0)
     switch = KernelSwitch()
     assert loaded == [name for name in readiness.TRADING if name not in SPARE]
     assert (switch.missing, switch.captions, readiness.postponed()) == (0, (), frozenset())
