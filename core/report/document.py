@@ -191,8 +191,8 @@ def _coordination(report: Report) -> tuple[Block, ...]:
     )
     caption = (
         f"Where the time of quic_coordination goes, in {sample.cycles:,} sampled cycles. Transport is encoding, "
-        "encrypting, sending and receiving on any node. Work is judging, voting, syncing and applying. While waiting, "
-        "packets are in flight or a node has no CPU core."
+        "encrypting, sending and receiving on any node. Work is judging, voting and applying. While waiting, "
+        "packets are in flight or nodes wait for the disk or a CPU core."
     )
     return (ReportTable(("coordination", "ms per cycle", "share"), rows, caption),)
 

@@ -3,12 +3,12 @@
 The span's name suggests QUIC, but most of it passes in other nodes. Every node records when it moves packets and when
 it works, and each instant of the span goes to the first of these that applies:
 
-1. remote work: another node judges proposals, or handles, syncs or applies entries;
-2. the leader's work: it builds, syncs or applies entries;
+1. remote work: another node judges proposals, or handles or applies entries;
+2. the leader's work: it builds or applies entries;
 3. transport: some node encodes, decodes, encrypts, sends or receives;
-4. waiting: no node does any of that. Packets are in flight, or a node waits for a CPU core.
+4. waiting: no node does any of that. Packets are in flight, or nodes wait for the disk or a CPU core.
 
-The intervals are wall time, so a node that is preempted in the middle of one still counts as busy.
+In a turn of the replica only its CPU time counts as busy. The other intervals are short, and count whole.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.spans import INDEX
-from core.tracing.cycle_trace import CycleTrace, SwarmTrace
+from core.tracing.cycle_trace import OFF_CPU, CycleTrace, SwarmTrace
 from net.transport.settings import HANDLING, RECEIVING, SENDING
 
 PARTS: Final = ("transport", "remote work", "leader's work", "waiting")
@@ -54,8 +54,9 @@ def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Interv
     # From here on, each array has one element for each segment between two edges.
     transport, remote, own = np.zeros((3, edges.size - 1), np.bool_)
     for node, each in by_node.items():
+        running = ~_covered(edges, each[each[:, 0] == OFF_CPU, 1:])
         sending, receiving, handling = (
-            _covered(edges, each[each[:, 0] == k, 1:]) for k in (SENDING, RECEIVING, HANDLING)
+            running & _covered(edges, each[each[:, 0] == kind, 1:]) for kind in (SENDING, RECEIVING, HANDLING)
         )
         # Receiving encloses handling, which may enclose sending.
         transport |= sending | receiving

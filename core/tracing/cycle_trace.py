@@ -22,6 +22,8 @@ from net.frozen import dataclass
 
 CYCLES_KEPT = 20
 WORK_KEPT = 4_096
+OFF_CPU: Final = -1
+"""A kind of `Activity` interval, in addition to those of the transport."""
 APART_NS = 1_000_000_000
 """Clocks that differ by less are one: two readings of it are microseconds apart, other machines booted long before."""
 GATEWAY_PID, VENUE_PID = 100, 101
@@ -140,9 +142,12 @@ class TraceBuffer:
     work: deque[tuple[int, int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
     activity: deque[tuple[int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
 
-    def add_consensus(self, start_ns: int, end_ns: int) -> None:
-        """Record one turn of the replica."""
+    def add_consensus(self, start_ns: int, end_ns: int, cpu_ns: int) -> None:
+        """Record one turn of the replica, and the part of it in which the node waited for the disk or a CPU core."""
         self.work.append((_CONSENSUS, start_ns, end_ns, -1))
+        if cpu_ns < end_ns - start_ns:
+            # Only the length of the wait is known. A turn sends, syncs and then applies, so it goes in the middle.
+            self.activity.append((OFF_CPU, start_ns + cpu_ns // 2, end_ns - cpu_ns // 2))
 
     def timed(self, work: Work, act: Callable[..., Any], *, names_step: bool = False) -> Callable[..., Any]:
         """`act`, with its time kept as `work`. `names_step`: its first argument is the market step that it is for."""

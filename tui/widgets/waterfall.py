@@ -130,11 +130,15 @@ def _coordination(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
     ]
 
 
+def _within(cycle: CycleTrace, start_ns: int, end_ns: int) -> tuple[int, int]:
+    return max(start_ns, cycle.start_ns), min(end_ns, cycle.end_ns)
+
+
 def _work(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
     found: dict[tuple[int, Work], Intervals] = {}
     for each in trace.work:
         if each.end_ns >= cycle.start_ns and each.start_ns <= cycle.end_ns and each.node != cycle.leader:
-            found.setdefault((each.node, each.work), []).append((each.start_ns, each.end_ns))
+            found.setdefault((each.node, each.work), []).append(_within(cycle, each.start_ns, each.end_ns))
     return [
         Lane(RowKey("work", f"{node} {work}"), f"node {node} {WORK_NAMES[work]}", intervals, "rate")
         for (node, work), intervals in sorted(found.items())
@@ -143,8 +147,12 @@ def _work(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
 
 def _orders(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
     found: dict[int, Intervals] = {}
-    for each in trace.orders_of(cycle):
-        found.setdefault(each.stage, []).append((each.start_ns, min(each.end_ns, cycle.end_ns)))
+    shown = trace.orders_of(cycle)
+    if all(each.start_ns >= cycle.end_ns for each in shown):
+        # With asynchronous confirmation, gateway and venue work on the previous cycle's orders during this one.
+        shown = [each for each in trace.orders if each.end_ns > cycle.start_ns and each.start_ns < cycle.end_ns]
+    for each in shown:
+        found.setdefault(each.stage, []).append(_within(cycle, each.start_ns, each.end_ns))
     return [
         Lane(RowKey("stage", STAGE_NAMES[Stage(stage)]), STAGE_NAMES[Stage(stage)], intervals, "rate")
         for stage, intervals in sorted(found.items())

@@ -142,8 +142,8 @@ class ReplicaShell:
         self._last_read = 0
         self._stopped = False
         self.syncs = 0
-        self.on_work: Callable[[int, int], None] | None = None
-        """Receives the start and end of each turn of the core, with its sync, in ns of `time.perf_counter_ns`."""
+        self.on_work: Callable[[int, int, int], None] | None = None
+        """Receives the start and end (`time.perf_counter_ns`) and the CPU time of each turn of the core, in ns."""
 
     def start(self) -> None:
         self._ask(lambda: self._core.start(self._clock()))
@@ -231,7 +231,7 @@ class ReplicaShell:
         """
         if self._stopped:
             return
-        start_ns = time.perf_counter_ns()
+        start_ns, cpu_ns = time.perf_counter_ns(), 0 if self.on_work is None else time.thread_time_ns()
         try:
             effects = ask()
         except Exception as error:
@@ -244,7 +244,7 @@ class ReplicaShell:
         except Exception as error:
             self._fail(error)
         if self.on_work is not None:
-            self.on_work(start_ns, time.perf_counter_ns())
+            self.on_work(start_ns, time.perf_counter_ns(), time.thread_time_ns() - cpu_ns)
 
     def _fail(self, error: Exception) -> None:
         self.stop()

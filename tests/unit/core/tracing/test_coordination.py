@@ -35,7 +35,7 @@ def nodes(cycle: int = 1) -> tuple[TraceBuffer, TraceBuffer]:
         (leader, HANDLING, 28, 33),
     ):
         node.activity.append((kind, start_ms * MS, end_ms * MS))
-    follower.add_consensus(20 * MS, 25 * MS)
+    follower.add_consensus(20 * MS, 25 * MS, 4 * MS)
     return leader, follower
 
 
@@ -49,9 +49,9 @@ def test_each_instant_of_coordination_belongs_to_exactly_one_part() -> None:
     by_ms = {name: [ms for a, b in intervals for ms in range(a // MS, b // MS)] for name, intervals in parts.items()}
     assert by_ms == {
         "transport": [11, 15, 18, 23],
-        "remote work": [16, 17, 20, 21, 22, 24],
+        "remote work": [16, 17, 20, 21, 24],
         "leader's work": [10, 12, 28, 29],
-        "waiting": [13, 14, 19, 25, 26, 27],
+        "waiting": [13, 14, 19, 22, 25, 26, 27],
     }
 
 
@@ -59,9 +59,9 @@ def test_the_cycle_screen_has_a_row_for_each_part() -> None:
     trace = trace_of(*nodes())
     assert [(lane.label, lane.busy_ms) for lane in _coordination(trace, trace.cycles[0])] == [
         ("coordination: transport", 4.0),
-        ("coordination: remote work", 6.0),
+        ("coordination: remote work", 5.0),
         ("coordination: leader's work", 4.0),
-        ("coordination: waiting", 6.0),
+        ("coordination: waiting", 7.0),
     ]
 
 
@@ -104,5 +104,5 @@ def test_a_sample_is_recorded_under_the_toggles_of_its_cycle() -> None:
             await asyncio.sleep(0)
         return recorded
 
-    sample = CoordinationSample(record.toggles, 1, (4.0, 6.0, 4.0, 6.0))
+    sample = CoordinationSample(record.toggles, 1, (4.0, 5.0, 4.0, 7.0))
     assert asyncio.run(run()) == [(), (), (sample,), (sample,)]

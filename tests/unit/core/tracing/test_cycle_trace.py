@@ -113,6 +113,13 @@ def test_a_cycles_orders_are_found_by_step_and_the_venues_by_their_order():
     }  # fmt: skip
 
 
+def test_a_cycle_whose_orders_leave_after_its_end_shows_the_work_on_earlier_orders():
+    orders = (OrderInterval(Stage.PLACE, 90, 130, 5, ("a",)), OrderInterval(Stage.EXECUTE, 210, 220, 6, ("b",)))
+    cycle = CycleTrace(7, 0, 100, 200, (), step=6)
+    lanes = {each.label: each.intervals for each in _orders(SwarmTrace((cycle,), (), orders), cycle)}
+    assert lanes == {"gateway awaits venue": [(100, 130)]}
+
+
 def test_spans_of_one_thread_of_the_chrome_trace_do_not_overlap():
     orders = [OrderInterval(Stage.PLACE, start, start + 25, 6, (str(start),)) for start in range(0, 100, 10)]
     cycle = CycleTrace(7, 0, 0, 200, ((3, 10, 40), (3, 20, 30), (3, 40, 50)), step=6)
