@@ -64,7 +64,11 @@ class Cycle:
         """
         self._prices = prices
         self._single_round = single_round
-        self._has_bars_confirmed = True
+        # Peers run a user's strategy on a recording only when asked, and a single round cannot renew its deadline.
+        self._may_take_one_round = single_round is not None and (
+            not settings.strategy or 2 * settings.strategy_time_max_ms <= 1e3 * settings.order_lifetime_s
+        )
+        """On a live market it is set for each step, by whether a quorum has confirmed the bars."""
         self._after_index = 0
         """The entry that peers must apply before they judge, if they have only just been told that it is committed."""
         self._first_answered: asyncio.Future[None] | None = None
@@ -133,11 +137,10 @@ class Cycle:
         await self._answer_others()
         proposals = proposals.compress(self._state.decided_step[proposals["instrument"]] < step)
         with tracer.coordination():
-            if self._prices is not None:
-                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
-                self._has_bars_confirmed = is_wanted and await self._prices.bar_check.is_confirmed(step)
-                self._first_answered = None
-            decided = await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
+            if self._prices is None:
+                decided = await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
+            else:
+                decided = await self._coordinate_live(self._prices, step, proposals, toggles)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
         if orders := accepted if self.settle is None else self._orders_of(step):
             with tracer.span("order_execution"):
@@ -172,6 +175,19 @@ class Cycle:
     async def _execute(self, accepted: list[OpenDecision], toggles: Toggles) -> None:
         epoch, term = self._agreement.place()
         await self._orders.execute(accepted, toggles, self._settings.orders_in_flight, Fence(epoch, term))
+
+    async def _coordinate_live(
+        self, prices: LivePrices, step: int, proposals: NDArray[np.void], toggles: Toggles
+    ) -> list[Decided]:
+        """Coordinate a live step, but not for ever: peers never respond about bars that they lack or no longer keep."""
+        is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
+        self._may_take_one_round = is_wanted and await prices.bar_check.is_confirmed(step)
+        self._first_answered = None
+        try:
+            async with asyncio.timeout(prices.left_s(step) + self._deadlines.lifetime_ms / 1e3):
+                return await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
+        except TimeoutError:
+            raise StepMissedError(f"step {step} abandoned: no quorum responded before its orders expired") from None
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Opinions and consensus on every proposal: one after another, or in batches under way together."""
@@ -247,7 +263,7 @@ class Cycle:
             proposals = beyond_limits(proposals, self._state.limits)
         bars = self._bars_of(proposals)
         deadline_ms, single = self._new_deadline(), self._single_round
-        if single is not None and self._has_bars_confirmed and single.applies(toggles, deadline_ms):
+        if single is not None and self._may_take_one_round and single.applies(toggles, deadline_ms):
             batch = self._batch(step, proposals, bars, (), deadline_ms, overlimit)
             payload = encode_decisions(batch, toggles.serialization)
             if toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload):

@@ -177,6 +177,8 @@ class Leader:
                 except StepMissedError as error:
                     self._event(Severity.WARNING, str(error))
                     self._cycle.forget_last()
+                    if self._has_late_decisions():
+                        await self._reconcile()
                     continue
                 except (GatewayAwayError, RefusedError) as error:
                     in_doubt = isinstance(error, GatewayAwayError)
@@ -219,7 +221,7 @@ class Leader:
         return self._rest_reason() is None and self._next_start <= time.monotonic()
 
     def _has_late_decisions(self) -> bool:
-        """Return whether a former leader's decision was committed after this one had reconciled. Nobody has sent it."""
+        """Return whether an open decision was never handed over, such as a former leader's that was committed late."""
         given, names = self._orders.given, self._state.open_decisions.keys()
         is_late = not given.issuperset(names)
         self._orders.given = set(names)

@@ -44,7 +44,7 @@ class Wire(Protocol):
 
 
 class StepMissedError(RuntimeError):
-    """The next bar closed before a quorum had answered on this one: nothing is decided on it any more."""
+    """No quorum responded about a step in time. Nothing more is proposed for it."""
 
 
 class LivePrices:

@@ -1,0 +1,77 @@
+"""Opinions that are slow, or never come, must neither stop the leader nor make every order expire."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from core.model.records import VenueState
+from core.model.toggles import OPTIMISED
+from core.node.agreement import LeadershipLostError
+from core.node.cycle import Cycle
+from core.node.leader import Leader
+from core.node.live_prices import StepMissedError
+from core.runtime.settings import Settings
+from core.state.entries import decode
+from core.tracing.tracer import CycleTracer
+from tests.support.state.generations import Log
+
+
+def cycle_of(settings: Settings, single_round: Any, prices: Any = None) -> tuple[Cycle, Mock]:
+    """Return a cycle that proposes one order, and its agreement."""
+    log = Log()
+    log.appoint()
+    batch = decode(log.decisions(0))
+    trader = Mock(match_patterns=AsyncMock(), consult=AsyncMock(), names_prices=False, logged_cuts=dict)
+    trader.propose.return_value, trader.closing_bars.return_value = batch.proposals, None
+    opinions, orders = Mock(ask=AsyncMock(return_value=batch.opinions)), Mock(take_reports=lambda since: None)
+    agreement = Mock(agree=AsyncMock(return_value=[]), place=lambda: (1, 1))
+    parts = log.state, trader, opinions, orders, agreement, CycleTracer(), lambda: False, prices, single_round
+    cycle = Cycle(0, settings, *parts)
+    cycle._finish = Mock()  # type: ignore[method-assign]
+    return cycle, agreement
+
+
+@pytest.mark.parametrize(
+    ("strategy", "time_max_ms", "is_single"), [("a.py", 1_000, True), ("a.py", 30_000, False), ("", 30_000, True)]
+)
+def test_a_strategy_that_may_outlast_the_deadline_takes_two_rounds(
+    strategy: str, time_max_ms: float, is_single: bool
+) -> None:
+    single_round = Mock(decide=AsyncMock(return_value=[]), take_unlogged=list)
+    cycle, agreement = cycle_of(
+        Settings.model_construct(strategy=strategy, strategy_time_max_ms=time_max_ms), single_round
+    )
+    asyncio.run(cycle.run(0, OPTIMISED))
+    assert (single_round.decide.called, agreement.agree.called) == (is_single, not is_single)
+
+
+def test_a_live_step_is_given_up_if_the_opinions_on_its_entry_never_come() -> None:
+    async def never(*arguments: object) -> None:
+        await asyncio.Event().wait()
+
+    prices = Mock(left_s=lambda step: 0.0, question=lambda rows: None)
+    prices.bar_check.is_confirmed = AsyncMock(return_value=True)
+    cycle, _ = cycle_of(Settings.model_construct(order_lifetime_s=0.0), Mock(decide=never, take_unlogged=list), prices)
+    with pytest.raises(StepMissedError, match="step 0"):
+        asyncio.run(asyncio.wait_for(cycle.run(0, OPTIMISED), 5))
+
+
+@pytest.mark.parametrize("has_orders", [False, True])
+def test_the_orders_of_a_step_that_was_given_up_go_to_the_gateway_at_once(has_orders: bool) -> None:
+    log = Log()
+    log.appoint()
+    if has_orders:
+        log.buy(0)
+    cycle = Mock(run=AsyncMock(side_effect=[StepMissedError(), LeadershipLostError()]), begins_lap=lambda step: False)
+    orders: Any = SimpleNamespace(given=set())
+    leader = Leader(Settings(), log.state, cycle, orders, Mock(), Mock(), Mock(), Mock())
+    leader.venue = VenueState.CONNECTED
+    leader._reconcile = reconcile = AsyncMock()  # type: ignore[method-assign]
+    with pytest.raises(LeadershipLostError):
+        asyncio.run(leader.run())
+    assert reconcile.await_count == 1 + has_orders
