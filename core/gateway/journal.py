@@ -9,6 +9,7 @@ index in memory finds them by client order id.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import itertools
 import json
@@ -114,6 +115,24 @@ class OrderJournal:
             self._db.execute("VACUUM")
         if (problem := self._db.execute("PRAGMA integrity_check(1)").fetchone()[0]) != "ok":
             raise JournalDamagedError(" ".join(problem.split()))
+        try:
+            found = self._convert()
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode != sqlite3.SQLITE_FULL:
+                raise
+            needed_mb = 1 + 2 * (self._directory / JOURNAL_NAME).stat().st_size // 10**6
+            raise GatewayJournalError(
+                f"{self._directory}: {os.strerror(errno.ENOSPC)}; free about {needed_mb:,} MB, so that the order "
+                "journal can be written in this release's format. The journal is unchanged"
+            ) from error
+        if found not in ("2", str(FORMAT)):
+            raise GatewayJournalError(
+                f"{self._directory}: the journal has format {found}, but this release writes format {FORMAT};"
+                " use the release that wrote it"
+            )
+
+    def _convert(self) -> str | None:
+        """Convert an empty or older journal in one transaction. Return its format, which is 2 if it was converted."""
         self._db.execute("BEGIN IMMEDIATE")
         with self._db:
             if not rows.has_checksums(self._db):
@@ -121,11 +140,7 @@ class OrderJournal:
             found = {row[0]: row[1] for row in rows.checked(self._db.execute("SELECT * FROM meta"))}.get("format")
             if found == "2":
                 rows.rekey(self._db)
-        if found not in ("2", str(FORMAT)):
-            raise GatewayJournalError(
-                f"{self._directory}: the journal has format {found}, but this release writes format {FORMAT};"
-                " use the release that wrote it"
-            )
+        return found
 
     def _check_and_add_up(self) -> Totals:
         """Check every row of the database, and return the totals of all reports."""

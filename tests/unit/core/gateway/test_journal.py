@@ -134,6 +134,21 @@ def test_a_journal_without_checksums_opens_whole(tmp_path: Path) -> None:
             assert (journal.order("tt-a"), journal.reports_since(0, 10), journal.fence()) == (ORDER, [REPORT], (3, 4))
 
 
+def test_a_conversion_without_room_says_so_and_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
+        db.executescript(rows.SCHEMA)
+        db.execute(f"INSERT INTO orders VALUES ({', '.join('?' * 16)})", rows.order_row(ORDER)[:16])
+    rekey = rows.rekey
+    with monkeypatch.context() as patch:
+        patch.setattr(rows, "rekey", lambda db: (db.execute("PRAGMA max_page_count = 1").fetchall(), rekey(db)))
+        with pytest.raises(GatewayJournalError, match="No space left on device; free about 1 MB"):
+            OrderJournal(tmp_path)
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db:
+        assert not rows.has_checksums(db)
+    with closing(OrderJournal(tmp_path)) as journal:
+        assert journal.order("tt-a") == replace(ORDER, trade_ids=frozenset())
+
+
 def test_a_journal_of_format_2_opens_whole_and_keeps_its_checksums(tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
         rows.upgrade(db)
