@@ -44,6 +44,7 @@ WARM_UP_CYCLES: Final = 5
 BLOCK_CYCLES_MIN: Final = 4
 SILENCE_MAX_S: Final = 120.0
 POLL_S: Final = 0.05
+SETTLE_S: Final = 0.1
 SEED: Final = 1
 STAGES: Final = tuple(name for name, parent in PARENT.items() if parent == ROOT)
 _BUSY: Final = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
@@ -115,7 +116,10 @@ class Side:
         return time.monotonic() - began_s
 
     async def block(self, cycles: int) -> list[CycleRecord]:
-        """Trade `cycles` more cycles and return their records. Raises SessionError if the last does not arrive."""
+        """Trade `cycles` more cycles, wait for their orders, and return their records.
+
+        Raises SessionError if the last record does not arrive.
+        """
         before = self.cycles
         await self.trade(cycles)
         # A follower may report that all cycles are committed before the leader sends their records.
@@ -124,6 +128,10 @@ class Side:
             if time.monotonic() > deadline_s:
                 raise SessionError(f"the benchmark stopped: the leader did not report cycle {self.cycles}")
             await asyncio.sleep(POLL_S)
+        # The leader does not wait for the venue. A backlog would go uncounted, and slow the other swarm's block.
+        venue_s = None
+        while venue_s != (venue_s := self.used_s().get("venue")):
+            await asyncio.sleep(SETTLE_S)
         return [record for record in self.client.cycles if record.cycle > before]
 
     async def measure(self, cycles: int) -> None:

@@ -27,13 +27,11 @@ from rich.table import Table
 
 from core.bench.cycles import POLL_S, Case, Side, settings_of_case, started_side
 from core.bench.rows import Row
-from core.model.records import CycleRecord
 from core.runtime.session import SessionError
 from core.strategy.patterns import PATTERNS
 
 REPORT_TIMEOUT_S: Final = 30.0
 REST_S: Final = 2.0
-SETTLE_S: Final = 0.1
 _PACKAGE_PATH: Final = re.compile(r".*/(?:site[^/]*|python3\.\d+)/(?:_tradetui/)?|.*?/(?=(?:core|net|kernels)/)")
 
 Calls = Counter[tuple[str, str]]
@@ -97,15 +95,6 @@ async def _calls_by_process(side: Side, folder: Path) -> dict[str, Calls]:
     return dict(zip(pids, await asyncio.gather(*(read_calls(pid, folder) for pid in pids.values())), strict=True))
 
 
-async def _trade_and_settle(side: Side, cycles: int) -> list[CycleRecord]:
-    """Trade a block, then wait until the venue is idle: orders are confirmed in the background."""
-    records = await side.block(cycles)
-    before_s = None
-    while before_s != (before_s := side.used_s()["venue"]):
-        await asyncio.sleep(SETTLE_S)
-    return records
-
-
 async def count_calls(
     python: str | None, instruments: int, cycles: int, settings: dict[str, Any]
 ) -> tuple[list[Cost], float]:
@@ -114,14 +103,14 @@ async def count_calls(
         folder = Path(name)
         values = await settings_of_case(Case(instruments, settings.get("nodes", 4), PATTERNS), folder, settings)
         async with started_side(python, folder / "session", values, counting_environment(folder)) as side:
-            await _trade_and_settle(side, cycles // 2)
+            await side.block(cycles // 2)
             before_s = side.used_s()
-            await _trade_and_settle(side, cycles)
+            await side.block(cycles)
             after_s = side.used_s()
             first, first_at_s = await _calls_by_process(side, folder), time.monotonic()
             await asyncio.sleep(REST_S)
             before, before_at_s = await _calls_by_process(side, folder), time.monotonic()
-            records = await _trade_and_settle(side, cycles)
+            records = await side.block(cycles)
             after = await _calls_by_process(side, folder)
             rests = (time.monotonic() - before_at_s) / (before_at_s - first_at_s)
     roles = {f"node-{records[-1].leader}": "leader"}

@@ -9,9 +9,11 @@ import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from core.bench import cycles
 from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
 from core.bench.published import PublishError, add_results, read_document, to_markdown
 from core.bench.rows import Row
@@ -112,3 +114,16 @@ def test_a_part_that_does_not_fit_changes_nothing(tmp_path: Path, rows: list, ma
     with pytest.raises(PublishError, match=message):
         add_results(results, [part])
     assert results.read_bytes() == before
+
+
+def test_a_block_is_charged_for_the_orders_that_outlast_its_last_cycle(monkeypatch: pytest.MonkeyPatch) -> None:
+    venue_s = iter([0.0, 1.0, 2.0, 3.0])
+    record = Mock(cycle=6, leader=0, started_ns=0, wall_ms=1.0, orders_sent=1, decisions_denied=0)
+    monkeypatch.setattr(cycles, "SETTLE_S", 0.0)
+    monkeypatch.setattr(cycles, "_stages", lambda records: {})
+    monkeypatch.setattr(
+        cycles.Side, "used_s", lambda side: {"node-0": 0.0, "gateway": 0.0, "venue": next(venue_s, 3.0)}
+    )
+    side = cycles.Side(Mock(), Mock(cycles=[record], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=6)))
+    asyncio.run(side.measure(1))
+    assert side.figures["processor_ms"] == [3_000.0]
