@@ -217,11 +217,12 @@ class Faults:
         await until(lambda: host.process is None)
         folder = session_of(host).directory / self._swarm.names[host]
         source = random.Random(seed)
-        # A node's log or a gateway's journal gets half of the flips.
+        # A node's log or a gateway's journal gets half of the flips; the rest go by size.
         files = [path for path in sorted(folder.rglob("*")) if path.is_file() and path.read_bytes().strip(b"\0")]
         main = [path for path in files if path.parent == folder and path.name.startswith(("log", "orders."))]
         if files:
-            path = source.choice(source.choice([files, main or files]))
+            chosen = source.choice([files, main or files])
+            (path,) = source.choices(chosen, [len(each.read_bytes().rstrip(b"\0")) for each in chosen])
             used = path.read_bytes().rstrip(b"\0")  # a log ends in unused space
             offset = source.randrange(len(used))
             with path.open("r+b") as file:
