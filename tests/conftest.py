@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import gc
 
 import pytest
@@ -26,6 +27,7 @@ settings.load_profile("untimed")
 def pytest_collection_finish():
     """Exempt the imported modules and the collected tests from garbage collection: they live until the end."""
     gc.freeze()
+    atexit.register(gc.unfreeze)  # or DuckDB reports its frozen objects as leaked
 
 
 @pytest.fixture(autouse=True, scope="session")
