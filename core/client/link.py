@@ -239,6 +239,8 @@ class SwarmLink:
             await asyncio.sleep(0.005)
 
     def _why_unreachable(self) -> str:
+        if self.roster.get(self.identity.id) is None:
+            return f"cannot reach the swarm of session {self._place.name}: an operator has revoked this machine's key"
         entries = filter(None, map(self.roster.get, sorted(self._dialled)))
         tried = ", ".join(f"{each.name} at {host_port(*each.address)}" for each in entries if each.address)
         if self._refusals:

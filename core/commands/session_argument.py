@@ -95,11 +95,11 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
 
     Raises SessionError where there is none.
     """
-    from core.runtime.session import Session, SessionError, active_sessions, sessions_root
+    from core.runtime.session import Session, SessionError, default_sessions, sessions_root
 
     if directory is not None:
         return named_session(directory)
-    running = active_sessions()
+    running = default_sessions()
     kept = sorted((path.parent for path in sessions_root().glob("*/session.toml")), key=lambda path: path.name)
     rest = [session for session in map(Session, reversed(kept)) if session not in running]
     found = rest if ended else running + rest

@@ -22,6 +22,7 @@ from core.launch.stopping import stoppable
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.model.records import Severity
 from core.runtime.hosts.admission import admitted, stop_when_displaced
+from core.runtime.hosts.own_keys import stored_listen_address
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.service.health import HEALTH
@@ -67,6 +68,7 @@ async def _run(
     if owned:
         stop_when_closed(loop, stopping.set)
         listen = listen or own_address(session, name)
+    listen = listen or stored_listen_address(session, name)
     watchdog = asyncio.create_task(feed_watchdog())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:

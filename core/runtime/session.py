@@ -590,14 +590,26 @@ def active_sessions() -> list[Session]:
     return running + [session for session in others if session not in running and session.is_remote()]
 
 
+def default_sessions() -> list[Session]:
+    """Return `active_sessions`, of which a command takes the first. Raises SessionError if that would be a guess.
+
+    A joined swarm is never the newest or the oldest, and `kill`, `stop` or `revoke` must not hit the wrong one.
+    """
+    found = active_sessions()
+    if len(found) > 1 and any(session.is_joined for session in found):
+        names = ", ".join(session.directory.name for session in found)
+        raise SessionError(f"this machine has several swarms ({names}), so nothing was done; add --session NAME")
+    return found
+
+
 def find_session(directory: Path | None) -> Session:
-    """Return the session at `directory`, or the first of `active_sessions`. Raises SessionError."""
+    """Return the session at `directory`, or the first of `default_sessions`. Raises SessionError."""
     if directory is not None:
         session = Session(directory.resolve())
         if not session.settings_file.exists():
             raise SessionError(f"{directory} holds no session (no session.toml)")
         return session
-    running = active_sessions()
+    running = default_sessions()
     if not running:
         last = max((path.parent.name for path in sessions_root().glob("*/session.toml")), default="")
         again = f", or restart the last one with `tradetui attach {last}`" if last else ""

@@ -23,6 +23,7 @@ from net.transport.admission import Admission
 from net.transport.fast_path import configurations, connection_type
 from net.transport.http import Answerer, Http3Server
 from net.transport.link import EARLY_MESSAGE_BYTES_MAX, UP, Connection, HandshakeRefusal, Link
+from net.transport.loopback import family_of
 from net.transport.settings import Instrument, LinkStatus, PeerEvent, PeerEventKind, TransportSettings
 from net.transport.tickets import TicketStore
 from net.transport.udp import Address, DatagramSocket, EmulatedSender, UdpSocket, numeric_address
@@ -206,9 +207,10 @@ class PeerLinks:
     async def _resolve_and_connect(self, peer: Peer, address: Address) -> None:
         assert self._loop is not None
         try:
-            found = await self._loop.getaddrinfo(*address, type=socket.SOCK_DGRAM)
-        except OSError as error:
-            peer.refused = f"{address[0]}: {error.strerror}"
+            # A name may have addresses of both families, and the socket can send only to its own.
+            found = await self._loop.getaddrinfo(*address, family=family_of(self._listen[0]), type=socket.SOCK_DGRAM)
+        except (OSError, UnicodeError) as error:
+            peer.refused = f"{address[0]}: {getattr(error, 'strerror', error)}"
             self._schedule_dial(peer, peer.next_backoff_s(self.settings))
             return
         self._connect(peer, found[0][4])

@@ -15,6 +15,8 @@ from termios import FIONREAD
 from types import MappingProxyType
 from typing import Any, Final, Protocol
 
+from net.transport.loopback import host_port
+
 Address = Any
 """What the socket module gives: (host, port), for IPv6 (host, port, flow, scope)."""
 
@@ -62,9 +64,9 @@ class UdpSocket:
             for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
                 self._socket.setsockopt(socket.SOL_SOCKET, option, buffer_bytes)
             self._socket.bind((host, port))
-        except OSError:
+        except OSError as error:
             self._socket.close()
-            raise
+            raise OSError(error.errno, f"cannot listen on UDP {host_port(host, port)}: {error.strerror}") from None
         self._read_bytes = read_bytes
         self._waiting = array("i", [0])
         self.datagrams_sent = self.datagrams_received = self.bytes_sent = self.bytes_received = 0

@@ -10,7 +10,9 @@ from dataclasses import replace
 from typing import Final
 
 from core.client.client import SwarmClient, attached, change_members, running_epoch
-from core.commands.hosts.founding import known_members, operator_of, still_missing
+from core.client.link import UnreachableError
+from core.client.place import spread_members
+from core.commands.hosts.founding import before_founding, known_members, still_missing
 from core.commands.hosts.joining import STANDBY_NEEDS_VENUE
 from core.runtime.hosts.admission import member_text
 from core.runtime.hosts.own_keys import role_of
@@ -26,6 +28,7 @@ from net.consensus.membership import (
 )
 from net.consensus.replica.incarnation import first_incarnation
 from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry
+from net.transport.loopback import is_loopback
 from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_change
 
 LEADER_S: Final = 30.0
@@ -35,6 +38,7 @@ NEAR_ENTRIES: Final = 64
 VOTERS_MIN: Final = 4
 _MONITOR_IDS: Final = range(400, 1 << 16)
 """Above those of a single-machine session. A signed switch of the consensus mode has 16 bits for its author."""
+_OTHER_OPERATOR: Final = "another operator is changing the members right now; run the command again"
 
 Say = Callable[[str], None]
 
@@ -45,7 +49,8 @@ def new_entry(chain: RosterChain, request: JoinRequest) -> RosterEntry:
     if any(entry.public_key == request.public_key for entry in history):
         raise SessionError("this key was revoked and cannot return; run `tradetui join` again for a new one")
     if role in ("node", "gateway"):
-        ids = range(GATEWAY_ID) if role == "node" else range(GATEWAY_ID + any(chain.keys_ever(role)), OPERATOR_ID)
+        first_gateway = GATEWAY_ID + (GATEWAY_ID in chain.first)
+        ids = range(GATEWAY_ID) if role == "node" else range(first_gateway, OPERATOR_ID)
         member = _least_recent(ids, chain)
         name = f"node-{member}" if role == "node" else gateway_name(member)
     else:
@@ -68,12 +73,26 @@ def member_named(roster: Roster, name: str) -> RosterEntry:
     raise SessionError(f"there is no member {name[:80]}; the members are {', '.join(each.name for each in roster)}")
 
 
-def _check_address_free(roster: Roster, entry: RosterEntry, leaving: RosterEntry | None) -> None:
+def _check_address(roster: Roster, entry: RosterEntry, leaving: RosterEntry | None) -> None:
+    """Raise SessionError if another member has the address of `entry`, or the two could not reach each other."""
+    if entry.address is None:
+        return
     for other in roster:
-        if entry.address is not None and other.address == entry.address and other.id != entry.id and other != leaving:
+        if other.address == entry.address and other.id != entry.id and other != leaving:
             raise SessionError(
                 f"{member_text(other)} already has that address; choose another, or admit with --replace {other.name}"
             )
+    for other in spread_members(roster):
+        if other.id != entry.id and other.address and _network(other.address[0]) != _network(entry.address[0]):
+            raise SessionError(
+                f"{entry.address[0]} is {_network(entry.address[0])}, so it cannot reach {member_text(other)}, which "
+                f"is {_network(other.address[0])}; give all nodes and gateways addresses of one kind"
+            )
+
+
+def _network(host: str) -> str:
+    """A member has one socket, so it reaches only the addresses of the same kind as its own."""
+    return f"an {'IPv6' if ':' in host else 'IPv4'}{' loopback' if is_loopback(host) else ''} address"
 
 
 def _check_request(session: Session, chain: RosterChain, request: JoinRequest, old: RosterEntry | None) -> None:
@@ -91,8 +110,9 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
 
     A name in place of the request, or the same request again, completes an admission that was interrupted.
     """
-    if not session.roster_file.exists():
-        return _admit_founder(session, wanted, replaces, say)
+    with before_founding(session) as is_before:
+        if is_before:
+            return _admit_founder(session, wanted, replaces, say)
     async with _editor(session) as editor:
         chain = editor.chain
         entry = _admitted_before(chain.roster, wanted)
@@ -103,7 +123,7 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
             assert isinstance(wanted, JoinRequest)
             _check_request(session, chain, wanted, old)
             entry = new_entry(chain, wanted)
-            _check_address_free(chain.roster, entry, old)
+            _check_address(chain.roster, entry, old)
             voters = (await running_epoch(editor.client)).membership.voters
             if entry.role == "node" and old is None and len(voters) >= NODES_MAX:
                 raise SessionError(f"the swarm has {NODES_MAX} voting nodes, its limit; admit with --replace NAME")
@@ -131,7 +151,6 @@ def _admitted_before(roster: Roster, wanted: JoinRequest | str) -> RosterEntry |
 
 
 def _admit_founder(session: Session, wanted: JoinRequest | str, replaces: str, say: Say) -> RosterEntry:
-    operator_of(session)
     chain = known_members(session)
     old = member_named(chain.roster, replaces) if replaces else None
     entry = _admitted_before(chain.roster, wanted)
@@ -141,7 +160,7 @@ def _admit_founder(session: Session, wanted: JoinRequest | str, replaces: str, s
         _check_request(session, chain, wanted, old)
         others = _founders_without(chain.roster, old)
         entry = new_entry(RosterChain(others), wanted)
-        _check_address_free(others, entry, None)
+        _check_address(others, entry, None)
         if entry.role == "node" and entry.id >= (count := session.settings().nodes):
             raise SessionError(f"all {count} first nodes are admitted; admit further nodes once the swarm runs")
         Roster([*others, entry]).save(session.founders_file)
@@ -159,11 +178,11 @@ def _founders_without(roster: Roster, leaving: RosterEntry | None) -> Roster:
 
 async def revoke(session: Session, name: str) -> None:
     """Remove a member, and cut off its key. Raises SessionError if the swarm needs it."""
-    if not session.roster_file.exists():
-        operator_of(session)
-        roster = known_members(session).roster
-        _founders_without(roster, member_named(roster, name)).save(session.founders_file)
-        return
+    with before_founding(session) as is_before:
+        if is_before:
+            roster = known_members(session).roster
+            _founders_without(roster, member_named(roster, name)).save(session.founders_file)
+            return
     if not session.is_remote() and member_named(session.roster(), name).address is not None:
         raise SessionError(f"this machine's supervisor runs {name}; remove a node with `tradetui members remove`")
     async with _editor(session) as editor:
@@ -177,15 +196,15 @@ async def move(session: Session, name: str, address: str) -> RosterEntry:
         entry = replace(member_named(roster, name), address=member_address(address))
         if entry.role in MONITOR_ROLES:
             raise SessionError(f"{name} does not listen, so it has no address to change")
-        _check_address_free(roster, entry, None)
+        _check_address(roster, entry, None)
         return entry
 
-    if not session.roster_file.exists():
-        operator_of(session)
-        roster = known_members(session).roster
-        entry = moved(roster)
-        Roster(entry if each.id == entry.id else each for each in roster).save(session.founders_file)
-        return entry
+    with before_founding(session) as is_before:
+        if is_before:
+            roster = known_members(session).roster
+            entry = moved(roster)
+            Roster(entry if each.id == entry.id else each for each in roster).save(session.founders_file)
+            return entry
     async with _editor(session) as editor:
         entry = moved(editor.chain.roster)
         await editor.change([entry])
@@ -206,6 +225,8 @@ class _RosterEditor:
         chain, revoked = self.chain, [] if leaving is None else [leaving.id]
         if self.operator.id in revoked:
             raise SessionError("an operator cannot revoke itself; run this command as another operator")
+        if any((chain.roster.get(each.id) or each).public_key != each.public_key for each in entries):
+            raise SessionError(_OTHER_OPERATOR)  # whose new member has just been given the same id
         revision = chain.revision + bool(entries or revoked)
         signed: set[bytes] = set()
 
@@ -213,7 +234,7 @@ class _RosterEditor:
             if before.roster is not None and before.roster.change in signed:
                 return before
             if before.revision != chain.revision or before.revision + bool(entries or revoked) != revision:
-                raise SessionError("another operator is changing the members right now; run the command again")
+                raise SessionError(_OTHER_OPERATOR)
             members = _members_after(before, chain.roster, entries, revoked, voter)
             if revision == before.revision:
                 return Membership(members, before.roster)
@@ -281,7 +302,11 @@ def _keys_after(
 
 @contextlib.asynccontextmanager
 async def _editor(session: Session) -> AsyncIterator[_RosterEditor]:
-    async with attached(session, LEADER_S) as client:
+    async with contextlib.AsyncExitStack() as stack:
+        try:
+            client = await stack.enter_async_context(attached(session, LEADER_S))
+        except UnreachableError as error:
+            raise UnreachableError(f"{error}. The members of a founded swarm change only while it runs") from None
         epoch, editor = await running_epoch(client), _RosterEditor(client)
         if epoch.rules < RULES_OF_ROSTERS:
             raise SessionError(

@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import re
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -44,6 +45,7 @@ def add_host_commands(commands: Any) -> None:
     join.add_argument("file", metavar="FILE", help="the invitation; - reads standard input")
     join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
     join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")
+    join.add_argument("--listen", default="", metavar="HOST:PORT", help="local address, if it differs, as behind NAT")
     join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
     join.add_argument("--new-key", action="store_true", help="join as a new member although this host is one already")
     join.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
@@ -110,12 +112,16 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _join(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
+    from core.commands.hosts.checks import check_address
+    from core.commands.hosts.joining import accept, ask_to_join, host_settings, own_names
     from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
+    from core.runtime.hosts.own_keys import store_listen_address
     from core.runtime.session import Session, sessions_root
+    from core.runtime.session_use import is_in_use
 
     role, address = arguments.role, arguments.address
-    check_address(role, address)
+    if arguments.file == "-" and sys.stdin.isatty():
+        raise ConfigError("an invitation cannot pass through a terminal; pipe it from `tradetui invite`, with `ssh -T`")
     with contextlib.nullcontext(sys.stdin.buffer) if arguments.file == "-" else open(arguments.file, "rb") as file:
         invitation, seal = decode_invitation(file.read(INVITATION_BYTES_MAX))
     say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
@@ -125,13 +131,19 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     given = dict(each.split("=", 1) for each in arguments.set)
     given |= {name: value for name in ("venue_keys", "on_alert") if (value := getattr(arguments, name)) is not None}
     session = Session((arguments.session or sessions_root() / invitation.swarm).resolve())
+    check_address(role, address, arguments.listen, is_running=is_in_use(session.directory))
     accept(session, invitation, seal, role, host_settings(invitation, arguments.config, given), say)
     if role:
+        store_listen_address(session, role, arguments.listen)
         print(ask_to_join(session, role, address, seal, say, new_key=arguments.new_key), flush=True)
     elif names := own_names(session):
         say(f"this host is {' and '.join(names)} of swarm {invitation.swarm}")
     else:
-        say("this host is not admitted yet" if invitation.is_founded else "the swarm is not founded yet")
+        raise ConfigError(
+            "this host is not a member; join with --role, and pass the request to `tradetui admit`"
+            if invitation.is_founded
+            else "the invitation is from before the swarm was founded; write one with `tradetui invite --found`"
+        )
     return 0
 
 
@@ -168,8 +180,9 @@ def _read_request(source: str) -> JoinRequest | str:
     # Line by line: the command that printed the request may go on running.
     with contextlib.nullcontext(sys.stdin.buffer) if source == "-" else open(source, "rb") as file:
         for _ in range(_LINES_MAX):
-            if (line := file.readline(_LINE_CHARACTERS_MAX).decode(errors="replace").strip()).startswith(PREFIX):
-                return decode_request(line)
+            line = file.readline(_LINE_CHARACTERS_MAX).decode(errors="replace")
+            if found := re.search(rf"{PREFIX}[\w=-]*", line):  # A banner may lack its final newline.
+                return decode_request(found[0])
     place = "standard input" if source == "-" else source
     raise ConfigError(f"{place} holds no request to join; `tradetui join --role ROLE` prints one if it succeeds")
 

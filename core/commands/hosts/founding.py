@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
+from collections.abc import Iterator
 from pathlib import Path
 
 from core.market.live.opening import OpenedMarket
 from core.market.spec import Instruments
-from core.runtime.hosts.invitation import Invitation, Seal, encode_invitation, invitation_to
+from core.runtime.hosts.invitation import (
+    INPUT_SETTINGS,
+    Invitation,
+    Seal,
+    encode_invitation,
+    included_files,
+    input_path,
+    invitation_to,
+)
 from core.runtime.hosts.own_keys import own_identities
-from core.runtime.session import OPERATOR_ID, Session, SessionError, create_session
-from core.runtime.settings import ConfigError, Settings
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, create_session
+from core.runtime.settings import ConfigError, Settings, write_settings
+from core.runtime.strategy.files import copy_files
 from net.consensus.epoch import RULES_OF_ROSTERS
 from net.identity import Identity, Roster, RosterEntry
 from net.storage.files import sync_folder
@@ -21,12 +33,21 @@ def init_swarm(settings: Settings, directory: Path, traded: Instruments | Opened
     if settings.rules < RULES_OF_ROSTERS:
         raise ConfigError(f"a swarm on several hosts needs rules version {RULES_OF_ROSTERS} or later; raise `rules`")
 
+    copies: dict[str, str] = {}
+
     def add_operator(session: Session) -> None:
+        # If an original is updated later, a new host must still get what the others have.
+        for name in INPUT_SETTINGS:
+            if (path := input_path(name, getattr(settings, name))) and (files := included_files(name, path)):
+                copy_files({Path(place): file for place, file in files.items()}, session.directory)
+                copies[name] = str(session.directory / "inputs" / name / path.name)
         key = Identity.load_or_create(session.key_file("operator-0"), OPERATOR_ID).public_key
         Roster([RosterEntry(OPERATOR_ID, "operator-0", "operator", key)]).save(session.founders_file)
         session.mark_joined()
 
-    return create_session(settings, directory, traded, add_members=add_operator)
+    session = create_session(settings, directory, traded, add_members=add_operator)
+    write_settings(settings.model_copy(update=copies), session.settings_file)
+    return session
 
 
 def known_members(session: Session) -> RosterChain:
@@ -52,18 +73,32 @@ def still_missing(session: Session) -> str:
     roster = known_members(session).first
     nodes = session.settings().nodes - len(roster.of_role("node"))
     missing = [f"{nodes} more node{'s' * (nodes > 1)}"] if nodes > 0 else []
-    return " and ".join(missing if roster.of_role("gateway") else [*missing, "a gateway"])
+    if GATEWAY_ID not in roster:  # The log's first state names this one.
+        missing.append("a successor to the revoked first gateway" if roster.of_role("gateway") else "a gateway")
+    return " and ".join(missing)
+
+
+@contextlib.contextmanager
+def before_founding(session: Session) -> Iterator[bool]:
+    """Yield whether the swarm is still to be founded. If so, no other command changes its members meanwhile."""
+    if session.roster_file.exists():
+        yield False
+        return
+    operator_of(session)
+    with (session.directory / "founders.lock").open("w", encoding="utf-8") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield not session.roster_file.exists()
 
 
 def found(session: Session) -> None:
     """Make the members admitted so far the first roster. Raises SessionError if there are too few."""
-    if session.roster_file.exists():
-        return
-    operator_of(session)
-    if missing := still_missing(session):
-        raise SessionError(f"the swarm cannot be founded yet: admit {missing} first")
-    session.founders_file.replace(session.roster_file)
-    sync_folder(session.directory)
+    with before_founding(session) as is_before:
+        if not is_before:
+            return
+        if missing := still_missing(session):
+            raise SessionError(f"the swarm cannot be founded yet: admit {missing} first")
+        session.founders_file.replace(session.roster_file)
+        sync_folder(session.directory)
 
 
 def invite(session: Session) -> tuple[Invitation, bytes, Seal]:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from core.commands.hosts.checks import check_own_files
 from core.commands.hosts.founding import known_members
 from core.runtime.hosts.invitation import (
     INPUT_SETTINGS,
@@ -19,7 +20,7 @@ from core.runtime.hosts.invitation import (
     private_settings,
 )
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
-from core.runtime.hosts.request import JoinRequest, encode_request, member_address
+from core.runtime.hosts.request import JoinRequest, encode_request
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError, machine
@@ -60,42 +61,75 @@ def host_settings(invitation: Invitation, config: Path | None, given: Mapping[st
 def accept(
     session: Session, invitation: Invitation, seal: Seal, role: str, own: Mapping[str, Any], say: Callable[[str], None]
 ) -> None:
-    """Create or update this host's session directory. `role` is empty if the host asks for nothing new.
+    """Create, update or repair this host's session directory. `role` is empty if the host asks for nothing new.
 
     Raises SessionError, ConfigError and OSError; a directory that was created here is then removed again.
     """
-    if role == "gateway" and invitation.chain().keys_ever("gateway") and not _has_outside_venue(invitation):
+    gateways = invitation.chain().keys_ever("gateway").values()
+    if role == "gateway" and gateways and not _has_outside_venue(invitation) and not _holds_any(session, gateways):
         raise SessionError(STANDBY_NEEDS_VENUE)
-    if session.settings_file.exists():
-        _check_same_swarm(session, invitation, seal)
-        before = session.settings(to_run=True)
-        settings = _checked(load_settings(**before.all_values() | dict(own)), invitation, role, say)
-        if settings != before:
-            write_settings(settings, session.settings_file)
-        _store_members(session, invitation)
-        return
-    if not role:
+    is_new = not (session.settings_file.exists() or session.is_joined)
+    if is_new and session.directory.exists() and any(session.directory.iterdir()):
+        raise SessionError(f"{session.directory} is not empty; choose another folder with --session")
+    if is_new and not role:
         raise SessionError(f"this host has not joined yet; add --role, one of {', '.join(HOST_ROLES)}")
-    if session.directory.exists() and any(session.directory.iterdir()):
-        raise SessionError(f"{session.directory} is not empty; remove it, or choose another folder with --session")
+    if session.roster_file.exists() or session.founders_file.exists() or _key_files(session):
+        _check_same_swarm(session, invitation, seal)
+    if session.settings_file.exists():
+        _update(session, invitation, role, own, say)
+        return
     session.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     try:
         _create(session, invitation, role, own, say)
     except BaseException:
-        shutil.rmtree(session.directory, ignore_errors=True)
+        if is_new:
+            shutil.rmtree(session.directory, ignore_errors=True)
         raise
+    if _key_files(session):
+        say("restored session.toml; it lacks this host's own settings, such as on_alert, unless you gave them again")
+
+
+def _key_files(session: Session) -> list[Path]:
+    return list((session.directory / "keys").glob("*.key"))
+
+
+def _holds_any(session: Session, public_keys: Collection[bytes]) -> bool:
+    return any(Identity.load(file, 0).public_key in public_keys for file in _key_files(session))
 
 
 def _has_outside_venue(invitation: Invitation) -> bool:
     return bool(invitation.settings.get("venue_address") or invitation.withheld.get("venue_address"))
 
 
+def _update(
+    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+) -> None:
+    for name in invitation.files if session.is_joined else ():
+        if not (session.directory / name).exists():
+            _store_file(session, invitation, name)
+            say(f"restored {name}, which was missing")
+    before = session.settings(to_run=True)
+    settings = _checked(load_settings(**before.all_values() | dict(own)), invitation, role, say)
+    if settings != before:
+        write_settings(settings, session.settings_file)
+    _store_members(session, invitation)
+
+
+def _store_file(session: Session, invitation: Invitation, name: str) -> None:
+    file = session.directory / name
+    file.parent.mkdir(parents=True, exist_ok=True)
+    temporary = file.with_name(f".{file.name}")  # A full disk must not leave half a file under the real name.
+    temporary.write_bytes(invitation.files[name])
+    temporary.replace(file)
+
+
 def _create(
     session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
 ) -> None:
-    for name, content in invitation.files.items():
-        (session.directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (session.directory / name).write_bytes(content)
+    if not session.is_joined:  # First, so that the command can be repeated wherever it is interrupted.
+        session.mark_joined()
+    for name in invitation.files:
+        _store_file(session, invitation, name)
     copies = {
         name: str(session.directory / "inputs" / name / each.name)
         for name, each in invitation.inputs.items()
@@ -106,7 +140,6 @@ def _create(
     settings = _checked(load_settings(**values), invitation, role, say)
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
     _store_members(session, invitation)
-    session.mark_joined()
     write_settings(settings, session.settings_file)
     for path in (session.directory.parent, session.directory, *session.directory.rglob("*")):
         (sync_folder if path.is_dir() else _sync)(path)
@@ -122,6 +155,7 @@ def _sync(file: Path) -> None:
 
 def _checked(settings: Settings, invitation: Invitation, role: str, say: Callable[[str], None]) -> Settings:
     """Return `settings` if this host has the secrets and files that `role` needs. Raises SessionError."""
+    check_own_files(role, settings)
     for name, masked in invitation.withheld.items():
         value = getattr(settings, name)
         if role in _NEEDED_BY[name] and (value == masked or mask_url(value) != masked):
@@ -173,16 +207,6 @@ def _store_members(session: Session, invitation: Invitation) -> None:
     chain.on_unstored = fail
     if not all(map(chain.extend, invitation.changes[chain.revision :])):
         raise SessionError("the invitation's members do not follow from those that this host knows; ask for a new one")
-
-
-def check_address(role: str, address: str) -> None:
-    """Raise SessionError unless `address` suits the role."""
-    if role in ("node", "gateway") and not address:
-        raise SessionError(f"a {role} needs --address HOST:PORT, the UDP address at which the other hosts reach it")
-    if address and role not in ("node", "gateway"):
-        raise SessionError("--address is only for --role node or gateway; other members do not listen")
-    if address:
-        member_address(address)
 
 
 def ask_to_join(

@@ -58,6 +58,9 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         table.add_row(*(Text(plain(cell)) for cell in cells), style="yellow" if each["state"] == "unknown" else "")
     if document["members"]:
         console.print(table)
+    for role in ("operators", "observers"):
+        if document[role]:
+            console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
     console.print(Text(plain(f"{document['state']}: {document['reason']}"), _STYLES[document["state"]]))
     if arguments.json is not None:
         write_json(arguments.json, document)
@@ -69,13 +72,14 @@ async def read_status(session: Session) -> dict[str, Any]:
     from core.client.link import SwarmLink, UnreachableError
     from core.client.remote.contacts import Contact, contact_members
     from core.client.remote.status import UNKNOWN, SwarmState, member_status, swarm_state
+    from core.runtime.hosts.own_keys import role_of
 
     document: dict[str, Any] = {
         "session": session.directory.name,
         "state": SwarmState.NOT_TRADING,
         "reason": "the swarm is not running",
     }
-    document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": []}
+    document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
     if session.running() is None and not session.is_remote():
         return document
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -97,5 +101,8 @@ async def read_status(session: Session) -> dict[str, Any]:
         document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
     elif snapshot.gateway_connected:
         document["trading"] = snapshot.trading
+    for entry in link.roster if session.is_spread() else ():  # They run no process, but `revoke` needs their names.
+        if role_of(entry) in ("operator", "observer"):
+            document[f"{entry.role}s"].append(entry.name)
     members = [asdict(member_status(each, snapshot)) for each in contacts]
     return document | {"state": state, "reason": reason, "members": members}

@@ -15,7 +15,7 @@ from core.commands.unattended.permit import add_permit_flag, take_permit
 
 if TYPE_CHECKING:
     from core.launch.start import StartedSwarm
-    from core.runtime.session import Session
+    from core.runtime.session import Session, SupervisorStatus
     from core.runtime.settings import Settings
 
 POLL_S = 0.1
@@ -40,7 +40,10 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
     settings = session.settings(to_run=True)
     processes = host_processes(session, settings)
     if not processes:
-        raise SessionError(f"there is nothing to run: {session.directory} has no key of a node, gateway or recorder")
+        raise SessionError(
+            f"there is nothing to run: {session.directory} has no key of a current node, gateway or recorder; "
+            "`tradetui join --role ROLE` creates one"
+        )
     take_permit(session, settings, arguments.permit)
     if any(name.startswith("gateway") for name in processes):
         confirm_live(settings, getattr(arguments, "live", False), session=session)
@@ -52,20 +55,42 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
 
     from core.commands.trust import confirm_trust
     from core.launch.start import start_swarm
+    from core.runtime.hosts.admission import awaited
     from core.runtime.session import stop_session
 
     session = newest_session(arguments.session, console)
-    if session.running() is not None and not arguments.restart:
-        take_permit(session, session.settings(), arguments.permit)
-        console.print(f"{session.directory.name}: already running; --restart restarts it", markup=False)
-        return 0
+    state = session.running()
+    is_idle = state is None or {each.state for each in state.processes} == {"stopped"}
+    if state is not None and not is_idle and not arguments.restart:
+        if not (absent := absent_members(session, state)):
+            take_permit(session, session.settings(), arguments.permit)
+            console.print(f"{session.directory.name}: already running; --restart restarts it", markup=False)
+            return 0
+        console.print(f"restarting this host's processes, to start its {' and '.join(absent)}", highlight=False)
     confirm_trust(session, getattr(arguments, "trust", False), console)
     settings, processes = prepare(session, arguments)
     asyncio.run(stop_session(session))
     phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
     outcome = phase if phase.startswith("failed") else f"started {', '.join(processes)}"
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
-    return 1 if phase.startswith("failed") else 0
+    if phase.startswith("failed"):
+        return 1
+    for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
+        if text:
+            console.print(text, highlight=False, markup=False, soft_wrap=True)
+    return 0
+
+
+def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
+    """Return the roles of a joined host that its supervisor has given up, or that got a key after it started."""
+    from core.runtime.hosts.own_keys import usable_key_files
+
+    absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}
+    for role in ("node", "gateway", "recorder") if session.is_joined else ():
+        keys = usable_key_files(session, role)
+        if any(role in given_up or key.stat().st_mtime_ns > state.started_ns for key in keys):
+            absent.append(role)
+    return absent
 
 
 def _wait_until_up(swarm: StartedSwarm) -> str:

@@ -26,8 +26,7 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
     """
     said = ""
     while not stopping.is_set():
-        waiting = "waiting for the first members: run `tradetui invite --found | ssh HOST tradetui join -`"
-        if session.roster_file.exists():
+        if session.roster_file.exists() or not session.founders_file.exists():  # A lost roster raises its own error.
             await fetch_changes(session.roster_chain(), QUIET_S)
             own = own_identities(session, role)
             if not joining_key_file(session, role).exists():
@@ -37,13 +36,20 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
                     f"this host has no {role} in the swarm: it never joined as one, or its key was revoked; run "
                     f"`tradetui join --role {role}` with a new invitation"
                 )
-            waiting = f"waiting for an operator to admit this {role} with `tradetui admit`"
-        if waiting != said:
+        if (waiting := awaited(session, role)) != said:
             say(said := waiting)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(QUIET_S):
                 await stopping.wait()
     return None
+
+
+def awaited(session: Session, role: str) -> str:
+    """Say what this host's process of `role` waits for before it is a member; empty if it waits for nothing."""
+    if not session.roster_file.exists():
+        return "waiting for the first members: run `tradetui invite --found | ssh HOST tradetui join -`"
+    is_waiting = joining_key_file(session, role).exists()
+    return f"waiting for an operator to admit this {role} with `tradetui admit`" if is_waiting else ""
 
 
 async def learn_of_admission(session: Session) -> None:

@@ -24,6 +24,8 @@ INPUT_BYTES_MAX: Final = 64 * MIB
 """A larger input travels only as its hash, and must be copied to each host."""
 INVITATION_BYTES_MAX: Final = 512 * MIB
 _MAGIC: Final = b"tradetui invitation 1\n"
+_BANNER_BYTES_MAX: Final = 65_536
+"""A login script may print before `ssh HOST tradetui invite` does."""
 _SESSION_FILES: Final = ("instruments.json", "strategy", "market")
 
 
@@ -100,10 +102,9 @@ def invitation_to(session: Session, chain: RosterChain) -> Invitation:
             continue
         if not path.exists():
             raise SessionError(f"cannot invite: {path}, which the setting `{name}` names, is not on this machine")
-        is_included = sum(file.stat().st_size for file in _files_of(path)) <= INPUT_BYTES_MAX
-        inputs[name] = Input(path.name, digest_of(path), is_included)
-        for file in _files_of(path) if is_included else ():
-            files[f"inputs/{name}/{file.relative_to(path.parent).as_posix()}"] = file.read_bytes()
+        included = included_files(name, path)
+        inputs[name] = Input(path.name, digest_of(path), bool(included))
+        files |= {place: file.read_bytes() for place, file in included.items()}
     public: dict[str, Any] = {k: v for k, v in values.items() if k not in (*withheld, *private_settings())}
     is_founded = session.roster_file.exists()
     return Invitation(
@@ -115,6 +116,12 @@ def input_path(name: str, value: str) -> Path | None:
     """Return the file or folder that one of `INPUT_SETTINGS` names; None if it is built in or a URL."""
     is_built_in = value in (SHIPPED_MARKETS if name == "data" else ("sample",))
     return None if not value or is_built_in or "://" in value else Path(value)
+
+
+def included_files(name: str, path: Path) -> dict[str, Path]:
+    """Return the files of an input by their path in a session directory; none if it is too large to travel."""
+    files = {f"inputs/{name}/{file.relative_to(path.parent).as_posix()}": file for file in _files_of(path)}
+    return files if sum(file.stat().st_size for file in files.values()) <= INPUT_BYTES_MAX else {}
 
 
 def digest_of(path: Path) -> bytes:
@@ -144,10 +151,10 @@ def encode_invitation(invitation: Invitation, operator: Identity) -> tuple[bytes
 
 def decode_invitation(data: bytes) -> tuple[Invitation, Seal]:
     """Undo `encode_invitation`. Raises SessionError unless one of its operators signed it and its paths are safe."""
-    if not data.startswith(_MAGIC):
+    if (start := data.find(_MAGIC.strip(), 0, _BANNER_BYTES_MAX)) < 0:
         raise SessionError("this is not an invitation; an operator writes one with `tradetui invite`")
     try:
-        seal, body = msgspec.msgpack.decode(memoryview(data)[len(_MAGIC) :], type=tuple[Seal, bytes])
+        seal, body = msgspec.msgpack.decode(memoryview(data)[start + len(_MAGIC) :], type=tuple[Seal, bytes])
         invitation = msgspec.msgpack.decode(body, type=Invitation)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         raise SessionError("the invitation is incomplete or damaged; copy it again, with `ssh -T` if piped") from None

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from core.runtime.session import Session, SessionError
 from net.identity import Identity, RosterEntry
+from net.storage.files import replace_file
 
 if TYPE_CHECKING:
     from core.runtime.settings import Settings
@@ -44,9 +45,33 @@ def own_identities(session: Session, role: str) -> list[tuple[Identity, RosterEn
 
 def joined_processes(session: Session, settings: Settings) -> tuple[str, ...]:
     """Return the processes of a joined host. They are named by role: a member has no name until it is admitted."""
-    keys = [file.stem.removeprefix("joining-") for file in (session.directory / "keys").glob("*.key")]
-    roles = [role for role in ("gateway", "node", "recorder") if any(name.partition("-")[0] == role for name in keys)]
+    roles = [role for role in ("gateway", "node", "recorder") if usable_key_files(session, role)]
     return ("venue", *roles) if "gateway" in roles and not settings.venue_address else tuple(roles)
+
+
+def usable_key_files(session: Session, role: str) -> list[Path]:
+    """Return this host's key files for a role, including one that awaits admission, but none known to be revoked."""
+    files = (session.directory / "keys").glob("*.key")
+    own = [file for file in files if file.stem.removeprefix("joining-").partition("-")[0] == role]
+    with contextlib.suppress(SessionError):  # Without a roster, the process itself waits for one or reports the damage.
+        chain = session.roster_chain()
+        revoked = {entry.name for entry in chain.history()} - {entry.name for entry in chain.roster}
+        return [file for file in own if file.stem not in revoked]
+    return own
+
+
+def store_listen_address(session: Session, role: str, listen: str) -> None:
+    """Keep the `--listen` of `tradetui join` for this host's process of `role`; empty means the roster's address."""
+    if listen:
+        replace_file(session.directory / f"listen-{role}", listen.encode(), durable=True)
+    else:
+        (session.directory / f"listen-{role}").unlink(missing_ok=True)
+
+
+def stored_listen_address(session: Session, name: str) -> str | None:
+    """Return what `store_listen_address` kept for the role of a process."""
+    file = session.directory / f"listen-{name.partition('-')[0]}"
+    return file.read_text(encoding="utf-8", errors="replace").strip() if file.exists() else None
 
 
 def load_identity(session: Session, name: str, member: int) -> Identity:

@@ -69,7 +69,8 @@ async def member_addresses(roster: Roster, without: int | None = None) -> list[A
             return numeric
         with contextlib.suppress(OSError, UnicodeError):
             async with asyncio.timeout(LOOKUP_TIMEOUT_S):
-                return (await asyncio.get_running_loop().getaddrinfo(*address, type=socket.SOCK_DGRAM))[0][4]
+                found = await asyncio.get_running_loop().getaddrinfo(*address, type=socket.SOCK_DGRAM)
+                return min(found, key=lambda each: each[0] != socket.AF_INET)[4]  # as its member does to listen
         return None
 
     listed = [entry.address for entry in roster if entry.address is not None and entry.id != without]

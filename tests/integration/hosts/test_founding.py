@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -18,31 +17,10 @@ from core.runtime.hosts.request import decode_request
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, sessions_root
 from core.runtime.settings import load_settings
-from tests.support.command_line import said
 from tests.support.market.in_turn import STRATEGY, flat_market
-from tests.support.processes.joined_hosts import found_swarm, join, quiet
+from tests.support.processes.joined_hosts import FOUNDERS, Run, found_swarm, free_address, join, quiet
 
 pytestmark = pytest.mark.slow
-
-Run = Callable[..., tuple[int, str, str]]
-FOUNDERS = ["node"] * 4 + ["gateway"]
-
-
-@pytest.fixture
-def on(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Run a command on a host, which is a home directory of its own."""
-
-    def run(host: str, *words: str) -> tuple[int, str, str]:
-        monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / host))
-        code, out, err = said(capsys, monkeypatch, *words)
-        return code, out.strip(), " ".join(err.split())
-
-    return run
-
-
-@pytest.fixture
-def operator(tmp_path: Path) -> Session:
-    return init_swarm(load_settings(), tmp_path / "operator")
 
 
 def test_hosts_join_with_keys_that_never_leave_them(on: Run, tmp_path: Path) -> None:
@@ -52,7 +30,7 @@ def test_hosts_join_with_keys_that_never_leave_them(on: Run, tmp_path: Path) -> 
     names = []
     for number, role in enumerate(roles):
         written = on("desk", "invite", "--output", file)[2]
-        address = ["--address", f"127.0.0.1:{23_100 + number}"] if role in FOUNDERS else []
+        address = ["--address", free_address()] if role in FOUNDERS else []
         _, request, joined = on(f"host-{number}", "join", file, "--role", role, *address)
         code, admitted, shown = on("desk", "admit", request, "--role", role)
         assert code == 0
@@ -160,7 +138,7 @@ def test_a_member_that_joins_again_keeps_its_key_unless_it_asks_for_a_new_one(on
     host = asyncio.run(found_swarm(operator, FOUNDERS))["node-2"]
     file = operator.directory.with_name("invitation")
     file.write_bytes(invite(operator)[1])
-    words = "join", str(file), "--session", str(host.directory), "--role", "node", "--address", "127.0.0.1:1"
+    words = "join", str(file), "--session", str(host.directory), "--role", "node", "--address", free_address()
     _, request, told = on("host", *words)
     assert "this host is node-2 already" in told
     assert decode_request(request).public_key == host.roster().get(2).public_key

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from net.identity import Identity
+from net.identity import Identity, Roster, RosterEntry
 from net.messages import Application, Channel, Message, Phase, Vote
 from net.transport import connection, qh3_connection
 from net.transport.endpoint import Endpoint, PeerEventKind, TransportSettings
@@ -18,6 +19,7 @@ from net.transport.fast_path import PLAIN_LIBRARIES
 from net.transport.link import ROUND_STREAMS, Link
 from net.transport.one_rtt.writing import SteadyConnection
 from net.transport.qh3_connection import Qh3Connection
+from net.transport.roster.follower import member_addresses
 from net.transport.udp import Address
 from net.wire.codec import CodecKind
 from tests.support.net.endpoints import Member, each_library, pair, roster_of, started, until
@@ -602,4 +604,22 @@ def test_one_way_load_does_not_pass_for_silence() -> None:
             assert not a.reasons(PeerEventKind.DISCONNECTED)
             assert not b.reasons(PeerEventKind.DISCONNECTED)
 
+    asyncio.run(scenario())
+
+
+def test_a_name_with_addresses_of_both_families_is_dialled_in_the_sockets_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    def dual_stack(host: str, port: int, family: int = 0, *rest: int) -> list[tuple[Any, ...]]:
+        found = [(socket.AF_INET6, 0, 0, "", ("::1", port, 0, 0)), (socket.AF_INET, 0, 0, "", ("127.0.0.1", port))]
+        return [each for each in found if family in (0, each[0])]
+
+    async def scenario() -> None:
+        identities = [Identity.generate(0), Identity.generate(1)]
+        a, b = (Member(each, roster_of(identities), TransportSettings()) for each in identities)
+        async with started(a, b):
+            a.endpoint.dial(1, ("n1.example", b.address[1]))
+            await until(lambda: a.endpoint.connected(1), "the link", 5.0)
+            listed = Roster([RosterEntry(1, "node-1", "node", identities[1].public_key, ("n1.example", 7))])
+            assert await member_addresses(listed) == [("127.0.0.1", 7)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", dual_stack)
     asyncio.run(scenario())

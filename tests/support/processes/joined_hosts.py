@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 from core.client.client import SwarmClient
@@ -26,6 +26,10 @@ from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, SYMBOLS, flat
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.processes.swarm import until
 
+Run = Callable[..., tuple[int, str, str]]
+"""Takes a host's name and a command; returns the exit code, standard output and standard error."""
+
+FOUNDERS = ["node"] * 4 + ["gateway"]
 PATIENCE_S = 90.0
 THIS_RELEASE = (str(Path(sys.executable).with_name("tradetui")),)
 

@@ -85,6 +85,7 @@ def test_the_status_of_a_swarm_out_of_reach_is_unknown(session, run, monkeypatch
     status = json.loads(out)
     assert (code, status["state"], status["trading"]) == (3, "unknown", "unknown")
     assert {member["state"] for member in status["members"]} == {"unknown"}
+    assert (status["operators"][0], status["observers"][0]) == ("operator-0", "observer-0")
 
 
 @pytest.mark.parametrize(("host", "command"), [("observer-0", "kill"), ("node-1", "stop")])
