@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import Final
 
+from core.client.alerts import quorum
 from core.client.client import SwarmClient, attached, change_members, running_epoch
 from core.client.link import UnreachableError
 from core.client.place import spread_members
@@ -207,6 +209,7 @@ async def move(session: Session, name: str, address: str) -> RosterEntry:
             return entry
     async with _editor(session) as editor:
         entry = moved(editor.chain.roster)
+        await editor.check_spared(entry, (await running_epoch(editor.client)).membership.voters)
         await editor.change([entry])
         return entry
 
@@ -248,6 +251,15 @@ class _RosterEditor:
             raise SessionError(str(error)) from None
         if not await _until(lambda: chain.revision >= revision, WITNESSES_S):
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
+
+    async def check_spared(self, member: RosterEntry, voters: Sequence[int]) -> None:
+        """Raise SessionError if the quorum needs `member`: at a wrong address, it could never be moved back."""
+        reached = list(compress(voters, await asyncio.gather(*map(self.client.reach, voters))))
+        if member.id in reached and len(reached) <= quorum(len(voters), self.client.snapshot().toggles.consensus):
+            raise SessionError(
+                f"{member.name} was not moved, because only {len(reached)} of {len(voters)} voting nodes respond and "
+                "the swarm needs them all; restart or replace the missing nodes first"
+            )
 
     async def wait_until_ready(self, member: RosterEntry, wait_s: float, replaces: str, say: Say) -> None:
         """Wait until a gateway runs, or a learner has nearly the whole log. Raises SessionError after `wait_s`."""

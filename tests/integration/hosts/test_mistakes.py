@@ -19,6 +19,7 @@ from core.commands.hosts.joining import accept
 from core.commands.unattended.start import absent_members
 from core.launch.host import host_processes
 from core.launch.process import _run
+from core.model.toggles import Toggles
 from core.runtime.hosts.admission import admitted
 from core.runtime.hosts.invitation import decode_invitation
 from core.runtime.hosts.own_keys import own_identities
@@ -80,6 +81,19 @@ def test_an_admission_does_not_overwrite_one_that_another_operator_has_just_made
     editor = _RosterEditor(SimpleNamespace(chain=swarm.chain, identity=swarm.keys[200]))
     with pytest.raises(SessionError, match="another operator is changing the members"):
         asyncio.run(editor.change([ours]))
+
+
+def test_a_node_that_the_quorum_needs_is_not_moved() -> None:
+    swarm, voters = Signatories(), (0, 1, 2, 3)
+
+    async def reach(node: int) -> bool:
+        return node != 3
+
+    snapshot = SimpleNamespace(toggles=Toggles())
+    editor = _RosterEditor(SimpleNamespace(chain=swarm.chain, identity=None, reach=reach, snapshot=lambda: snapshot))
+    asyncio.run(editor.check_spared(swarm.first.get(3), voters))
+    with pytest.raises(SessionError, match="only 3 of 4 voting nodes respond"):
+        asyncio.run(editor.check_spared(swarm.first.get(0), voters))
 
 
 @pytest.mark.parametrize(("address", "kind"), [("localhost:7000", "IPv4 loopback"), ("[2001:db8::1]:7000", "IPv6")])
