@@ -220,9 +220,15 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
 
 def _advise_after_revoking(session: Session, revoked: str) -> None:
     from core.commands.hosts.founding import known_members
+    from core.gateway.adapters.live_venue import needs_leave
 
     if revoked.startswith("gateway"):
         say(f"{revoked} may still hold the venue's keys; if its host is not yours any more, revoke them at the venue")
+    if revoked.startswith("operator") and needs_leave(session.settings()):
+        say(
+            f"a gateway whose only permit is from {revoked} stops within seconds; sign another with `tradetui permit`, "
+            "and pass it to `tradetui start --permit` or `tradetui service --start --permit` on each gateway's host"
+        )
     if revoked.startswith("operator") and len(known_members(session).roster.of_role("operator")) == 1:
         say("only one operator is left; admit another, or losing that machine leaves nobody to control the swarm")
 

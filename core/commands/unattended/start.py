@@ -70,6 +70,7 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     confirm_trust(session, getattr(arguments, "trust", False), console)
     settings, processes = prepare(session, arguments)
     asyncio.run(stop_session(session))
+    _refuse_second_copies(session)
     phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
     outcome = phase if phase.startswith("failed") else f"started {', '.join(processes)}"
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
@@ -79,6 +80,22 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
         if text:
             console.print(text, highlight=False, markup=False, soft_wrap=True)
     return 0
+
+
+def _refuse_second_copies(session: Session) -> None:
+    """Raise SessionError if the session's processes run without a supervisor."""
+    from core.launch.taken_ports import LET_GO_S
+    from core.runtime.session import SessionError
+    from core.runtime.session_use import is_in_use
+
+    deadline_s = time.monotonic() + LET_GO_S
+    while is_in_use(session.directory):
+        if time.monotonic() > deadline_s:
+            raise SessionError(
+                f"processes of {session.directory.name} already run on this host, as services or in the foreground; "
+                f"stop them first, or under systemd run `sudo tradetui service {session.directory} --start`"
+            )
+        time.sleep(POLL_S)
 
 
 def absent_members(session: Session, state: SupervisorStatus) -> list[str]:

@@ -25,6 +25,7 @@ from core.runtime.hosts.invitation import decode_invitation
 from core.runtime.hosts.own_keys import own_identities
 from core.runtime.hosts.request import JoinRequest
 from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus
+from core.runtime.session_use import in_use
 from core.runtime.settings import load_settings
 from net.transport.roster.chain import WitnessedChange, witness
 from tests.support.market.in_turn import STRATEGY, flat_market
@@ -204,6 +205,24 @@ def test_start_notices_new_keys_and_processes_that_were_given_up(operator: Sessi
     assert (absent("running"), absent("stopped")) == ([], ["node"])
     join(operator, host, "recorder")
     assert absent("running") == ["recorder"]
+
+
+def test_start_does_not_run_a_second_copy_of_a_service(
+    on: Run, operator: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = asyncio.run(found_swarm(operator, FOUNDERS))["node-0"]
+    monkeypatch.setattr("core.launch.taken_ports.LET_GO_S", 0.0)
+    monkeypatch.delattr("core.launch.start.subprocess")
+    with in_use(host.directory):
+        code, _, err = on("host", "start", str(host.directory), "--trust")
+    assert (code, "already run on this host, as services or in the foreground" in err) == (2, True)
+
+
+def test_revoking_an_operator_warns_that_its_permits_end(on: Run, tmp_path: Path) -> None:
+    operator = init_swarm(load_settings(venue_address="wss://venue.invalid"), tmp_path / "operator")
+    admitted_name(operator, join(operator, Session(tmp_path / "spare"), "operator"))
+    told = on("laptop", "revoke", "operator-1", "--session", str(operator.directory))[2]
+    assert "a gateway whose only permit is from operator-1 stops" in told
 
 
 def test_a_revoked_member_is_not_started_again(operator: Session) -> None:
