@@ -80,10 +80,13 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
         document = {"session": session.directory.name, "counts": verdict.counts, "findings": found}
         document["parameters"] = verdict.parameters
         document["unchecked"] = verdict.unchecked
+        document["has_all_orders"] = verdict.has_all_orders
         write_json(arguments.json, document)
     said = "clean: every decision has its order or denial, and all cash is accounted for"
     if verdict.unchecked:
         said = "clean: no fault in what could be checked"
+    if not verdict.has_all_orders:
+        said += "; some orders could not be checked, because their records are missing"
     console.print(said if verdict.is_clean else f"{len(verdict.findings)} findings", style="bold")
     return 0 if verdict.is_clean else 1
 

@@ -105,6 +105,10 @@ class Control(IntEnum):
     """Node to node: the body is the id of the sender's disk (`core.node.members.first_start`)."""
     KNOWN_DISK = 31
     """The response: the first disk id that was seen with the receiver's key."""
+    HISTORY_WANTED = 32
+    """Node to node, body [after, last]: send the orders of these log entries (`core.node.members.backfill`)."""
+    HISTORY = 33
+    """The response: a compressed `Excerpt`."""
     LIMITS = 14
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17

@@ -327,6 +327,8 @@ class NodeStatus:
     """None where the market is recorded."""
     denied_cycles: str = ""
     """A sentence while cycle after cycle is denied entirely; otherwise empty."""
+    history_problem: str = ""
+    """What the node's order history lacks, and why; empty if it is complete."""
 
     @property
     def lag_entries(self) -> int | None:

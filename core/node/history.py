@@ -2,8 +2,8 @@
 
 The log is truncated at each checkpoint, and a gateway's disk may be lost. So every node also keeps these rows in
 compressed files, and syncs them before it signs a checkpoint. A checkpoint needs a quorum of signatures, so a quorum of
-nodes holds the rows of each entry before any log drops it. A node that catches up from a snapshot has a gap, which the
-others' files fill.
+nodes holds the rows of each entry before any log drops it. A node that catches up from a snapshot has a gap, which it
+fills from the other nodes (`core.node.members.backfill`).
 
 The file `AFTER-LAST.zst` covers the log entries after index AFTER up to LAST.
 """
@@ -77,14 +77,23 @@ def history_files(folder: Path) -> list[HistoryFile]:
     return sorted(HistoryFile(int(a), int(b), path) for a, b, path in names if a.isdecimal() and b.isdecimal())
 
 
+def history_path(folder: Path, after: int, last: int) -> Path:
+    return folder / f"{after:012}-{last:012}{SUFFIX}"
+
+
 class OrderHistoryWriter:
     """Collects the rows of applied entries and writes them to one node's history."""
 
     def __init__(self, folder: Path, file_bytes: int = FILE_BYTES) -> None:
-        self._folder = folder
+        self.folder = folder
         self._file_bytes = file_bytes
-        # A node that restarts applies its log again; entries up to here are in the files already.
-        self._after = self._last = max((file.last for file in history_files(folder)), default=0)
+        self.gaps: list[tuple[int, int]] = []
+        """The ranges (after, last] of log entries that this node has skipped and not fetched yet, oldest first."""
+        # A node that restarts applies its log again; entries up to `_last` are in the files already.
+        self._after = self._last = 0
+        for file in history_files(folder):
+            self._skip_to(file.after)
+            self._after = self._last = max(self._last, file.last)
         self._generation = 0
         self._rows: list[msgspec.Raw] = []
         self._bytes = 0
@@ -115,8 +124,18 @@ class OrderHistoryWriter:
     def restored(self, state: SwarmState) -> None:
         """Continue after a snapshot, which skips entries that this node has not applied."""
         self._end_file()
-        self._after = self._last = max(self._last, state.applied_index)
+        self._skip_to(state.applied_index)
         self._generation = state.generations.current.number
+
+    def _skip_to(self, index: int) -> None:
+        if index > self._last:
+            self.gaps.append((self._last, index))
+            self._after = self._last = index
+
+    def filled(self, after: int, last: int) -> None:
+        """Note that a file now covers this part of a gap."""
+        rests = (rest for a, b in self.gaps for rest in ((a, min(b, after)), (max(a, last), b)))
+        self.gaps[:] = [(a, b) for a, b in rests if a < b]
 
     def sync(self) -> None:
         """Return once every row is on disk. Raises OSError."""
@@ -127,7 +146,7 @@ class OrderHistoryWriter:
 
     def _end_file(self) -> None:
         if self._last > self._after:
-            path = self._folder / f"{self._after:012}-{self._last:012}{SUFFIX}"
+            path = history_path(self.folder, self._after, self._last)
             self._unwritten.append((path, msgspec.msgpack.encode(self._rows)))
             self._after, self._rows, self._bytes = self._last, [], 0
 

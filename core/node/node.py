@@ -38,6 +38,7 @@ from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
+from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
@@ -209,6 +210,9 @@ class Node(FormerNodeMethods):
 
     def _follow(self, accusations: Accusations) -> None:
         """The parts that follow the log, and compare notes on it."""
+        self._backfill = HistoryBackfill(
+            self._checkpoint.history, self._endpoint, lambda: self._state.membership.voters, self._event
+        )
         self._gossip = NodeGossip(
             self._node,
             {**self._state.membership.keys, self._node: self._identity.public_key},
@@ -268,6 +272,7 @@ class Node(FormerNodeMethods):
             accusations=accusations,
             claims=self._claims,
             resignation=self._resignation,
+            backfill=self._backfill,
             denials=self._observer.denials,
             results=self._results,
             prices=self._prices,
@@ -431,6 +436,8 @@ class Node(FormerNodeMethods):
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())
+        self._spawn(self._backfill.serve_forever())
+        self._spawn(self._backfill.fetch_forever())
         self._spawn(
             resign_when_unfit(
                 self._resignation, self._state, self._agreement, self._gossip, self._gateways, self._event
@@ -564,6 +571,8 @@ class Node(FormerNodeMethods):
                 self._opinions.deliver(sender, message, self._recorded_bars(message))
         elif message.channel is Channel.CONTROL and message.kind in (Control.DISK, Control.KNOWN_DISK):
             self._members.disks.deliver(sender, message)
+        elif message.channel is Channel.CONTROL and message.kind in (Control.HISTORY_WANTED, Control.HISTORY):
+            self._backfill.deliver(sender, message)
         elif message.channel is Channel.CONTROL and (answer := self._checkpoint.answer(message)) is not None:
             self._endpoint.send(sender, answer)
 

@@ -23,6 +23,7 @@ from core.node.faults import FaultyWire
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
+from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
 from core.node.resignation import ResignationPolicy
 from core.node.results import NodeResults
@@ -177,6 +178,7 @@ class NodeReporter:
     """The node's live prices; None for a recorded market."""
     results: NodeResults | None = None
     resignation: ResignationPolicy | None = None
+    backfill: HistoryBackfill | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         """The state now, around these events."""
@@ -241,6 +243,7 @@ class NodeReporter:
             turned_away=self.endpoint.turned_away(),
             rules_known=NEWEST_RULES,
             denied_cycles="" if self.resignation is None else self.resignation.denied_cycles,
+            history_problem="" if self.backfill is None else self.backfill.problem,
             strategies=self.trader.strategies,
             market=None if self.prices is None else self.prices.status,
         )

@@ -72,6 +72,8 @@ class Verification:
     """Parameters of the user's strategy at the end of the log; those that were never set are omitted."""
     unchecked: list[str] = field(default_factory=list)
     """What could not be checked, and why. These are not findings."""
+    has_all_orders: bool = True
+    """False if no copy was available of some orders' reports or decisions."""
 
     @property
     def is_clean(self) -> bool:
@@ -287,8 +289,8 @@ class _Comparison:
             self._found("reports", "sequence", f"reports {first} to {last} are missing")
         else:
             self._verdict.unchecked.append(
-                f"reports {first:,} to {last:,}, and positions and cash after them: no journal, archive or node's"
-                " history here holds these reports"
+                f"reports {first:,} to {last:,}, their orders, and positions and cash after them: no journal, archive"
+                " or node's history here holds these reports"
             )
         self._has_all_reports = False
 
@@ -338,6 +340,7 @@ class _Comparison:
         self._count(cash_quanta=account.cash_quanta)
 
     def _name_what_is_missing(self, counts: Counter[str], without_venue: str) -> None:
+        self._verdict.has_all_orders = self._has_all_reports and not counts["orders of entries behind the checkpoint"]
         unchecked = self._verdict.unchecked
         unchecked += [f"{name}: this journal was set aside because it is damaged" for name in self._sources.unread]
         if orders := counts["orders without a journal"]:

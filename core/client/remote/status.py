@@ -95,7 +95,7 @@ def member_status(contact: Contact, snapshot: SwarmSnapshot) -> MemberStatus:
     node = next((each for each in snapshot.nodes if each.node == entry.id and each.reachable), None)
     gateway = next((each for each in snapshot.gateways if each.id == entry.id and each.state != "away"), None)
     if node is not None and (replica := node.replica) is not None:
-        lag, detail = node.lag_entries, node.activity
+        lag, detail = node.lag_entries, "; ".join(filter(None, (node.activity, node.history_problem)))
         state = "voter" if entry.id in replica.voters else "learner" if entry.id in replica.learners else "removed"
         state = "leader" if entry.id == snapshot.leader else state
     elif gateway is not None:

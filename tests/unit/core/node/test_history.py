@@ -37,6 +37,9 @@ def test_entries_that_a_snapshot_skips_are_not_claimed(tmp_path: Path) -> None:
     writer.add(51, entry(51))
     writer.sync()
     assert [file[:2] for file in history_files(tmp_path)] == [(0, 1), (50, 51)]
+    assert writer.gaps == OrderHistoryWriter(tmp_path).gaps == [(1, 50)]
+    writer.filled(10, 20)
+    assert writer.gaps == [(1, 10), (20, 50)]
 
 
 def test_rows_that_cannot_be_written_stop_the_checkpoint_and_are_kept(tmp_path: Path) -> None:

@@ -48,12 +48,14 @@ def test_without_the_gateways_journal_the_nodes_copy_is_checked(tmp_path: Path, 
     verdict = verify.verify(session)
     assert (verdict.findings, verdict.counts["fills"]) == ([], ORDERS)
     assert any(f"own record of {ORDERS} orders" in text for text in verdict.unchecked)
+    assert verdict.has_all_orders
     assert any("damaged-1/orders.sqlite" in text for text in verdict.unchecked) == damaged
     for node in range(4):
         min((session.directory / f"node-{node}" / "history").iterdir()).unlink()
     verdict = verify.verify(session)
     assert verdict.findings == []
     assert verdict.unchecked[0].startswith("reports 1 to ")
+    assert not verdict.has_all_orders
 
 
 def test_orders_in_doubt_at_an_outside_venue_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -124,6 +126,7 @@ def test_orders_of_entries_that_no_log_or_history_holds_are_not_called_undecided
     lost = verdict.counts["orders of entries behind the checkpoint"]
     assert (verdict.findings, verdict.counts["decisions"] + lost) == ([], ORDERS)
     assert verdict.unchecked == [f"the decisions of {lost} orders: no node's log or history here reaches back to them"]
+    assert not verdict.has_all_orders
 
 
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
