@@ -77,7 +77,7 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
         console.print(f"not checked: {text}", style="yellow", highlight=False, markup=False)
     if arguments.json is not None:
         found = [asdict(finding) for finding in verdict.findings]
-        document = {"session": session.directory.name, "counts": verdict.counts, "findings": found}
+        document: dict[str, Any] = {"session": session.directory.name, "counts": verdict.counts, "findings": found}
         document["parameters"] = verdict.parameters
         document["unchecked"] = verdict.unchecked
         document["has_all_orders"] = verdict.has_all_orders

@@ -19,6 +19,7 @@ from core.commands.hosts.joining import STANDBY_NEEDS_VENUE
 from core.runtime.hosts.admission import member_text
 from core.runtime.hosts.own_keys import role_of
 from core.runtime.hosts.request import JoinRequest, member_address
+from core.runtime.plain_text import plain
 from core.runtime.session import GATEWAY_ID, NODES_MAX, OPERATOR_ID, Session, SessionError, gateway_name
 from net.consensus.epoch import RULES_OF_ROSTERS
 from net.consensus.membership import (
@@ -143,6 +144,9 @@ async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait
         if entry.role == "node" or (entry.role == "gateway" and old is not None):
             await editor.wait_until_ready(entry, wait_s, replaces, say)
         await editor.change([], old, voter=entry.id if entry.role == "node" else None)
+        for node in editor.client.snapshot().nodes:
+            if node.node == entry.id and node.history_problem:
+                say(f"{entry.name}: {plain(node.history_problem)}; check `tradetui status` before you replace another")
         return entry
 
 

@@ -13,9 +13,11 @@ from core.client.client import attached
 from core.commands.hosts.admitting import admit, move, revoke
 from core.commands.hosts.founding import init_swarm
 from core.commands.limits import set_limits
+from core.report.orders.sources import complete_reports, order_sources
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import load_settings
+from core.venue.events import OrderAccepted
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
     check_against_exchange,
@@ -88,8 +90,13 @@ async def replace_everybody(folder: Path, toggles: str) -> None:
             assert client.snapshot().limits["price_band_bps"] == 150
             ended_s = time.time()
             await settle(client)
+            assert not any(each.history_problem for each in client.snapshot().nodes if each.reachable)
         await processes.stop("node-7")
         summary = check_against_exchange(hosts["node-7"], 7, events := exchange.events())
+        with order_sources(hosts["node-7"]) as sources:
+            assert sources.longest.base_index > 0
+            on_record = {report.name for report in complete_reports(sources)}
+        assert {each.client_order_id for each in events if isinstance(each, OrderAccepted)} <= on_record
         print(f"{summary}; longest pause {longest_pause_s(events, began_s, ended_s):.1f} s")
 
 

@@ -103,7 +103,9 @@ class Desk:
         await self.exchange.start()
         home = self.rack("laptop").home
         own = {"venue_keys": str(home / "venue-keys.json"), "toggles": "optimised", "alert_rate_max_minute": 60}
-        write_settings(home / "desk.toml", self.exchange.settings(home) | own)
+        # With frequent checkpoints, new nodes get the earlier orders only by fetching the history.
+        checkpoints = {"checkpoint_interval_entries": 64}
+        write_settings(home / "desk.toml", self.exchange.settings(home) | own | checkpoints)
         await self.type(documented("tradetui init"))
         for name in FIRST:
             self.rack(name)
@@ -148,8 +150,27 @@ class Desk:
         await self.admit(successor, replacement(successor, member))
         await until(alerts, f"an alert about {member}")
         await self.trades()
-        await self.type("tradetui verify")
+        await self.verify()
         return next((each for each in alerts() if "admitted" not in each), alerts()[0])
+
+    async def verify(self) -> dict[str, int]:
+        """Assert that `verify` is clean and lacks no order's records, and return its counts."""
+        output = await self.type("tradetui verify --json verdict.json")
+        verdict = json.loads((self.hosts[self.operator].home / "verdict.json").read_bytes())
+        assert verdict["has_all_orders"], output
+        return verdict["counts"]
+
+    async def check_books(self) -> None:
+        """Halt, and assert that `verify` covers the exchange's whole record, although no first host is left."""
+        await self.type("tradetui kill")
+        for _ in range(5):  # the last fills may be on their way
+            counts, orders = await self.verify(), self.orders()
+            if counts["fills"] == (fills := sum(len(order.fills) for order in orders)):
+                break
+        assert counts["fills"] == fills, counts
+        assert min(counts["decisions"], counts["orders sent"]) >= len(orders), counts
+        assert counts["entries replayed"] < counts["entries"], "no log was truncated, so no history was needed"
+        print(f"verify covers the exchange's {len(orders)} orders and {fills} fills: {counts}")
 
 
 async def operate(logs: Path) -> list[judge.Order]:
@@ -163,7 +184,9 @@ async def operate(logs: Path) -> list[judge.Order]:
         for name in SUCCESSORS:
             print(f"{name} was replaced; the alert: {await desk.replace(name)}", flush=True)
         desk.operator = SUCCESSORS["laptop"]
-        print(await desk.type("tradetui status && tradetui verify"))
+        print(status := await desk.type("tradetui status"))
+        assert "incomplete" not in status
+        await desk.check_books()
         desk.check_keys()
         return desk.orders()
     except Exception:

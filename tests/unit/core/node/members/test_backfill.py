@@ -5,20 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from core.model.messages import Control
+from core.client.remote.contacts import Contact
+from core.client.remote.status import member_status
+from core.model.messages import Control, node_report
 from core.node.history import EntryOrders, OrderHistoryWriter, history_files
 from core.node.members import backfill
 from core.node.members.backfill import Excerpt, HistoryBackfill, agreed_excerpt, read_excerpt
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
-from net.identity import Identity
+from net.identity import Identity, RosterEntry
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint, TransportSettings
 from tests.support.processes.swarm import until
+from tests.support.sessions.node_reports import SESSION, report
 from tests.support.sessions.past import flip_a_bit
 from tests.support.state.machine import make_state
 
@@ -186,3 +190,10 @@ def test_a_node_can_neither_hide_orders_nor_shorten_what_the_others_agree_on() -
     whole = Excerpt(0, 30, entries(0, 30))
     assert agreed_excerpt([Excerpt(0, 30, []), whole], 0, 2) is None
     assert agreed_excerpt([whole.until(3), whole.until(20), whole], 0, 2) == whole.until(20)
+
+
+def test_status_shows_the_problem_in_the_line_of_the_node() -> None:
+    status = node_report(report(2, status=replace(SESSION.snapshot().nodes[2], history_problem="incomplete"))).status
+    contact = Contact(None, RosterEntry(2, "node-2", "node", bytes(32)))
+    line = member_status(contact, replace(SESSION.snapshot(), nodes=(status,)))
+    assert line.detail == f"{status.activity}; incomplete"
