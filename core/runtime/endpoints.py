@@ -13,7 +13,8 @@ from net.transport.udp import parse_links
 
 def timer_scale(settings: Settings) -> float:
     """Return how much longer heartbeat intervals and link timeouts are, because `election_timeout_ms` was raised."""
-    return max(1.0, settings.election_timeout_ms / Settings.model_fields["election_timeout_ms"].default)
+    default_ms: float = Settings.model_fields["election_timeout_ms"].default
+    return max(1.0, settings.election_timeout_ms / default_ms)
 
 
 def transport_settings(settings: Settings) -> TransportSettings:
