@@ -60,7 +60,11 @@ _BASELINES = {
     "async confirmation off": "asynchronous confirmation off",
     "dtw kernel batch": "SIMD batch",
 }
-_SWARMS = {r"instruments(\d+)": "{} instruments", r"link(\d+)ms": "link delay {} ms"}
+_SWARMS = {
+    r"instruments(\d+)": "{} instruments",
+    r"pruned(\d+)": "{} instruments, pruned DTW search on both sides",
+    r"link(\d+)ms": "link delay {} ms",
+}
 _SWARM_FIGURES = {
     "cycles_per_s": "throughput",
     "cpu_ms": "CPU time of all processes",

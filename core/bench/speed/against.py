@@ -27,12 +27,13 @@ from core.runtime.session import SessionError
 from core.strategy.patterns import PATTERNS
 from kernels import cache
 
-SWARMS: Final = {
-    "20": ("instruments20", 20, ""),
-    "500": ("instruments500", 500, ""),
-    "links": ("link4ms", 20, "delay=4ms"),
+SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
+    "20": ("instruments20", 20, {}),
+    "500": ("instruments500", 500, {}),
+    "pruned": ("pruned500", 500, {"toggles": "optimised,d=topk"}),
+    "links": ("link4ms", 20, {"link": "delay=4ms"}),
 }
-"""Row name, instruments and injected link delay of each case that measures cycles."""
+"""Row name, instruments and special settings of each case that measures cycles."""
 
 
 def check_same_python(other: Installation) -> None:
@@ -48,8 +49,8 @@ def check_same_python(other: Installation) -> None:
 
 def cycle_rows(case: str, other: Installation, rounds: int, seconds: float) -> list[Row]:
     """Return cycles per second, CPU time, orders and leader changes for a case of `SWARMS`. Raises SessionError."""
-    name, instruments, link = SWARMS[case]
-    settings = {"toggles": "optimised", "durability": "strict", "link": link}
+    name, instruments, special = SWARMS[case]
+    settings = {"toggles": "optimised", "durability": "strict", **special}
     against = Against(other.name, other.python)
     work = measure_case(Case(instruments, 4, PATTERNS), against, rounds, seconds, 0, settings, lambda: None)
     found = {row.name.rpartition(".")[2]: row for row in asyncio.run(work)}

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from core.bench.rows import Row
     from core.venue.process import Venue
 
-CASES: Final = ("20", "500", "links", "warm", "cold")
+CASES: Final = ("20", "500", "pruned", "links", "warm", "cold")
 BLOCK_S_MAX: Final = 10
 """A client keeps the records of a limited number of cycles."""
 BARS_MAX: Final = 300
@@ -65,7 +65,8 @@ def _add_against(subjects: Any) -> None:
         nargs="+",
         choices=CASES,
         default=list(CASES[:-1]),
-        help="what to measure: cycles with `20` or `500` instruments, or over `links` with 4 ms of injected delay; "
+        help="what to measure: cycles with `20` or `500` instruments, with 500 and the `pruned` DTW search on "
+        "both sides, or over `links` with 4 ms of injected delay; "
         "start-up with the compiled kernels cached (`warm`) or not (`cold`)",
     )
     against.add_argument(
