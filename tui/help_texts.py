@@ -221,15 +221,12 @@ SCREENS: Final[dict[str, Rows]] = {
          "depth, each function as wide as its share of the samples. The leader's idle time is excluded."),
     ),
     "cycle": (
-        ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work on its proposals and "
-         "consensus messages, then the gateway's and the venue's work on its orders, or on the previous "
-         "cycle's if its own leave after it ends. A gap across all rows is time "
-         "spent waiting for the network, the disk or a CPU core. Refreshed every two seconds."),
-        ("Coordination", "The four “coordination” rows add up to the span quic_coordination. Transport is encoding, "
-         "encrypting, sending and receiving on any node. Remote work is other nodes judging, voting and "
-         "applying. The leader's work is building and applying entries. During waiting no node does any of "
-         "these: packets are in flight, or nodes wait for the disk or a CPU core. Where work and transport overlap, "
-         "work counts."),
+        ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work, then the gateway's "
+         "and the venue's work on this cycle's orders, or on the previous cycle's if these leave later. A gap across "
+         "all rows is waiting. Refreshed every two seconds."),
+        ("Coordination", "Four rows add up to quic_coordination. Transport: encoding, encrypting, sending and "
+         "receiving. Remote work: other nodes judge, vote and apply. Leader's work: building and applying entries. "
+         "Waiting: for the network, the disk or a CPU core. Where work and transport overlap, work counts."),
     ),
 }  # fmt: skip
 """The help for each panel, by screen."""

@@ -9,6 +9,7 @@ import os
 import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
@@ -31,10 +32,10 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     monkeypatch.setattr(Session, "running", lambda self: state)
 
     @contextlib.asynccontextmanager
-    async def attached(*_: object) -> AsyncIterator[None]:
-        yield
+    async def attached(*_: object) -> AsyncIterator[SimpleNamespace]:
+        yield SimpleNamespace(is_remote=False)
 
-    async def epoch(_: None) -> Epoch:
+    async def epoch(_: object) -> Epoch:
         return first_epoch(Mode.RAFT, 0, Membership(tuple(Member(k, bytes(32), voter=True) for k in range(4))))
 
     monkeypatch.setattr(core.commands.members, "attached", attached)
