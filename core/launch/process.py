@@ -97,6 +97,10 @@ async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> 
     if not session.is_joined or name not in ("node", "gateway", "recorder"):
         return name
 
+    for source in session.strategies() if name == "node" else ():
+        if source.file is not None and not source.file.exists():  # If this node led, the swarm would trade nothing.
+            raise SessionError(f"{source.file} is missing; restore it: `tradetui invite | ssh HOST tradetui join -`")
+
     def waiting(text: str) -> None:
         print(text, file=sys.stderr, flush=True)
         session.add_event(Severity.INFO, name, text)
@@ -188,7 +192,9 @@ def run_supervised(name: str, directory: Path, recording_mb_max: int | None = No
         run_process(name, Session(directory), owned=True, recording_mb_max=recording_mb_max)
     except Exception as error:
         print(f"{ENDED_BY.decode()}{in_words(error)}", flush=True)
-        if is_damage(error):
+        if is_damage(error) or (
+            isinstance(error, SessionError) and Session(directory).is_joined
+        ):  # such as a revoked key
             traceback.print_exc()
             sys.exit(EXIT_NEEDS_REPAIR)
         raise

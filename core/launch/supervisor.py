@@ -58,7 +58,8 @@ DISK_AGAIN_S = 1.0
 """What failed for want of room on the disk is tried again after this time, and so on until there is room."""
 LAST_WORDS_BYTES = 4_096
 """Bytes read from the end of a process's log to find its last line."""
-CAUSE_CHARACTERS_MAX = 300
+CAUSE_CHARACTERS_MAX = 1_000
+"""Enough for a message with a long path, because its remedy comes last."""
 
 
 class StartError(RuntimeError):
@@ -89,7 +90,7 @@ class Child:
         self.failure = ""
         """Why it was given up; empty while it is kept alive."""
         self.is_damaged = False
-        """Whether it last ended because one of its files is damaged."""
+        """Whether it last ended for a reason that a restart cannot fix, such as a damaged file."""
 
     async def last_word(self) -> None:
         """Wait until what an ended process said has been read."""

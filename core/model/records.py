@@ -361,6 +361,13 @@ NO_SIGNALS: Final = "no signals"
 """How `strategy_faults` begins the message about a strategy that failed at some steps."""
 
 
+def why_no_signals(leader: NodeStatus) -> str:
+    """Say why the leader proposes nothing, if all its strategies have failed at every step since it started."""
+    if leader.strategies and all(0 < each.steps == each.silent for each in leader.strategies):
+        return f"the strategy fails at every step on node {leader.node}, which leads: {leader.strategies[0].fault}"
+    return ""
+
+
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
     """What is wrong with the user's own strategies, in sentences: where one says nothing, and who runs other code."""
     found = []

@@ -15,7 +15,7 @@ from core.client.alerts import FAILED, HALTED, UNHEARD_S, Alert, alerts, market_
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
 from core.model.order_ends import LATE_VETOES
-from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot
+from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot, why_no_signals
 from core.runtime.plain_text import plain
 from net.identity import RosterEntry
 from net.transport.loopback import host_port
@@ -129,7 +129,8 @@ class AlertWatch:
             cause = "every recent order was refused by the gateway or the venue"
         # With long steps, a recorder that has just started must not wait for the next cycle.
         is_moving = self._has_advanced or step_s >= IDLE_LOOKS
-        self.is_trading = is_moving and not (cause or is_paused or "denied cycles" in found)
+        has_no_signals = leader is not None and why_no_signals(leader)
+        self.is_trading = is_moving and not (cause or is_paused or has_no_signals or "denied cycles" in found)
         return [*raised, Alert(Severity.ERROR, f"no order can leave: {cause}", "not trading")] if cause else raised
 
     def _look_at_steps(self, snapshot: SwarmSnapshot, *, is_halted: bool, has_advanced: bool) -> list[Alert]:

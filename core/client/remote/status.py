@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from core.client.remote.contacts import Contact
-from core.model.records import NodeStatus, SwarmSnapshot, VenueState
+from core.model.records import NodeStatus, SwarmSnapshot, VenueState, why_no_signals
 from core.state.signed_changes import TradingState
 from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode
@@ -52,7 +52,8 @@ def swarm_state(snapshot: SwarmSnapshot) -> tuple[SwarmState, str]:
         return SwarmState.NOT_TRADING, leader.activity
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
         return SwarmState.NOT_TRADING, f"the venue is {snapshot.venue}"
-    if problem := leader.denied_cycles or (leader.market.problem if leader.market is not None else ""):
+    market_problem = leader.market.problem if leader.market is not None else ""
+    if problem := leader.denied_cycles or market_problem or why_no_signals(leader):
         return SwarmState.NOT_TRADING, problem
     if snapshot.trading == TradingState.REDUCING:
         return SwarmState.TRADING, f"only orders that reduce positions: {snapshot.trading_reason}"

@@ -76,7 +76,12 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
             if not any(_own_records(session)):
                 raise
             found = _without_members(session, error)
-        yield found
+        try:
+            yield found
+        except SessionError as error:
+            if not found.missing:
+                raise
+            raise SessionError(f"{error}. Not included: {'; '.join(found.missing)}") from None
 
 
 @contextlib.contextmanager

@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,7 +19,8 @@ from core.commands.hosts.founding import found, init_swarm, invite, known_member
 from core.commands.hosts.joining import accept
 from core.commands.unattended.start import absent_members
 from core.launch.host import host_processes
-from core.launch.process import _run
+from core.launch.process import _member_name, _run, run_supervised
+from core.launch.supervisor import in_words
 from core.model.toggles import Toggles
 from core.runtime.hosts.admission import admitted
 from core.runtime.hosts.invitation import decode_invitation
@@ -27,6 +29,7 @@ from core.runtime.hosts.request import JoinRequest
 from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session_use import in_use
 from core.runtime.settings import load_settings
+from net.storage.log import LogDamaged
 from net.transport.roster.chain import WitnessedChange, witness
 from tests.support.market.in_turn import STRATEGY, flat_market
 from tests.support.net.rosters import Signatories
@@ -189,6 +192,9 @@ def test_join_restores_lost_files_and_keeps_the_key(tmp_path: Path) -> None:
         accept(host, *decode_invitation(invite(operator)[1]), "", {}, told.append)
         assert (files(), told[-1].startswith(f"restored {name}")) == (whole, True)
 
+    shutil.rmtree(host.directory / "strategy")
+    with pytest.raises(SessionError, match=r"in_turn\.py is missing"):
+        asyncio.run(_member_name("node", host, asyncio.Event()))
     host.roster_file.unlink()
     with pytest.raises(SessionError, match="copy it from another host"):
         asyncio.run(asyncio.wait_for(admitted(host, "node", asyncio.Event(), quiet), 5))
@@ -225,7 +231,7 @@ def test_revoking_an_operator_warns_that_its_permits_end(on: Run, tmp_path: Path
     assert "a gateway whose only permit is from operator-1 stops" in told
 
 
-def test_a_revoked_member_is_not_started_again(operator: Session) -> None:
+def test_a_revoked_member_is_not_started_again(operator: Session, monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = asyncio.run(found_swarm(operator, [*FOUNDERS, "recorder"]))
     host, chain = hosts["recorder-0"], hosts["recorder-0"].roster_chain()
     assert host_processes(host, host.settings()) == ("recorder",)
@@ -233,6 +239,15 @@ def test_a_revoked_member_is_not_started_again(operator: Session) -> None:
     witnesses = {k: witness(change, own_identities(hosts[f"node-{k}"], "node")[0][0]).witnesses[k] for k in (0, 1)}
     assert chain.extend(WitnessedChange(change, witnesses))
     assert host_processes(host, host.settings()) == ()
+
+    monkeypatch.setattr("core.launch.process.run_process", Mock(side_effect=SessionError("revoked")))
+    with pytest.raises(SystemExit, match="78"):
+        run_supervised("recorder", host.directory)
+
+
+def test_the_supervisor_passes_on_the_remedy_for_a_damaged_log() -> None:
+    error = LogDamaged(Path("/home/someone/.local/state/tradetui/sessions/desk/node-3/log"), 248, "x" * 50)
+    assert in_words(error).endswith(str(error))
 
 
 @pytest.mark.parametrize("command", ["kill", "stop", "start"])

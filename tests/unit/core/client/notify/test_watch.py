@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.client.notify.watch import IDLE_LOOKS, REFUSED_LOOKS, STANDS_LOOKS, AlertWatch, MemberWatch
-from core.model.records import GatewayRow, LogEnd, MarketStatus, OrderState, VenueState
+from core.model.records import GatewayRow, LogEnd, MarketStatus, OrderState, StrategyStatus, VenueState
 from core.model.toggles import Consensus
 from net.identity import RosterEntry
 from tests.support.tui.fixtures import FakeSession, empty_snapshot
@@ -151,3 +151,9 @@ def test_changes_of_members_are_alerts():
         "operator-1 was admitted",
     ]
     assert watch.look(after, HEALTHY) == []
+
+
+def test_a_leader_whose_strategy_never_works_stops_the_heartbeat():
+    watch, strategy = AlertWatch(), StrategyStatus("idea.py", "", 9, 9, "No module named 'model'", 0)
+    watched(with_nodes(HEALTHY.leader, strategies=(strategy,)), 5, watch)
+    assert not watch.is_trading

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.client.remote.status import SwarmState, swarm_state
-from core.model.records import PeerLink, SwarmSnapshot, VenueState
+from core.model.records import PeerLink, StrategyStatus, SwarmSnapshot, VenueState
 from tests.support.sessions.node_reports import SESSION
 
 ALL = (0, 1, 2, 3)
@@ -49,3 +49,10 @@ def test_the_state_of_the_swarm(snapshot: SwarmSnapshot, state: SwarmState, reas
     found = swarm_state(snapshot)
     assert found[0] is state
     assert reason in found[1]
+
+
+@pytest.mark.parametrize(("silent", "state"), [(9, SwarmState.NOT_TRADING), (8, SwarmState.TRADING)])
+def test_a_leader_whose_strategy_never_works_does_not_trade(silent: int, state: SwarmState) -> None:
+    snapshot, strategy = swarm(), StrategyStatus("idea.py", "", 9, silent, "No module named 'model'", 0)
+    nodes = (replace(snapshot.nodes[0], strategies=(strategy,)), *snapshot.nodes[1:])
+    assert swarm_state(replace(snapshot, nodes=nodes))[0] is state

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -59,6 +60,13 @@ def test_verify_names_members_that_it_could_not_check(session, run, monkeypatch)
     assert "not checked: the records of gateway: it did not respond" in out
     assert "nodes\t3" in out
     assert "orders at the venue" not in out
+
+
+def test_verify_says_why_it_got_no_records(session, run, monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda folder: SimpleNamespace(free=0))
+    with served(session, monkeypatch):
+        code, _, err = run("operator-0", "verify")
+    assert (code, "more than is free in" in " ".join(err.split())) == (2, True)
 
 
 def test_verify_on_the_gateways_host_checks_what_is_there(session, run, monkeypatch):
