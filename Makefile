@@ -14,8 +14,7 @@ BASELINE := tests/baseline.json
 BASELINE_RUN = $(BIN)/tradetui run --cycles 320 --toggles optimised --session
 SCRATCH := .compare
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
-COMPUTING := tests/unit/kernels tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state \
-	tests/unit/core/report
+COMPUTING := tests/unit/kernels tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
 
 .PHONY: run test check check-waiting check-computing lint kernels compare baseline bench docs screenshots prove lock clean
 
