@@ -118,7 +118,7 @@ class OrderJournal:
         try:
             found = self._convert()
         except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode != sqlite3.SQLITE_FULL:
+            if getattr(error, "sqlite_errorcode", None) != sqlite3.SQLITE_FULL:  # a decoding error has no code
                 raise
             needed_mb = 1 + 2 * (self._directory / JOURNAL_NAME).stat().st_size // 10**6
             raise GatewayJournalError(

@@ -54,6 +54,11 @@ def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -
     } <= {name for name, count in counts.items() if count}
 
 
+@pytest.mark.parametrize(("kind", "seed"), [("gateways, a standby", 130), ("gateways, single round", 182)])
+def test_a_gateway_recovers_from_a_journal_whose_schema_is_not_valid_text(kind: str, seed: int) -> None:
+    assert run_gateway_seed(kind, seed)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

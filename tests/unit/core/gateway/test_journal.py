@@ -149,6 +149,14 @@ def test_a_conversion_without_room_says_so_and_changes_nothing(tmp_path: Path, m
         assert journal.order("tt-a") == replace(ORDER, trade_ids=frozenset())
 
 
+def test_a_column_type_that_is_not_valid_text_counts_as_damage(tmp_path: Path) -> None:
+    OrderJournal(tmp_path).close()
+    path = tmp_path / JOURNAL_NAME
+    path.write_bytes(path.read_bytes().replace(b"value TEXT NOT NULL", b"value TEXT N\xcfT NULL"))
+    with pytest.raises(JournalDamagedError, match="Could not decode"):
+        OrderJournal(tmp_path)
+
+
 def test_a_journal_of_format_2_opens_whole_and_keeps_its_checksums(tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db, db:
         rows.upgrade(db)
