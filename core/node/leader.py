@@ -211,7 +211,7 @@ class Leader:
         if not is_complete:
             self._cycle.forget_last()
             await self._reconcile()
-        if not has_asked and (self._settlement is None or not self._state.open_decisions):  # else `settle` asks
+        if not has_asked and (self._settlement is None or not self._settlement.will_ask()):
             orders.request_reports(self._state.last_report)
 
     def _goes_straight_on(self) -> bool:

@@ -44,6 +44,11 @@ class Settlement:
         self._clock = clock
         self._abandoned: set[str] = set()
 
+    def will_ask(self) -> bool:
+        """Return whether the next step's `settle` will ask for reports. It does not for orders that it skips."""
+        in_doubt = self._state.generations.in_doubt
+        return any(name not in in_doubt and name not in self._abandoned for name in self._state.open_decisions)
+
     def _pending(self, step: int) -> list[str]:
         """Return the orders to wait for. One in doubt blocks only its own instrument."""
         skipped = self._abandoned.union(self._state.generations.in_doubt)

@@ -6,10 +6,12 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from core.model.proposals import Side
+from core.node.leader import Leader
 from core.node.lockstep.settlement import Settlement
 from tests.support.state.machine import committed, encoded, judged, make_state, proposals
 
@@ -63,3 +65,18 @@ def test_an_order_without_a_result_delays_one_step_only_and_is_reported() -> Non
     assert gateway.now_s == 11
     (warning,) = gateway.events
     assert "trading step 5 although 2 earlier orders have had no result for 10 s" in warning
+
+
+@pytest.mark.parametrize(("order", "requests"), [("awaited", 0), ("in doubt", 1), ("abandoned", 1)])
+def test_the_leader_asks_for_the_reports_of_orders_that_no_step_waits_for(order: str, requests: int) -> None:
+    """Without a new order nothing else asks, so the log would keep the instruments blocked."""
+    state = Gateway(polls=1).state
+    cycle, orders = Mock(), Mock(awaits_journal=False, given=set(), journalled=AsyncMock())
+    settings = Mock(strategy="own.py", pace="max", cycles=0, gateway_drain_s=-1.0)
+    leader = Leader(settings, state, cycle, orders, Mock(), Mock(), Mock(), Mock())
+    if order == "in doubt":
+        state.generations.in_doubt.update({name: each.instrument for name, each in state.open_decisions.items()})
+    if order != "awaited":
+        asyncio.run(cycle.settle(5))
+    asyncio.run(leader._after_cycle())
+    assert orders.request_reports.call_count == requests
