@@ -34,7 +34,7 @@ from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
 REMEMBERED_BYTES_MAX = 512 * 1024
-"""Of this node's latest answers: several steps of the largest market."""
+"""Memory for this node's latest responses; enough for several steps of the largest market."""
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
 _INDEX = struct.Struct("<Q")
 _DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
