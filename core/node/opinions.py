@@ -274,7 +274,7 @@ class Opinions:
         if opinions is None:
             return None
         now_ms = self._clock_ns() // 1_000_000
-        if deadline_ms and (self._deadlines is None or self._deadlines.is_too_far(deadline_ms, now_ms)):
+        if deadline_ms and (self._deadlines is None or not self._deadlines.is_acceptable(deadline_ms, now_ms)):
             opinions["veto"][proposals["side"] != 0] = Veto.CLOCK_SKEW
         returned = b""
         if bars is not None and own_bars is not None and (own := own_bars.tobytes()) != bars.tobytes():

@@ -1,7 +1,8 @@
 """The deadline of a decision: the time after which the venue must not accept its order.
 
 The leader sets it by its own clock, and peers sign it with their opinions. A peer vetoes a deadline that is too far
-ahead, because an order in doubt blocks its instrument until then. Voting and applying read no clock.
+ahead, because an order in doubt blocks its instrument until then. It also vetoes one that has passed, so that a leader
+whose clock is behind resigns instead of deciding orders that expire unsent. Voting and applying read no clock.
 """
 
 from __future__ import annotations
@@ -27,8 +28,12 @@ class Deadlines:
         """Return the deadline for decisions that are proposed now."""
         return now_ms + self.lifetime_ms
 
+    def is_acceptable(self, deadline_ms: int, now_ms: int) -> bool:
+        """Return whether a peer accepts this deadline."""
+        return deadline_ms > now_ms and not self.is_too_far(deadline_ms, now_ms)
+
     def is_too_far(self, deadline_ms: int, now_ms: int) -> bool:
-        """Return whether a peer must veto this deadline."""
+        """Return whether this deadline is further ahead than a leader with a correct clock would set it."""
         return deadline_ms > now_ms + self.lifetime_ms + self.skew_ms
 
     def is_half_over(self, deadline_ms: int, now_ms: int) -> bool:

@@ -1,4 +1,4 @@
-"""A peer signs the deadline with its opinion, and vetoes one that is too far ahead."""
+"""A peer signs the deadline with its opinion, and vetoes one that is too far ahead or has passed."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from tests.support.state.machine import proposals
 NOW_MS = 1_000_000
 
 
-@pytest.mark.parametrize(("ahead_ms", "veto"), [(11_000, Veto.NONE), (11_001, Veto.CLOCK_SKEW)])
-def test_a_deadline_beyond_lifetime_and_skew_is_vetoed(ahead_ms: int, veto: Veto) -> None:
+@pytest.mark.parametrize(
+    ("ahead_ms", "veto"), [(11_000, Veto.NONE), (11_001, Veto.CLOCK_SKEW), (1, Veto.NONE), (-22_000, Veto.CLOCK_SKEW)]
+)
+def test_a_deadline_that_has_passed_or_is_beyond_lifetime_and_skew_is_vetoed(ahead_ms: int, veto: Veto) -> None:
     class Wire:
         def broadcast(self, peer_ids: Sequence[int], message: Application, *, round_id: int = 0) -> None:
             for peer in peer_ids:
