@@ -21,9 +21,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " proposals per cycle. To measure it: `tradetui bench toggles b`",
             "batching"),
         Key("s", "serialization",
-            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. No clear gain with 20"
-            " instruments. It is made for large batches. To measure it with 500 instruments:"
-            " `tradetui bench toggles s`",
+            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. Pays with large"
+            " batches. To measure it with 500 instruments: `tradetui bench toggles s`",
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (bft), Raft, or auto, where critical decisions need a Byzantine certificate. Raft"
@@ -56,8 +55,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "async_confirmation"),
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."
-            " Pruned top-k shortens pattern matching in large libraries, but gives no clear gain in cycle time up to"
-            " 10,000 patterns. To measure it with 40,000: `tradetui bench toggles d`",
+            " Pruned top-k pays with a large pattern library. To measure it with 40,000 patterns:"
+            " `tradetui bench toggles d`",
             "dtw_kernel"),
         Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
