@@ -35,7 +35,16 @@ from tui.messages import DetailsWanted
 from tui.pages.denied import DeniedScreen
 from tui.pages.details import open_details
 from tui.panel_screen import PanelScreen
-from tui.screens import KEY_OF_SCREEN, SCREENS, CycleScreen, MonitorScreen, OrdersScreen, ProfileScreen, modes_of
+from tui.screens import (
+    KEY_OF_SCREEN,
+    SCREENS,
+    STYLESHEETS,
+    CycleScreen,
+    MonitorScreen,
+    OrdersScreen,
+    ProfileScreen,
+    modes_of,
+)
 from tui.session import Seekable
 from tui.textual_mends import mend_textual
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
@@ -55,7 +64,7 @@ class MonitorApp(
     """`run()` returns True if the swarm or program is to be stopped, False if it continues, None after a crash."""
 
     TITLE = "tradetui"
-    CSS_PATH = "theme.tcss"
+    CSS_PATH: ClassVar = [*STYLESHEETS]
     MODES: ClassVar[dict[str, str | Callable[[], Screen[Any]]]] = dict(SCREENS)
     DEFAULT_MODE = MonitorScreen.MODE
     ENABLE_COMMAND_PALETTE = True

@@ -12,7 +12,6 @@ from textual import events
 from textual.keys import _character_to_key
 from textual.widgets import OptionList
 
-import tui.app
 from core.model.loop import Span
 from core.model.program import OpenSpan, ProgramState
 from tests.support.program import DIFFERING_TRY, EQUAL_TRY, FakeProgram
@@ -30,7 +29,6 @@ KEYS = [
 class Unleavable(MonitorApp):
     """Answers to the quit dialog are taken and do nothing: the monkey is to stay."""
 
-    CSS_PATH = Path(tui.app.__file__).with_name("theme.tcss")
     left = 0
 
     def exit(self, *args: object, **options: object) -> None:

@@ -1,0 +1,33 @@
+"""The screens of the keys `1` to `6`. Each has a module with its panels and a stylesheet with their layout."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from textual.screen import Screen
+
+from tui.screens.compare import CompareScreen as CompareScreen
+from tui.screens.cycle import CycleScreen as CycleScreen
+from tui.screens.monitor import MonitorScreen as MonitorScreen
+from tui.screens.orders import OrdersScreen as OrdersScreen
+from tui.screens.profile import ProfileScreen as ProfileScreen
+from tui.screens.swarm import SwarmScreen as SwarmScreen
+
+STYLESHEETS = [
+    *(
+        Path(__file__).with_name(f"{name}.tcss")
+        for name in ("common", "monitor", "compare", "swarm", "orders", "profile")
+    ),
+    Path(__file__).parents[1] / "dialogs" / "dialogs.tcss",
+]
+
+_SCREENS = (MonitorScreen, CompareScreen, SwarmScreen, OrdersScreen, ProfileScreen, CycleScreen)
+SCREENS: dict[str, Callable[[], Screen[None]]] = {screen.MODE: screen for screen in _SCREENS}
+"""By mode, in the order of the keys `1`, `2`, ..."""
+KEY_OF_SCREEN = {mode: str(number) for number, mode in enumerate(SCREENS, 1)}
+
+
+def modes_of(is_swarm: bool) -> list[str]:
+    """Return the screens that apply to a swarm or to a program. Each keeps its key."""
+    return [screen.MODE for screen in _SCREENS if is_swarm or not screen.NEEDS_SWARM]
