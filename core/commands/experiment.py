@@ -23,7 +23,7 @@ from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
 from core.launch.start import new_session, start_swarm
 from core.model.records import own_switches
-from core.model.toggles import SWITCH_OF_KEY
+from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
 from core.report.experiment_words import processor_words, progress_lines
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
@@ -33,6 +33,30 @@ from core.runtime.settings import Settings
 FIRST_CYCLES = 30
 """Before an experiment: the projection wants a profile."""
 START_TIMEOUT_S = 180.0
+
+
+def experiment_keys(word: str, settings: Settings) -> str:
+    """Return the keys of the experiment that `word` names: `batching,parallel_orders` gives `bp`.
+
+    Raises ValueError if no swarm with `settings` could run the experiment.
+    """
+    if word == "aa":
+        return word
+    if "=" in word:
+        raise ValueError(
+            f"{word!r}: an experiment compares a toggle's current value with its next one; name only the toggle, and "
+            "set the current value with --toggles"
+        )
+    parts = [{"baseline": "0", "optimised": "9"}.get(part, part) for part in with_keys(word).split(",")]
+    known = {key for key in TOGGLE_KEYS if settings.strategy or key not in SWITCH_OF_KEY}
+    for part in parts:
+        if part in SWITCH_OF_KEY and part not in known:
+            raise ValueError(f"the toggle key `{part}` is reserved for a strategy's own switch; add --strategy FILE")
+        if not set(part) <= known:
+            raise ValueError(f"there is no toggle {part!r}; {toggle_hint(part)}")
+    keys = "".join(parts)
+    toggle_design(BASELINE, tuple(keys))  # refuses repeated keys and too many keys
+    return keys
 
 
 async def run_experiments(
@@ -89,6 +113,8 @@ async def _run(
         if not own and session.is_remote():
             await client.must_reach()
         await _first_cycles(client)
+        for keys in experiments:  # only the nodes know a strategy's switches
+            design_of(client, keys)
         if not own:  # a monitor that was in control sees who has it now
             remarks(console).print(await client.take_control(), style="dim", highlight=False)
         for keys in experiments:

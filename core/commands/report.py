@@ -13,7 +13,7 @@ from rich.console import Console
 from core.commands.compare import toggles_of
 from core.commands.remote.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
-from core.model.toggles import ANY_FIELD_OF_KEY
+from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.settings import ConfigError
@@ -130,10 +130,10 @@ def parse_days(text: str) -> dict[str, float]:
             days = float(value)
         except ValueError:
             days = 0.0
-        if key not in ANY_FIELD_OF_KEY or not 0.0 < days < 10_000.0:
+        if (key := key_of(key)) not in ANY_FIELD_OF_KEY or not 0.0 < days < 10_000.0:
             raise ConfigError(
-                f"--days {part!r}: expected KEY=DAYS, a toggle's key and a number of days above 0 and below 10,000, "
-                "such as x=2"
+                f"--days {part!r}: expected KEY=DAYS, a toggle's key or name and a number of days above 0 and below "
+                "10,000, such as x=2"
             )
         found[key] = days
     return found

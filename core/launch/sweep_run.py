@@ -26,7 +26,7 @@ from typing import Any
 
 import numpy as np
 
-from core.model.toggles import ANY_FIELD_OF_KEY
+from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.module_command import module_command
 from core.runtime.private_file import write_private
 from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
@@ -219,8 +219,10 @@ def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
             f"{path}: the file needs a [factors] table that lists the values to compare, with lines such as b = "
             "['off', 'on']"
         )
-    found = []
-    for name, levels in values.items():
+    found: list[Factor] = []
+    for name, levels in zip(map(key_of, values), values.values(), strict=True):
+        if any(factor.name == name for factor in found):
+            raise ConfigError(f"{path}: toggle {name} is a factor twice, by key and by name; remove one")
         if name not in ANY_FIELD_OF_KEY and (name not in Settings.model_fields or name in ("toggles", "cycles")):
             raise ConfigError(
                 f"{path}: factor {shorten(name)!r} is neither a toggle ({' '.join(ANY_FIELD_OF_KEY)}) nor a setting"

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
+from difflib import get_close_matches
 from enum import StrEnum
 from functools import lru_cache
 from typing import Any
+
+from net.bounded import shorten
 
 
 class Serialization(StrEnum):
@@ -203,14 +206,38 @@ def _with(toggles: Toggles, name: str, value: Any) -> Toggles:
     return replace(toggles, **{name: value})
 
 
-def parse_toggles(text: str) -> Toggles:
-    """`baseline`, `optimised`, or a list such as `b,s,m=raft` applied to the baseline (`-b` switches off).
+def key_of(name: str) -> str:
+    """Return the key of the toggle called `name`, such as `parallel-orders`. Any other word is returned unchanged."""
+    field = name.lower().replace("-", "_")
+    return next((key for key, each in ANY_FIELD_OF_KEY.items() if each == field), name)
 
-    A bare letter takes the optimised preset's value. Raises ValueError that names the bad part and what is allowed.
+
+def toggle_hint(word: str) -> str:
+    """Suggest the toggle name nearest to the unknown `word`, or else list all toggles."""
+    if nearest := get_close_matches(word, [*FIELD_OF_KEY.values(), *PRESETS], 1):
+        return f"did you mean {nearest[0]}?"
+    return f"use {', '.join(PRESETS)}, {', '.join(f'{name} ({key})' for key, name in FIELD_OF_KEY.items())}"
+
+
+def with_keys(text: str) -> str:
+    """Rewrite a list of toggles in the spelling that every release reads: `consensus=Byzantine` becomes `m=bft`."""
+    parts = []
+    for part in text.split(","):
+        name, equals, value = part.strip().replace("optimized", "optimised").partition("=")
+        key = f"-{key_of(name[1:])}" if name.startswith("-") else key_of(name)
+        parts.append(key + equals + (Consensus.BFT if (key, value.lower()) == ("m", "byzantine") else value.lower()))
+    return ",".join(parts)
+
+
+def parse_toggles(text: str) -> Toggles:
+    """Parse `baseline`, `optimised`, or a list such as `b,s,consensus=raft` applied to the baseline.
+
+    A bare key or name takes the optimised preset's value, and `-b` switches off. Raises ValueError that names the bad
+    part and what is allowed.
     """
     toggles = BASELINE
-    for position, part in enumerate(p.strip() for p in text.split(",")):
-        if preset := PRESETS.get("optimised" if part == "optimized" else part):
+    for position, part in enumerate(with_keys(text).split(",")):
+        if preset := PRESETS.get(part):
             if position:
                 raise ValueError(f"toggles: preset {part!r} must come first in {text!r}")
             toggles = preset
@@ -218,9 +245,10 @@ def parse_toggles(text: str) -> Toggles:
         key, _, value = part.partition("=")
         off = key.startswith("-")
         key = key.removeprefix("-")
-        if key not in ANY_FIELD_OF_KEY or (off and value):
-            allowed = ", ".join(ANY_FIELD_OF_KEY)
-            raise ValueError(f"toggles: {part!r} is unknown; use {' or '.join(PRESETS)} or keys from {allowed}")
+        if key not in ANY_FIELD_OF_KEY:
+            raise ValueError(f"toggles: {shorten(part, 40)!r} is unknown; {toggle_hint(key)}")
+        if off and value:
+            raise ValueError(f"toggles: {part!r} has both a minus and a value; remove one")
         toggles = _assign(toggles, key, value, off)
     return toggles
 
@@ -239,7 +267,8 @@ def _assign(toggles: Toggles, key: str, value: str, off: bool) -> Toggles:
     try:
         return _with(toggles, name, kind(value))
     except ValueError:
-        raise ValueError(f"toggles: {key}={value!r} must be one of {', '.join(kind)}") from None
+        allowed = ", ".join("byzantine (or bft)" if each is Consensus.BFT else each for each in kind)
+        raise ValueError(f"toggles: {key}={value!r} must be one of {allowed}") from None
 
 
 def from_dict(values: dict[str, bool | str]) -> Toggles:

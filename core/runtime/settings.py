@@ -28,7 +28,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from core.market.choices import EXACT, Wanted, parse_choices, parse_lots
 from core.market.shipped import SHIPPED_MARKETS
 from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, check_known
-from core.model.toggles import parse_toggles
+from core.model.toggles import parse_toggles, with_keys
 from core.runtime.disk_trouble import explained
 from core.runtime.masking import MASK, mask_text, mask_url
 from core.runtime.private_file import write_private
@@ -104,7 +104,7 @@ class Settings(BaseSettings):
     """Order quantities are multiples of this: `0.001`, or per instrument `BTCUSDT=0.00001,PEPEUSDT=1`; empty: derived
     from prices and cash."""
     toggles: str = "baseline"
-    """Initial toggles: `baseline`, `optimised` (or `optimized`), or keys such as `b,s,m=raft`."""
+    """Initial toggles: `baseline`, `optimised` (or `optimized`), or keys and names: `b,s,consensus=raft`."""
     rules: Annotated[int, Field(ge=1, le=0xFFFF)] = NEWEST_RULES
     """Version of the replicated rules for a new session; `tradetui members rules` upgrades a running session."""
     durability: Literal["strict", "none"] = "strict"
@@ -311,7 +311,7 @@ class Settings(BaseSettings):
     @classmethod
     def _toggles_parse(cls, value: str) -> str:
         parse_toggles(value)
-        return value.replace("optimized", "optimised")  # earlier releases must be able to read the session
+        return with_keys(value)  # earlier releases must be able to read the session
 
     @model_validator(mode="after")
     def _fast_path_fits(self) -> Settings:

@@ -105,8 +105,9 @@ def add_experiment_command(commands: Commands) -> None:
         "keys",
         nargs="+",
         metavar="KEYS",
-        help="toggles to test, each named by its key in the monitor: `b` tests one toggle, `bp` tests two in every "
-        "combination, and `aa` compares identical settings as a control; a session's name or directory may follow",
+        help="toggles to test, by name or by their key in the monitor: `batching` or `b` tests one toggle, "
+        "`batching,parallel_orders` or `bp` tests two in every combination, and `aa` compares identical settings as a "
+        "control; a session's name or directory may follow",
     )
     add_json_flag(experiment)
     experiment.add_argument(
@@ -124,24 +125,30 @@ def add_experiment_command(commands: Commands) -> None:
 
 
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.experiment import run_experiments
+    from core.analysis.interleaved import ANALYSED_MIN
+    from core.commands.experiment import experiment_keys, run_experiments
     from core.strategy.load import check_strategies
 
+    if arguments.replicates is not None and arguments.replicates < ANALYSED_MIN:
+        raise ConfigError(
+            f"--replicates {arguments.replicates}: must be {ANALYSED_MIN} or more for a confidence interval"
+        )
     keys, directory = list(arguments.keys), arguments.session
     for word in arguments.keys:
         if (
             directory is None
             and len(keys) > 1
             and not set(word) <= {*ANY_FIELD_OF_KEY, "a"}
-            and session_directory(word).is_dir()
+            and (session_directory(word) / "session.toml").exists()
         ):
             keys.remove(word)
             directory = session_directory(word)
     session = running_session(directory) if arguments.attach or directory else None
     settings = session.settings() if session is not None else settings_of(arguments)
-    if session is None:
-        check_strategies(settings)
     try:
+        keys = [experiment_keys(word, settings) for word in keys]
+        if session is None:
+            check_strategies(settings)
         broke_off = asyncio.run(run_experiments(settings, session, keys, arguments.replicates, arguments.json, console))
     except ValueError as error:
         raise ConfigError(str(error)) from None

@@ -9,6 +9,7 @@ from typing import Any
 
 from rich.console import Console
 
+from core.model.toggles import key_of
 from core.runtime.consoles import print_error, remarks
 from core.runtime.output_file import add_json_flag, output_file
 from core.runtime.settings import ConfigError
@@ -68,7 +69,7 @@ def add_bench_all(subjects: Any) -> None:
         "keys",
         nargs="*",
         metavar="KEY",
-        help="toggles to measure, each named by the key that switches it in the monitor; default: all nine",
+        help="toggles to measure, by name or by their key in the monitor; default: all nine",
     )
     toggles.add_argument(
         "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
@@ -81,9 +82,9 @@ def _toggles(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.cluster import ClusterError
     from core.bench.toggles.measure import KEYS, bench_toggles
 
-    if unknown := [key for key in arguments.keys if key not in KEYS]:
+    if unknown := [key for key in arguments.keys if key_of(key) not in KEYS]:
         raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
-    keys = list(dict.fromkeys(arguments.keys or KEYS))
+    keys = list(dict.fromkeys(map(key_of, arguments.keys or KEYS)))
     try:
         asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
     except ClusterError as error:

@@ -16,6 +16,7 @@ from core.model.toggles import (
     parse_toggles,
     pressed,
 )
+from core.runtime.settings import load_settings
 
 
 def test_every_key_comes_back_to_where_it_began() -> None:
@@ -55,3 +56,25 @@ def test_dict_form_round_trips() -> None:
     assert from_dict(OPTIMISED.as_dict()) == OPTIMISED
     with pytest.raises(ValueError, match="unknown fields"):
         from_dict({"batching": True, "turbo": True})
+
+
+@pytest.mark.parametrize(
+    ("text", "keys"),
+    [
+        ("batching,consensus=raft", "b,m=raft"),
+        ("optimized, m=Byzantine", "optimised,m=bft"),
+        ("optimised,-parallel-orders,zero_rtt=off", "optimised,-p,z=off"),
+        ("serialization=msgpack-columns", "s=msgpack-columns"),
+    ],
+)
+def test_names_mean_the_same_as_keys_and_are_stored_as_keys(text: str, keys: str) -> None:
+    assert parse_toggles(text) == parse_toggles(keys) != BASELINE
+    assert load_settings(toggles=text).toggles == keys, "earlier releases must be able to read the session"
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"), [("batchng", "did you mean batching"), ("q", r"consensus \(m\)"), ("m=paxos", "byzantine")]
+)
+def test_a_mistake_gets_a_hint(text: str, hint: str) -> None:
+    with pytest.raises(ValueError, match=hint):
+        parse_toggles(text)
