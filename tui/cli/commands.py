@@ -33,24 +33,36 @@ from core.runtime.settings import ConfigError
 from tui.cli.backtest import add_backtest_command
 from tui.cli.completion import add_completion_command
 from tui.cli.doctor import add_doctor_command
+from tui.cli.help import add_help_command
 from tui.cli.init import add_init_command
 from tui.cli.measure import add_bench_command, add_experiment_command, add_sim_command
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
-from tui.cli.parser import CommandParser
+from tui.cli.parser import CommandParser, Commands
 from tui.cli.profile import profile_with_monitor
 from tui.cli.recordings import add_export_command, add_replay_command
 from tui.cli.resolve import add_resolve_command
 from tui.cli.serve import add_serve_command
 from tui.cli.swarm import add_limits_command, add_members_command, add_run_command, add_stop_command
 
-DESCRIPTION = (
-    "A terminal monitor for a swarm of trading nodes that agree on every order over QUIC. Without a command it opens"
-    " the monitor on the running swarm, or starts one. `tradetui profile` opens it on any Python trading loop."
-)
+DESCRIPTION = "A terminal monitor for a swarm of trading nodes that agree on every order."
+COMMON: Final = {
+    "monitor": "watch the running swarm, or start one (the default)",
+    "run": "trade without the monitor",
+    "stop": "stop the running swarm",
+    "experiment": "measure what a toggle gains, such as `batching`",
+    "report": "report where a session's cycles spent their time",
+    "profile": "open the monitor on any Python trading loop",
+    "backtest": "test your strategy on recorded prices",
+    "--session SESSION": "the session to open, or a new directory for one",
+    "--toggles TOGGLES": "`baseline`, `optimised` or `batching,consensus=raft`",
+    "--data DATA": "`us-stocks`, `futures-ticks`, or your file or folder",
+    "--strategy FILE": "trade your own strategy",
+}
+"""The commands and flags that `tradetui --help` explains. Each text fits one line of 80 columns."""
 GROUPS: Final = {
     "trade and watch": (
-        *("run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp", "replay", "export"),
-        *("kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
+        *("monitor", "run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp", "replay"),
+        *("export", "kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
         *("profile", "backtest", "experiment", "report", "compare", "sweep"),
@@ -58,17 +70,8 @@ GROUPS: Final = {
     ),
     "run on several hosts": ("init", "invite", "join", "admit", "revoke", "move"),
     "set up": (
-        "new",
-        "doctor",
-        "node",
-        "gateway",
-        "venue",
-        "recorder",
-        "service",
-        "permit",
-        "exchange",
-        "keys",
-        "completion",
+        *("new", "doctor", "node", "gateway", "venue", "recorder"),
+        *("service", "permit", "exchange", "keys", "completion", "help"),
     ),
 }
 """Commands by heading, in the order of `--help` and docs/commands.md."""
@@ -84,7 +87,7 @@ def _version() -> str:
 def build_parser() -> argparse.ArgumentParser:
     """Build the parser for all commands."""
     parser = CommandParser(prog="tradetui", description=DESCRIPTION, usage="tradetui [options] [COMMAND ...]")
-    parser.groups = GROUPS
+    parser.groups, parser.common = GROUPS, COMMON
     parser.add_argument(
         "--version",
         action="version",
@@ -93,6 +96,7 @@ def build_parser() -> argparse.ArgumentParser:
     )
     add_monitor_arguments(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
+    _add_monitor_command(commands)
     add_run_command(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
     add_status_command(commands)
@@ -128,7 +132,15 @@ def build_parser() -> argparse.ArgumentParser:
     add_new_command(commands)
     add_completion_command(commands, parser)
     add_doctor_command(commands)
+    add_help_command(commands, parser)
     return parser
+
+
+def _add_monitor_command(commands: Commands) -> None:
+    monitor = commands.add_parser("monitor", help="open the monitor on the running swarm, or start one; the default")
+    add_monitor_arguments(monitor)
+    for action in monitor._actions:
+        action.default = argparse.SUPPRESS  # a default would undo the same flag given before the command
 
 
 def main() -> None:
@@ -138,7 +150,9 @@ def main() -> None:
     try:
         arguments = build_parser().parse_args()
         try:
-            if arguments.command in (None, "attach") or (arguments.command == "replay" and arguments.csv is None):
+            if arguments.command in (None, "monitor", "attach") or (
+                arguments.command == "replay" and arguments.csv is None
+            ):
                 must_have_terminal()
             code = int(arguments.run(arguments, console))
         except SystemExit:  # a closed pipe: there is nothing to explain

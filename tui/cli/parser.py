@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 import sys
+import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import takewhile
@@ -12,12 +14,15 @@ from typing import Any, NoReturn, TypeAlias
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 from net.bounded import shorten
+from tui.cli.settings_flags import SETTINGS_GROUP
 
 
 class CommandParser(argparse.ArgumentParser):
     """Sub-commands get parsers of this class too. `groups` has the sub-commands under their headings, for help."""
 
     groups: Mapping[str, Sequence[str]] = {}
+    common: Mapping[str, str] = {}
+    """Commands and flags with a short text each. If there are any, the help only names all the others."""
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
         """Parse like argparse, but report an unknown flag before any missing argument."""
@@ -45,23 +50,44 @@ class CommandParser(argparse.ArgumentParser):
         self.exit(2, f"{self.prog}: {message}{hint}\n")
 
     def format_help(self) -> str:
-        """Format the help with the commands grouped under their headings."""
+        """Format the help. Settings flags are only named, because `tradetui help settings` explains them."""
+        if self.common:
+            return self._overview()
+        settings = [a for group in self._action_groups if group.title == SETTINGS_GROUP for a in group._group_actions]
         formatter = self._get_formatter()
-        formatter.add_usage(self.usage, self._actions, self._mutually_exclusive_groups)
+        formatter.add_usage(
+            self.usage, [a for a in self._actions if a not in settings], self._mutually_exclusive_groups
+        )
         formatter.add_text(self.description)
         for action in self._commands():
-            helps = {each.dest: each for each in action._get_subactions()}
-            for heading, names in (self.groups or {"commands": tuple(helps)}).items():
-                formatter.start_section(heading)
-                formatter.add_arguments([helps[name] for name in names])
-                formatter.end_section()
+            formatter.start_section("commands")
+            formatter.add_arguments(action._get_subactions())
+            formatter.end_section()
+        hidden = [*settings, *self._commands()]
         for group in self._action_groups:
             formatter.start_section(group.title)
             formatter.add_text(group.description)
-            formatter.add_arguments([a for a in group._group_actions if not isinstance(a, argparse._SubParsersAction)])
+            formatter.add_arguments([action for action in group._group_actions if action not in hidden])
             formatter.end_section()
         formatter.add_text(self.epilog)
-        return formatter.format_help()
+        if not settings:
+            return formatter.format_help()
+        flags = " ".join(flag for action in settings for flag in action.option_strings)
+        return f"{formatter.format_help()}\nsettings: see `tradetui help settings`\n{help_row('', flags, 2)}\n"
+
+    def _overview(self) -> str:
+        """Format about one screen of help: the `common` commands and flags, and the names of the others."""
+        shown = {name.split()[0] for name in self.common}
+        lines = [f"usage: {self.usage}", "", help_row("", self.description or "", 0)]
+        for heading, are_flags in (("common commands:", False), ("common options:", True)):
+            rows = [help_row(name, text) for name, text in self.common.items() if name.startswith("-") == are_flags]
+            lines += ["", heading, *rows]
+        lines += ["", "other commands: see `tradetui help COMMAND`"]
+        for heading, names in self.groups.items():
+            lines.append(help_row(heading, " ".join(name for name in names if name not in shown)))
+        flags = " ".join(flag for flag in self._option_string_actions if flag not in shown)
+        lines += ["", "other options: see `tradetui help monitor` and `tradetui help settings`"]
+        return "\n".join([*lines, help_row("", flags, 2), ""])
 
     def _commands(self) -> list[argparse._SubParsersAction[Any]]:
         return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
@@ -78,6 +104,14 @@ class CommandParser(argparse.ArgumentParser):
 
 Commands: TypeAlias = "argparse._SubParsersAction[CommandParser]"
 """The collection that subcommands are added to."""
+
+
+def help_row(name: str, text: str, column: int = 24) -> str:
+    """Format `name`, followed by `text` wrapped from `column` on. Unlike argparse, never break a flag at a hyphen."""
+    width = max(shutil.get_terminal_size().columns, column + 20)
+    head, indent = f"  {name}  " if name else "", " " * column
+    lines = textwrap.wrap(text, width - column, break_on_hyphens=False, break_long_words=False)
+    return (head.ljust(column) if len(head) <= column else f"  {name}\n{indent}") + f"\n{indent}".join(lines)
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

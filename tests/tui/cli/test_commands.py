@@ -62,9 +62,9 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     )
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8")
     assert (ran.returncode, ran.stderr) == (0, "[]\n")
-    places = [ran.stdout.index(f"{heading}:\n") for heading in GROUPS]
+    places = [ran.stdout.index(f"\n  {heading}  ") for heading in GROUPS]
     assert places == sorted(places)
-    assert places[1] < ran.stdout.index("  verify ") < places[2]
+    assert places[1] < ran.stdout.index(" verify ") < places[2]
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_a_reader_that_leaves_ends_the_command_quietly() -> None:
 @pytest.mark.slow
 def test_the_monitor_wants_a_terminal_before_it_starts_a_swarm(tmp_path: Path) -> None:
     environment = os.environ | {"TRADETUI_HOME": str(tmp_path)}
-    for words in ((), ("attach",), ("replay",)):
+    for words in ((), ("monitor",), ("attach",), ("replay",)):
         ran = subprocess.run(
             [*COMMAND, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment
         )
@@ -269,6 +269,9 @@ def test_an_experiment_takes_its_session_as_a_word_too(
     for words in (("b", "aa"), (older.name, "b", "bp"), ("b", "--session", older.name)):
         assert said(capsys, monkeypatch, "experiment", *words) == (0, "", "")
     assert asked == [(None, ["b", "aa"]), (older, ["b", "bp"]), (older, ["b"])]
+    names = ("batching", "consensus,parallel-orders", "optimised")
+    assert said(capsys, monkeypatch, "experiment", older.name, *names) == (0, "", "")
+    assert asked[-1] == (older, ["b", "mp", "9"])
     assert said(capsys, monkeypatch, "experiment", "s") == (1, "", ""), "it broke off"
 
 
@@ -286,3 +289,33 @@ def test_of_several_swarms_the_one_that_is_taken_is_named(
     monkeypatch.setattr("core.runtime.session.running_sessions", lambda: sessions[::-1])
     assert running_session(None) == sessions[1]
     assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("words", [(), ("--nodes", "5", "--live"), ("--session", "x", "--fast-path", "--trust")])
+def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple[str, ...]) -> None:
+    parser = build_parser()
+    expected = vars(parser.parse_args(words)) | {"command": "monitor"}
+    assert vars(parser.parse_args(["monitor", *words])) == expected
+    assert vars(parser.parse_args([*words, "monitor"])) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "answer"),
+    [
+        (("b", "batchng"), "there is no toggle 'batchng'; did you mean batching?"),
+        (("q",), "there is no toggle 'q'; use baseline, optimised, batching (b)"),
+        (("t",), "add --strategy FILE"),
+        (("b,batching",), "distinct toggle keys"),
+        (("",), "distinct toggle keys"),
+        (("m=raft",), "set the current value with --toggles"),
+        (("b", "--replicates", "2"), "--replicates 2: must be 6 or more"),
+    ],
+)
+def test_an_experiment_checks_its_arguments_before_a_swarm_starts(
+    words: tuple[str, ...], answer: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("core.commands.experiment.new_session", lambda *_, **__: pytest.fail("a swarm was started"))
+    code, _, err = said(capsys, monkeypatch, "experiment", *words)
+    assert code == 2
+    assert answer in err

@@ -41,6 +41,7 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     assert text.count("`--venue-keys VENUE_KEYS") == 1  # `join` has a flag of its own with this name
     assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {
         "tradetui",
+        "tradetui monitor",
         "tradetui run",
         "tradetui init",
         "tradetui backtest",
