@@ -193,6 +193,7 @@ def write_export(
             raise ValueError(f"the node sent a file named {name!r}, which is not a valid name for a profile file")
     folder = directory / f"{time.strftime('%Y%m%d-%H%M%S')}-cycle-{snapshot.cycles_total}"
     folder.mkdir(parents=True)
+    (folder / ".gitignore").write_text("# Written by tradetui. Delete this file to commit the profile.\n*\n", "utf-8")
     for name, data in files.items():
         (folder / name).write_bytes(data)
     (folder / "screen.svg").write_text(svg, encoding="utf-8")

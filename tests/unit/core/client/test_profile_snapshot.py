@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import csv
+import subprocess
 from collections import deque
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from core.client.profile_snapshot import (
     LeaderProfile,
     difference,
     take_pair,
+    write_export,
     write_pair,
     write_spans,
     write_spans_parquet,
@@ -90,6 +92,15 @@ def test_the_difference_is_by_decision_and_the_largest_comes_first(tmp_path: Pat
         difference(side(BASELINE, 0, b"a 1\n"), second)
     with pytest.raises(ValueError, match="named"):
         write_pair(tmp_path / "x", LeaderProfile(BASELINE, {"../evil": b""}, 1), second, diff)
+
+
+def test_an_export_leaves_a_git_repository_clean(tmp_path: Path) -> None:
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    (tmp_path / "profiles").mkdir()
+    (tmp_path / "profiles" / "mine.txt").touch()
+    write_export(tmp_path / "profiles", FakeSession(seed=3, cycles=20).snapshot(), None, "<svg/>", {"profile.txt": b""})
+    status = subprocess.check_output(["git", "status", "--porcelain", "-uall"], cwd=tmp_path, text=True)
+    assert status == "?? profiles/mine.txt\n"
 
 
 class Swarm:
