@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 import time
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -228,7 +229,16 @@ class SwarmClient(SwarmLink):
 
     async def profile(self, seconds: float) -> dict[str, Any]:
         """Sample the leader's loop: `files` by name, `decisions` that were committed meanwhile. Raises SessionError."""
-        return obeyed(await self.ask_leader(Control.PROFILE, {"seconds": seconds}, timeout_s=seconds + 60))
+        from core.tracing.rendering import render_in_child  # Imports pyinstrument, which most commands do not need.
+
+        request = {"seconds": seconds, "raw": True}
+        reply = obeyed(await self.ask_leader(Control.PROFILE, request, timeout_s=seconds + 60))
+        # A node of an earlier release sends rendered files, which hide our own code. Its session is among them.
+        samples = reply.get("samples") or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
+        try:
+            return {"files": await render_in_child(samples), "decisions": reply["decisions"]}
+        except ValueError as error:
+            raise SessionError(str(error)) from None
 
     async def time_spans(self, on: bool) -> str:
         """Have the leader time its spans, or only its cycles. Raises SessionError."""

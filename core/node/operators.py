@@ -32,7 +32,8 @@ from core.state.machine import SwarmState
 from core.state.signed_changes import STRICTNESS, decode_limits, decode_parameters, decode_toggles, decode_trading
 from core.strategy.load import check_parameters
 from core.tracing.cycle_trace import TraceBuffer
-from core.tracing.sampling import profile_loop, render
+from core.tracing.rendering import pack_session, render_in_child
+from core.tracing.sampling import profile_loop
 from core.tracing.tracer import CycleTracer
 from net.consensus.replica.core import Replica
 from net.identity import Roster, member_id
@@ -121,33 +122,45 @@ class LoopProfiler:
         self._state = state
         self._event = event
         self._profiling = False
-        self._first_cycle: int | None = None
+        self._last_slowed = 0
+        """The cycle that was running when the last profile ended."""
+        self._excluded = range(0)
+        """Consecutive cycles that were excluded and not yet reported."""
 
-    async def take(self, seconds: float) -> dict[str, object]:
-        """The files of a profile, by name, and the number of decisions meanwhile. Raises ValueError where one is being
-        taken.
-        """
+    async def sample(self, seconds: float) -> dict[str, Any]:
+        """Return the packed `samples`, and the number of `decisions` meanwhile. Raises ValueError if already busy."""
         if self._profiling:
             raise ValueError("cannot start profiling: this node is already being profiled")
         self._profiling = True
-        self._first_cycle = self._first_cycle or self._state.cycles_done + 1
         try:
             before = self._state.decisions_committed
             session = await profile_loop(seconds, f"node {self._node}, {self._state.toggles.label()}")
             decisions = self._state.decisions_committed - before
-            return {"files": await asyncio.to_thread(render, session), "decisions": decisions}
+            return {"samples": await asyncio.to_thread(pack_session, session), "decisions": decisions}
         finally:
-            self._profiling = False
+            self._profiling, self._last_slowed = False, self._state.cycles_done + 1
+
+    async def take(self, seconds: float) -> dict[str, object]:
+        """Sample, and return rendered `files` in place of the samples, as monitors of earlier releases expect."""
+        sampled = await self.sample(seconds)
+        return {"files": await render_in_child(sampled["samples"]), "decisions": sampled["decisions"]}
 
     def slowed(self, record: CycleRecord) -> bool:
-        """Whether this cycle, the last that ended, ran under the profiler: it is to be in no statistic."""
-        if self._first_cycle is None:
-            return False
-        if not self._profiling:
-            first, self._first_cycle = self._first_cycle, None
-            text = f"cycles {first} to {record.cycle} ran under the profiler and are excluded from statistics"
+        """Return whether the cycle that just ended ran under the profiler, and must stay out of the statistics."""
+        if record.cycle != self._excluded.stop:  # Another node has led meanwhile.
+            self._report_excluded()
+        is_slowed = self._profiling or record.cycle <= self._last_slowed
+        if is_slowed:
+            self._excluded = range(self._excluded.start or record.cycle, record.cycle + 1)
+        if not self._profiling and record.cycle >= self._last_slowed:
+            self._report_excluded()
+        return is_slowed
+
+    def _report_excluded(self) -> None:
+        if cycles := self._excluded:
+            self._excluded = range(0)
+            text = f"cycles {cycles[0]} to {cycles[-1]} ran under the profiler and are excluded from statistics"
             self._event(Severity.INFO, text)
-        return True
 
 
 def limits_text(state: SwarmState) -> str:
@@ -229,7 +242,8 @@ class OperatorCommands:
         if kind == Control.CYCLES:
             return {"text": self._trade_on(int(values["cycles"]))}
         if kind == Control.PROFILE:
-            return await self.profiler.take(float(values["seconds"]))
+            profile = self.profiler.sample if values.get("raw") else self.profiler.take
+            return await profile(float(values["seconds"]))
         if kind == Control.SESSION:
             return {"name": self.session_name, "settings": self.settings.model_dump(mode="json")}
         if kind == Control.CLAIM:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import Counter
 from collections.abc import Collection, Mapping
@@ -51,14 +52,18 @@ class SampleTotals:
         return totals
 
 
-def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
-    """Return the files of `core.tracing.sampling.render`; none without samples. Call it off the event loop."""
+async def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
+    """Return the files of `core.tracing.sampling.render`; none without samples. Raises ValueError."""
+    from core.tracing.rendering import render_in_child
+
+    return await render_in_child(await asyncio.to_thread(_packed, stacks, description)) if stacks else {}
+
+
+def _packed(stacks: Stacks, description: str) -> bytes:
     from pyinstrument.session import Session as ProfileSession
 
-    from core.tracing.sampling import render
+    from core.tracing.rendering import pack_session
 
-    if not stacks:
-        return {}
     records = [([_TOP, *map(_identifier, frames)], ns / 1e9) for frames, ns in stacks.items()]
     seconds = [each for _, each in records]
     session = {
@@ -72,11 +77,12 @@ def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
         "target_description": description,
         "cpu_time": 0.0,
         "sys_path": sorted({_import_root(frame) for frames in stacks for frame in frames} - {""}),
+        # Files, not folders: the user's code may lie below a library's folder, or be the installed "framework".
         "sys_prefixes": sorted(
-            {_import_root(frame) for frames in stacks for frame in frames if frame.origin != "own"} - {""}
+            {plain(each.file) for frames in stacks for each in frames if each.origin in ("library", "stdlib")} - {""}
         ),
     }
-    return render(ProfileSession.from_json(session))
+    return pack_session(ProfileSession.from_json(session))
 
 
 def _identifier(frame: wire.Frame) -> str:
@@ -84,6 +90,6 @@ def _identifier(frame: wire.Frame) -> str:
 
 
 def _import_root(frame: wire.Frame) -> str:
-    """Return the folder from which a frame's module was imported; pyinstrument shortens paths and folds libraries."""
+    """Return the folder from which a frame's module was imported; pyinstrument shortens paths by it."""
     package = frame.name.partition(":")[0].replace(".", "/")
     return plain(frame.file.rpartition(f"/{package}")[0])

@@ -1,23 +1,24 @@
 """Samples a node's event loop and its strategies' threads with pyinstrument, on request of a monitor.
 
-pyinstrument slows the loop 2-5 times while it samples, so the node leaves the cycles that ran meanwhile, and while the
-profile was rendered, out of every statistic.
+pyinstrument slows the loop 2-5 times while it samples, so the node leaves those cycles out of every statistic.
 """
 
 from __future__ import annotations
 
 import asyncio
-import tempfile
+import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
+from itertools import pairwise
 from typing import Final, TypeAlias
 
 from pyinstrument import Profiler
 from pyinstrument.renderers import ConsoleRenderer, HTMLRenderer, SpeedscopeRenderer
 from pyinstrument.session import Session as ProfileSession
 
-from core.tracing.stacks import SEPARATOR, fold
+from core.own_packages import NAMES
+from core.tracing.stacks import ATTRIBUTES, SEPARATOR, fold
 
 INTERVAL_S = 0.001
 SECONDS_MAX = 60.0
@@ -26,6 +27,8 @@ _Sample: TypeAlias = tuple[list[str], float]
 """A stack, outermost frame first, and its seconds."""
 _IDLE_FILES: Final = ("asyncio/runners.py", "uvloop/__init__.py", "selectors.py")
 """Where the innermost Python frame is while the event loop waits."""
+_PACKAGE: Final = re.compile(r".*-packages/[^/]+/?")
+"""Matches the top-level package or module of an installed file."""
 _profiles: Final[list[list[_Sample]]] = []
 """For each running profile, the samples from other threads."""
 
@@ -82,22 +85,58 @@ def _merged(loop: list[_Sample], others: list[_Sample]) -> list[_Sample]:
 
 
 def _is_idle(stack: list[str]) -> bool:
-    files = (frame.split(SEPARATOR)[1] for frame in reversed(stack) if SEPARATOR in frame)
+    files = (_file(frame) for frame in reversed(stack) if SEPARATOR in frame)
     return next((file for file in files if not file.startswith("<")), "").endswith(_IDLE_FILES)
 
 
+def _file(frame: str) -> str:
+    return frame.partition(SEPARATOR)[2].partition(SEPARATOR)[0]
+
+
+def _without_wrappers(session: ProfileSession) -> ProfileSession:
+    """Return a copy without the frames between a thread and its work: those above the event loop, and `threading`."""
+    start = [frame.partition(ATTRIBUTES)[0] for frame in session.start_call_stack]
+    loop = max((depth for depth, frame in enumerate(start) if _file(frame).endswith("asyncio/runners.py")), default=0)
+
+    def trimmed(stack: list[str]) -> list[str]:
+        depth = loop if loop and len(stack) > loop and stack[loop].partition(ATTRIBUTES)[0] == start[loop] else 1
+        while depth < len(stack) - 1 and _file(stack[depth]).endswith("/threading.py"):
+            depth += 1
+        return stack[:1] + stack[depth:]
+
+    records = [(trimmed(stack), seconds) for stack, seconds in session.frame_records]
+    changed = {"frame_records": records, "start_call_stack": trimmed(session.start_call_stack)}
+    return ProfileSession.from_json(session.to_json() | changed)
+
+
+def _library_files(session: ProfileSession) -> list[str]:
+    """Return the sampled files that pyinstrument may fold away.
+
+    By default it folds all that is installed, which may include tradetui and the package of the user's strategy.
+    The paths are those of the sampled host, so both are recognised from the stacks.
+    """
+    calls = {call for stack, _ in session.frame_records for call in pairwise(map(_file, ["", *stack]))}
+    samplers = (frame for frame in session.start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))
+    roots = [_file(frame).rpartition("core/")[0] for frame in samplers]
+    own = [f"{root}{package}/" for root in roots for package in NAMES]
+    strategy = tuple(f"{root}core/strategy/" for root in roots)
+    own += {found[0] for caller, file in calls if caller.startswith(strategy) and (found := _PACKAGE.match(file))}
+    installed = {file for _, file in calls if file.startswith(tuple(session.sys_prefixes))}
+    return sorted(file for file in installed if not file.startswith(tuple(own)))
+
+
 def render(session: ProfileSession) -> dict[str, bytes]:
-    """HTML, speedscope, text, folded stacks and session files by name. Takes seconds: call it off the event loop."""
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "profile.pyisession"
-        session.save(str(path))
-        saved = path.read_bytes()
+    """Return HTML, speedscope, text, folded stacks and session files by name. See `core.tracing.rendering`."""
+    session = _without_wrappers(session)
+    session.sys_prefixes = _library_files(session)
     # Without this option speedscope would lose every frame under 0.2 % of the time.
     speedscope = SpeedscopeRenderer(processor_options={"filter_threshold": 0})
+    # The default of 1 % would hide most of the work of a loop that mainly waits.
+    text = ConsoleRenderer(unicode=True, color=False, processor_options={"filter_threshold": 0.002})
     return {
         "profile.html": HTMLRenderer().render(session).encode(),
         "profile.speedscope.json": speedscope.render(session).encode(),
-        "profile.txt": ConsoleRenderer(unicode=True, color=False).render(session).encode(),
-        "profile.pyisession": saved,
+        "profile.txt": text.render(session).encode(),
+        "profile.pyisession": json.dumps(session.to_json()).encode(),
         "profile.folded": fold(session.frame_records),
     }

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from itertools import permutations
+from types import SimpleNamespace
 
 import pytest
 
 from core.model.messages import Claim, Control
-from core.node.operators import FREE_TO_READ, ControlClaims
+from core.model.toggles import BASELINE
+from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler
 from net.identity import Identity, Roster, RosterEntry
 
 OBSERVER = 300
@@ -106,3 +109,38 @@ def test_a_claim_from_the_far_future_is_refused() -> None:
 def test_what_is_no_claim_is_refused(values: dict[str, object]) -> None:
     with pytest.raises((ValueError, KeyError, TypeError)):
         Claim.from_dict(values)
+
+
+def profiled_cycles(during: list[int], after: list[int]) -> tuple[list[int], list[str]]:
+    """Return the excluded cycles and the events of a node that leads these cycles during and after a profile."""
+    state, events = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE), []
+    profiler = LoopProfiler(0, state, lambda _, text: events.append(text.partition(" ran")[0]))
+
+    def lead(cycles: list[int]) -> list[int]:
+        state.cycles_done = max(cycles, default=state.cycles_done)
+        return [cycle for cycle in cycles if profiler.slowed(SimpleNamespace(cycle=cycle))]
+
+    async def profile() -> list[int]:
+        sampling = asyncio.create_task(profiler.sample(0.01))
+        await asyncio.sleep(0)
+        excluded = lead(during)
+        assert (await sampling).keys() == {"samples", "decisions"}
+        return excluded + lead(after)
+
+    return asyncio.run(profile()), events
+
+
+def test_the_cycle_that_runs_when_a_profile_ends_is_the_last_one_excluded() -> None:
+    assert profiled_cycles([10, 11], [12, 13]) == ([10, 11, 12], ["cycles 10 to 12"])
+
+
+def test_cycles_of_another_leader_are_not_reported_as_profiled() -> None:
+    assert profiled_cycles([10, 11], [3497, 3498]) == ([10, 11], ["cycles 10 to 11"])
+    assert profiled_cycles([], [3497]) == ([], [])
+
+
+@pytest.mark.slow
+def test_a_monitor_of_an_earlier_release_still_gets_rendered_files() -> None:
+    state = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE)
+    reply = asyncio.run(LoopProfiler(0, state, print).take(0.01))
+    assert reply["files"].keys() >= {"profile.html", "profile.txt", "profile.folded"}

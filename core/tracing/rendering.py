@@ -1,0 +1,55 @@
+"""Renders a sampled session as the files of a profile, in a child process.
+
+Rendering holds the interpreter lock for seconds. In a thread it would stall the event loop of a leader or a monitor.
+The child reads a packed session from stdin, and writes the files by name to stdout, as MessagePack.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import zlib
+from typing import Final
+
+import msgspec
+from pyinstrument.session import Session as ProfileSession
+
+from core.runtime.module_command import environment_of, module_command
+from core.tracing.sampling import render
+
+SESSION_BYTES_MAX: Final = 512 << 20
+"""A minute of samples unpacks to about 70 MB."""
+
+
+def pack_session(session: ProfileSession) -> bytes:
+    """Return the session as compressed JSON."""
+    return zlib.compress(msgspec.json.encode(session.to_json()), 1)
+
+
+async def render_in_child(packed: bytes) -> dict[str, bytes]:
+    """Return the files of `render` for a packed session. Raises ValueError. Cancelling kills the child."""
+    pipe, command = asyncio.subprocess.PIPE, module_command("core.tracing.rendering")
+    try:
+        child = await asyncio.create_subprocess_exec(
+            *command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment_of("renderer")
+        )
+    except OSError as error:
+        raise ValueError(f"cannot start the process that renders the profile: {error}") from None
+    try:
+        files, errors = await child.communicate(packed)
+    finally:
+        if child.returncode is None:
+            child.kill()
+            await child.wait()
+    if child.returncode:
+        reason = errors.decode(errors="replace").strip().rpartition("\n")[2][:300] or f"exit code {child.returncode}"
+        raise ValueError(f"cannot render the profile: {reason}")
+    return msgspec.msgpack.decode(files, type=dict[str, bytes])
+
+
+if __name__ == "__main__":
+    unpacker = zlib.decompressobj()
+    text = unpacker.decompress(sys.stdin.buffer.read(), SESSION_BYTES_MAX)
+    if not unpacker.eof:
+        sys.exit(f"the samples are incomplete or larger than {SESSION_BYTES_MAX >> 20} MB")
+    sys.stdout.buffer.write(msgspec.msgpack.encode(render(ProfileSession.from_json(msgspec.json.decode(text)))))

@@ -1,0 +1,81 @@
+"""What the files of a profile show of an installed tradetui, and the child process that renders them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+from pyinstrument.session import Session as ProfileSession
+
+from core.profiling import wire
+from core.profiling.samples import profile_files
+from core.tracing.rendering import pack_session, render_in_child
+from core.tracing.sampling import render
+
+SITE = "/venv/lib/python3.11/site-packages"
+OURS = f"{SITE}/_tradetui"
+
+
+def frames(file: str, *names: str) -> list[str]:
+    return [f"{name}\0{file}\0{line}\1l7" for line, name in enumerate(names, 1)]
+
+
+def installed_session() -> ProfileSession:
+    loop = [
+        *frames("<thread>", "MainThread"),
+        *frames(f"{OURS}/core/launch/process.py", "run_supervised", "run_process"),
+        *frames("/usr/lib/python3.11/asyncio/runners.py", "run"),
+    ]
+    cycle = [
+        *frames(f"{OURS}/core/node/cycle.py", "cycle", "coordinate", "propose", "send"),
+        *frames(f"{SITE}/aioquic/connection.py", "transmit", "inner_a", "inner_b", "inner_c"),
+    ]
+    strategy = [
+        *frames("<thread>", "strategy"),
+        *frames("/usr/lib/python3.11/threading.py", "_bootstrap", "_bootstrap_inner"),
+        *frames(f"{OURS}/core/strategy/guarded.py", "_run"),
+        *frames(f"{SITE}/mine/strategy.py", "decide"),
+        *frames(f"{SITE}/mine/signals.py", "signal_a", "signal_b", "signal_c", "signal_d"),
+    ]
+    start = loop + frames(f"{OURS}/core/tracing/sampling.py", "profile_loop")
+    records = [(loop, 1.0), (loop + cycle, 0.1), (strategy, 0.1), (loop[:1] + frames("kernels/dtw.py", "dtw"), 0.1)]
+    return ProfileSession(records, 0.0, 1.3, 0.001, 0.001, 4, start, "node 0", 0.3, [SITE, OURS], ["/venv", "/usr"])
+
+
+def test_installed_own_code_is_shown_and_libraries_are_folded() -> None:
+    files = render(installed_session())
+    text = files["profile.txt"].decode()
+    assert all(name in text for name in ("coordinate  core/node/cycle.py:2", "propose", "signal_b", "transmit"))
+    assert "inner_b" not in text
+    folded_files = [f"{SITE}/aioquic/connection.py", "/usr/lib/python3.11/asyncio/runners.py"]
+    assert f'"sys_prefixes": {json.dumps(sorted(folded_files))}' in files["profile.html"].decode()
+
+
+def test_wrapper_frames_are_removed_and_no_time_is_lost() -> None:
+    files = render(installed_session())
+    assert not any(b"run_supervised" in data or b"_bootstrap_inner" in data for data in files.values())
+    lines = files["profile.folded"].decode().splitlines()
+    assert {"MainThread;run runners.py:1 1000000", "MainThread;dtw dtw.py:1 100000"} < set(lines)
+    assert sum(int(line.rpartition(" ")[2]) for line in lines) == 1_300_000
+
+
+@pytest.mark.slow
+def test_the_child_renders_the_same_files() -> None:
+    session = installed_session()
+    assert asyncio.run(render_in_child(pack_session(session))) == render(session)
+
+
+@pytest.mark.slow
+def test_truncated_samples_are_reported() -> None:
+    with pytest.raises(ValueError, match="cannot render the profile: the samples are incomplete"):
+        asyncio.run(render_in_child(pack_session(installed_session())[:-20]))
+
+
+@pytest.mark.slow
+def test_an_installed_program_is_not_folded_as_a_library() -> None:
+    own = [wire.Frame(f"bot.main:step_{k}", f"{SITE}/bot/main.py", k, "framework") for k in range(1, 6)]
+    library = [wire.Frame(f"pandas.core:inner_{k}", f"{SITE}/pandas/core.py", k, "library") for k in range(1, 6)]
+    text = asyncio.run(profile_files({(*own, *library): 10**9}, "bot"))["profile.txt"].decode()
+    assert "step_3  bot/main.py:3" in text
+    assert "inner_3" not in text
