@@ -323,9 +323,13 @@ class SessionRecording:
 
     def order_states(self, since_ns: int) -> list[tuple[int, str]]:
         """Return the market step and the last state of each order seen since `since_ns`."""
+        return [(step, state) for step, state, _ in self.order_ends(since_ns)]
+
+    def order_ends(self, since_ns: int) -> list[tuple[int, str, str]]:
+        """Return the market step, the last state and its reason for each order seen since `since_ns`."""
         return self._db.execute(
-            "SELECT any_value(step), arg_max(state, (seen_ns, rowid)) FROM orders WHERE seen_ns >= ?"
-            " GROUP BY client_order_id",
+            "SELECT any_value(step), arg_max(state, (seen_ns, rowid)), arg_max(reason, (seen_ns, rowid)) FROM orders"
+            " WHERE seen_ns >= ? GROUP BY client_order_id",
             (since_ns,),
         ).fetchall()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from core.report.layout import Document
     from core.runtime.session import Session
 
+_WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and write the report again."
+
 
 def add_report_command(commands: Any) -> None:
     """Add the sub-command to an argparse sub-parser collection."""
@@ -29,7 +32,9 @@ def add_report_command(commands: Any) -> None:
         "report", help="report where a session's cycles spend their time, and which optimisations would help"
     )
     add_session_argument(report, FINISHED)
-    report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file with plots")
+    report.add_argument(
+        "--html", type=Path, metavar="FILE", help="write the report as one HTML file; its plots need the extra `report`"
+    )
     report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
     add_json_flag(report)
     add_local_flag(report)
@@ -100,17 +105,20 @@ def _write(
     """Write the files that `arguments` name, or else print the report."""
     from core.report.layout import to_html, to_markdown
     from core.report.plots import PlotLibraryError
-    from core.runtime.session import SessionError
 
     if arguments.md is not None:
         arguments.md.write_text(to_markdown(document), encoding="utf-8")
     if arguments.json is not None:
         write_json(arguments.json, values())
     if arguments.html is not None:
+        page, drawn = document, {}
         try:
-            arguments.html.write_text(to_html(document, plots()), encoding="utf-8")
+            drawn = plots()
         except PlotLibraryError as error:
-            raise SessionError(str(error)) from None
+            remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow", highlight=False)
+            # The page is passed on, so it does not name this machine's Python.
+            page = replace(document, subtitle=f"{document.subtitle}. {_WITHOUT_PLOTS}")
+        arguments.html.write_text(to_html(page, drawn), encoding="utf-8")
     written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
     if written:
         remarks(console).print(f"{', '.join(written)}: {about}", highlight=False)

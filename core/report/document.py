@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from core.model.records import strategy_faults, strategy_warnings
 from core.model.spans import NAMES, ROOT
+from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
@@ -16,6 +17,12 @@ from core.runtime.plain_text import plain
 from core.tracing.coordination import PARTS
 
 NOT_MEASURED = "not measured"
+_STEP_WORDS = {
+    "market_data_ingestion": "market data", "pattern_matching_dtw": "pattern matching",
+    "news_sentiment_analysis": "news", "reasoningbank_query": "memory", "risk_calculations": "risk",
+    "strategy_execution": "strategy", "quic_coordination": "consensus", "order_execution": "orders",
+    "untimed": "untimed work",
+}  # fmt: skip
 
 
 def document_of(report: Report) -> Document:
@@ -25,16 +32,16 @@ def document_of(report: Report) -> Document:
         subtitle=f"session {report.evidence.session}, report made {report.made}",
         sections=(
             _in_short(report),
-            *((_earned(report.earned),) if report.earned is not None else ()),
-            changes_section(report.evidence.changes, is_complete=report.evidence.are_changes_complete),
+            _trace(report),
             _summary(report),
             _ranking(report),
-            _trace(report),
             _quic(report),
             _dtw(report),
             _projections(report),
             _recommended(report),
             _return_on_work(report),
+            *((_earned(report.earned),) if report.earned is not None else ()),
+            changes_section(report.evidence.changes, is_complete=report.evidence.are_changes_complete),
             _measured_under(report),
             _reference(report),
         ),
@@ -42,12 +49,24 @@ def document_of(report: Report) -> Document:
 
 
 def _in_short(report: Report) -> Section:
-    first, said = headline(report.evidence), experiments(report.evidence)
-    if first == ALL_NOT_MEASURED and said:
-        first, said = said[-1], (*said[:-1], first)
+    s, steps = report.profile.summary, sorted(report.profile.steps, key=lambda step: -step.share)
+    largest = listed([f"{_STEP_WORDS.get(step.name, step.name)} ({step.share:.0%})" for step in steps[:3]])
+    blocks: list[Block] = [
+        Headline(f"The median cycle takes {s.cycle_ms_p50:.2f} ms. The largest parts are {largest}."),
+        Paragraph(
+            f"99 % of cycles take less than {s.cycle_ms_p99:.2f} ms, and the mean allows {s.cycles_per_s:.1f} cycles"
+            f" per second. Measured over {_footing(report)}."
+        ),
+    ]
+    gain, said = headline(report.evidence), experiments(report.evidence)
+    if gain != ALL_NOT_MEASURED:
+        blocks.append(Headline(gain))
+    elif said:
+        blocks.append(Headline(said[-1]))
+        said = said[:-1]
     nodes = report.evidence.end.nodes
     said += tuple(f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes)))
-    return Section("In short", (Headline(first), *((Items(said),) if said else ())))
+    return Section("In short", (*blocks, *((Items(said),) if said else ())))
 
 
 def _footing(report: Report) -> str:
@@ -58,13 +77,6 @@ def _footing(report: Report) -> str:
 
 
 def _summary(report: Report) -> Section:
-    s = report.profile.summary
-    top = [row for row in report.profile.ranking if row.name not in (ROOT, "untimed")][:3]
-    named = ", ".join(f"{row.name} ({row.exclusive_share:.1%})" for row in top)
-    time = (
-        f"The median trading cycle takes {s.cycle_ms_p50:.2f} ms, and 99 % take less than {s.cycle_ms_p99:.2f} ms:"
-        f" enough for {s.cycles_per_s:.1f} cycles per second. The largest parts are {named}."
-    )
     s = summary_of_all(report.evidence)
     which = "all" if s.cycles == report.evidence.cycles_recorded else "the last"
     orders = (
@@ -80,7 +92,6 @@ def _summary(report: Report) -> Section:
     )
     blocks: list[Block] = [
         Paragraph(orders),
-        Paragraph(f"{time} Measured over {_footing(report)}."),
         Figure("cycles", f"Each cycle's wall time, and how it is distributed. {_footing(report)}."),
     ]
     if len(settings) > 1:
@@ -273,6 +284,8 @@ def _projections(report: Report) -> Section:
         blocks = [
             Paragraph("Every toggle is on in this profile: profile the baseline to see what each toggle could gain.")
         ]
+    if headline(report.evidence) == ALL_NOT_MEASURED:
+        blocks.append(Paragraph(ALL_NOT_MEASURED))
     if report.experiments:
         blocks.append(_experiments(report))
     return Section("Projected and measured", tuple(blocks))

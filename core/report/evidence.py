@@ -14,6 +14,7 @@ from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
+from core.model.order_ends import LATE_VETOES
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
@@ -70,7 +71,8 @@ class Evidence:
     experiments: tuple[dict[str, Any], ...]
     """The session's experiments, oldest first, in the format of `core.analysis.experiment_log.to_dict`."""
     orders_ended: dict[str, int]
-    """Number of orders decided in `cycles`, keyed by their last state."""
+    """Number of orders decided in `cycles`, keyed by their last state. An order that the nodes vetoed after the commit
+    is left out: the cycles count it as a refused proposal."""
     experiments_damaged: int = 0
     """Lines of their file that a full disk or a killed process cut short."""
     all_orders_ended: dict[str, int] = field(default_factory=dict)
@@ -114,7 +116,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         recorded = recording.cycle_count()
         since_ns = end.cycles[0].started_ns if end.cycles else last_ns
         times, captions = zip(*recording.captions(since_ns), strict=True)
-        ends = recording.order_states(since_ns)
+        ends = [(step, state) for step, state, why in recording.order_ends(since_ns) if why not in LATE_VETOES]
     finally:
         recording.close()
     groups = {setting: tuple(found) for setting, found in by_toggles(warmed_up(end.cycles)).items()}
@@ -131,7 +133,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         )
     history = CaptionHistory(np.array(times, np.int64), captions)
     steps = {record.step for record in cycles}
-    all_steps = {record.step for record in end.cycles}
+    first_step = min(record.step for record in end.cycles)  # a leader that died left orders, but no cycle record
     return Evidence(
         session=session.directory.name,
         settings=session.settings(),
@@ -148,7 +150,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         experiments=tuple(mask_values(experiments)),
         orders_ended=dict(Counter(state for step, state in ends if step in steps)),
         experiments_damaged=damaged,
-        all_orders_ended=dict(Counter(state for step, state in ends if step in all_steps)),
+        all_orders_ended=dict(Counter(state for step, state in ends if step >= first_step)),
         changes=last.changes,
         are_changes_complete=last.are_changes_complete,
         coordination=next((each for each in last.coordination if each.toggles == chosen), None),

@@ -191,6 +191,9 @@ def summary_of_all(evidence: Evidence) -> Summary:
 
 def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
     denied = ended.get(OrderState.DENIED, 0)
+    # Either count can be short: a cycle's record dies with its leader, and a busy recorder drops orders.
+    sent_by_cycles = sum(record.orders_sent for record in cycles) - denied
+    sent_by_orders = sum(ended.values()) - denied - ended.get(OrderState.INITIALISED, 0)
     wall = np.array([record.wall_ms for record in cycles])
     low, high = median_interval(wall, SEED)
     p50, p95, p99 = np.quantile(wall, (0.5, 0.95, 0.99)).tolist()
@@ -206,7 +209,7 @@ def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
         cycles_per_s=len(cycles) / float(wall.sum()) * 1e3,
         decisions=sum(record.decisions_committed for record in cycles),
         denied=sum(record.decisions_denied for record in cycles),
-        orders_sent=sum(record.orders_sent for record in cycles) - denied,
+        orders_sent=max(sent_by_cycles, sent_by_orders),
         orders_filled=ended.get(OrderState.FILLED, 0),
         orders_rejected=sum(ended.get(state, 0) for state in UNFILLED),
         orders_denied=denied,

@@ -169,8 +169,8 @@ def to_dict(report: Report) -> dict[str, Any]:
         "toggles": evidence.toggles.as_dict(),
         "confidence": 0.95,
         "in_short": {"headline": headline(evidence), "experiments": list(experiments(evidence))},
-        "summary": asdict(profile.summary),
-        "summary_of_all_toggles": asdict(summary_of_all(evidence)),
+        "summary_of_all_toggles": asdict(summary_of_all(evidence)),  # the totals of `run` and `verify`
+        "summary": asdict(profile.summary),  # only the profiled cycles, without warm-up
         "ranking": [asdict(row) for row in profile.ranking],
         "steps": [asdict(step) for step in profile.steps],
         "quic": asdict(profile.quic),

@@ -10,7 +10,7 @@ from typing import Any
 
 from core.client.recorder import recording_file
 from core.client.recording import Moment, SessionRecording
-from core.model.records import CycleRecord
+from core.model.records import CycleRecord, OrderRow
 from core.model.spans import NAMES
 from core.model.toggles import Toggles
 from core.runtime.session import Session, create_session
@@ -22,14 +22,16 @@ def recorded_session(
     directory: Path,
     cycles: Sequence[CycleRecord] | None = None,
     experiments: Sequence[dict[str, Any]] = (),
+    orders: Sequence[OrderRow] | None = None,
 ) -> Session:
-    """The sitting (60 cycles under the baseline, 240 optimised), or other `cycles` in its place."""
+    """The sitting (60 cycles under the baseline, 240 optimised), or other `cycles` and `orders` in its place."""
     sitting, _, _ = load()
     taken = tuple(sitting.cycles if cycles is None else cycles)
+    rows = tuple(sitting.orders if orders is None else orders)
     session = create_session(Settings.model_construct(**Settings().model_dump()), directory)
     recording = SessionRecording(recording_file(session))
     end_ns = taken[-1].started_ns + round(taken[-1].wall_ms * 1e6) + 1
-    recording.append([Moment(replace(sitting, taken_ns=end_ns), taken, sitting.events, sitting.orders)])
+    recording.append([Moment(replace(sitting, taken_ns=end_ns), taken, sitting.events, rows)])
     recording.close()
     if experiments:
         session.experiments_file.write_text("".join(json.dumps(each) + "\n" for each in experiments), encoding="utf-8")

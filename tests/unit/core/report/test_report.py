@@ -261,7 +261,7 @@ def test_it_opens_with_what_all_optimisations_bring(session):
     )
     assert "not measured in this session" in headline(replace(evidence, experiments=(), by_toggles={}))
     first = document_of(make_report(evidence, {})).sections[0]
-    assert first.blocks[0].text == headline(evidence)
+    assert first.blocks[2].text == headline(evidence)
     assert document_of(make_report(evidence, {})).sections[-1].title == "Comparison with the reference profile"
 
 

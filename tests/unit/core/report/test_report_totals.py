@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import tarfile
 from contextlib import closing
@@ -13,15 +14,19 @@ from rich.console import Console
 from core.client.recorder import recording_file
 from core.client.recording import Moment, SessionRecording
 from core.commands.pnl import show_performance
-from core.model.records import StrategyStatus
+from core.model.order_ends import LATE_VETO_REASONS
+from core.model.proposals import Veto
+from core.model.records import OrderState, StrategyStatus
 from core.model.toggles import BASELINE, pressed
 from core.model.trade_changes import ChangeCount
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
+from core.report.orders.checks import NEVER_COMMITTED
+from core.report.profile import summary_of_all
 from core.report.profit import equity_curve
 from core.report.report import make_report, to_dict
-from core.runtime.session import Session, SessionError
+from core.runtime.session import Session
 from tests.support.paths import RELEASED
 from tests.support.recorded.sitting import load
 from tests.support.sessions.recorded import experiment, recorded_session
@@ -63,14 +68,49 @@ def test_a_report_begins_with_what_was_measured(tmp_path):
 
 
 @pytest.mark.slow
-def test_without_matplotlib_the_other_forms_are_written(tmp_path, monkeypatch):
+def test_without_matplotlib_the_page_is_written_and_says_how_to_get_its_plots(tmp_path, monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     session, text = recorded_session(tmp_path / "session"), tmp_path / "report.md"
     words = ["report", str(session.directory), "--html", str(tmp_path / "report.html"), "--md", str(text)]
     arguments = build_parser().parse_args(words)
-    with pytest.raises(SessionError, match=r"need matplotlib: .*python.* '?matplotlib"):
-        arguments.run(arguments, Console())
-    assert text.exists()
+    assert arguments.run(arguments, Console(width=500)) == 0
+    assert re.search(r"has no plots; .*need matplotlib: .*python.* '?matplotlib", capsys.readouterr().out)
+    page = (tmp_path / "report.html").read_text(encoding="utf-8")
+    assert "install matplotlib" in page
+    assert "quic_consensus" in page
+    assert "<svg" not in page
+    assert "matplotlib" not in text.read_text(encoding="utf-8")
+
+
+@pytest.mark.slow
+def test_a_report_opens_with_where_the_time_goes(tmp_path):
+    cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
+    document = document_of(make_report(read_evidence(recorded_session(tmp_path / "session", cycles)), {}))
+    first, second, *_ = document.sections
+    assert re.match(r"The median cycle takes [\d.]+ ms. The largest parts are consensus \(", first.blocks[0].text)
+    assert "not measured" not in str(first)
+    assert second.title == "The cycle in eight steps"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("state", "reason", "sent_by_cycles", "counts"),
+    [
+        (OrderState.DENIED, LATE_VETO_REASONS[Veto.MEMORY], 2, (2, 2, 0)),
+        (OrderState.DENIED, "no fresh quote", 3, (2, 2, 1)),
+        (OrderState.DENIED, NEVER_COMMITTED, 2, (2, 2, 1)),
+        (OrderState.FILLED, "", 2, (3, 3, 0)),
+    ],
+    ids=["vetoed after the commit", "denied by the gateway", "never committed", "its cycle died with the leader"],
+)
+def test_orders_are_counted_as_verify_counts_them(state, reason, sent_by_cycles, counts, tmp_path):
+    sitting = load()[0]
+    cycles = [replace(each, orders_sent=0 if k else sent_by_cycles) for k, each in enumerate(sitting.cycles)]
+    filled = replace(sitting.orders[0], step=cycles[0].step, state=OrderState.FILLED, reason="")
+    third = replace(filled, client_order_id="c", step=cycles.pop(9).step, state=state, reason=reason)
+    orders = [filled, replace(filled, client_order_id="b"), third]
+    summary = summary_of_all(read_evidence(recorded_session(tmp_path / "session", cycles, orders=orders)))
+    assert (summary.orders_sent, summary.orders_filled, summary.orders_denied) == counts
 
 
 @pytest.mark.slow
