@@ -57,6 +57,16 @@ def sharpe_ratio(equity: NDArray[np.float64], steps_per_year: float) -> float:
     return float(returns.mean() / deviation * steps_per_year**0.5) if deviation > 0.0 else 0.0
 
 
+def buy_and_hold(first: ArrayLike, closes: ArrayLike) -> NDArray[np.float64]:
+    """Return the return at `closes` [..., n] of equal amounts of all instruments, bought at `first` [n] without costs.
+
+    The share of an instrument without a first price (0) stays in cash.
+    """
+    paid, now = np.asarray(first, np.float64), np.asarray(closes, np.float64)
+    returns: NDArray[np.float64] = np.divide(now - paid, paid, out=np.zeros(now.shape), where=paid > 0).mean(axis=-1)
+    return returns
+
+
 def _falls(equity: NDArray[np.float64], highs: NDArray[np.float64]) -> NDArray[np.float64]:
     return _fractions(highs - equity, highs)
 

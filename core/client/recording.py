@@ -381,6 +381,7 @@ class SessionRecording:
         return replace(
             state,
             taken_ns=at_ns,
+            recorded_ns=state.taken_ns,
             cycles=cycles,
             cycles_total=cycles_total,
             toggles=cycles[-1].toggles if cycles else state.toggles,

@@ -12,11 +12,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
+from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
 from core.model.toggles import OwnSwitch, Toggles
 from core.model.trade_changes import ChangeCount, TradeChanges, kind_of_veto
 from net.consensus.effects import ReplicaStatus
 from net.frozen import dataclass
+from net.messages import Mode
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +177,8 @@ class ResultsRow:
     """Changed trades by reason. A node reports those in the log; a snapshot has the gateway's as well."""
     are_changes_complete: bool = False
     """False if the node missed log entries, or the log does not hold the cuts (rules 1 and 2)."""
+    history: ProfitHistory | None = None
+    """None before the first decision, and from earlier releases."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,6 +297,11 @@ class LogEnd:
 
     commit_index: int
     last_index: int
+
+
+def mode_name(mode: Mode) -> str:
+    """Return the name of a consensus mode for screens and events."""
+    return {Mode.BFT: "Byzantine", Mode.RAFT: "Raft", Mode.AUTO: "auto"}[mode]
 
 
 def done(cycles: int) -> str:
@@ -543,6 +552,8 @@ class SwarmSnapshot:
     """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
     coordination: tuple[CoordinationSample, ...] = ()
     """Only in recordings: what the recorder has sampled since it started."""
+    recorded_ns: int = field(default=0, compare=False)
+    """Only in a replay: when the nodes' state was recorded, which is up to a second before `taken_ns`."""
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
+from copy import copy
 from itertools import compress
 from operator import mul
 from pathlib import Path
@@ -21,9 +22,11 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from core.analysis.equity import Drawdown
+from core.analysis.equity import Drawdown, buy_and_hold
 from core.market.events import MarketData
 from core.model.cuts import cuts_in
+from core.model.market_time import step_time_ns
+from core.model.profit_history import ProfitHistory, ProfitSampler
 from core.model.proposals import Veto
 from core.model.records import ResultsRow
 from core.model.rules import RULES_OF_LOGGED_CUTS
@@ -65,6 +68,14 @@ class _Curve(msgspec.Struct):
     is_complete: bool = True
     settled: list[float] = []
     """Equity at the settled steps that are not in `drawdown` yet."""
+    sampler: ProfitSampler = msgspec.field(default_factory=ProfitSampler)
+    starting_equity: int = 0
+    """What profit is measured from; 0 in the file of an earlier release."""
+    first_closes: list[int] = []
+    """On a live market, the first price of each instrument; empty if this node missed the start."""
+
+    def profit(self, equity: float) -> float:
+        return equity / self.starting_equity - 1.0 if self.starting_equity > 0 else 0.0
 
 
 class _Saved(msgspec.Struct):
@@ -84,7 +95,9 @@ class NodeResults:
     def __init__(self, data: MarketData, state: SwarmState, file: Path) -> None:
         """`state` is the state before the first entry. `file` holds the results at the last checkpoints."""
         self._data, self._state, self._file = data, state, file
-        self._curve = _Curve(state.portfolio.cash, state.portfolio.positions.tolist())
+        portfolio = state.portfolio
+        self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), first_closes=[0] * portfolio.instruments)
+        self._curve.starting_equity = portfolio.starting_cash
         self._changes = TradeChanges()
         self._are_changes_complete = True
 
@@ -122,6 +135,9 @@ class NodeResults:
             curve.steps.append(_Step(batch.step, self._closes_at(batch.step)))
         elif batch.step == latest and self._data.spec.is_live:
             curve.steps[-1].closes = self._closes_at(latest)  # a step's bars can arrive in several entries
+        if self._data.spec.is_live and 0 in curve.first_closes:
+            marks = self._state.marks.tolist()
+            curve.first_closes = [first or mark for first, mark in zip(curve.first_closes, marks, strict=True)]
 
     def _closes_at(self, step: int) -> list[int]:
         if self._data.spec.is_live:
@@ -151,22 +167,48 @@ class NodeResults:
                 curve.is_complete = False
             step = curve.steps.pop(0)
             curve.settled.append(float(_equity(curve.cash, curve.positions, step)))
+            curve.sampler.see(curve.settled[-1])
+            if curve.sampler.is_due(step.number):
+                curve.sampler.add(step.number, curve.profit(curve.settled[-1]), self._buy_and_hold(step))
             curve.cash += _book(step, curve.positions)
             if len(curve.settled) >= SETTLED_MAX:
                 curve.drawdown, curve.settled = curve.drawdown.after(curve.settled), []
 
-    def _drawdown(self) -> Drawdown:
-        """Return the drawdown of the whole curve, with the fills that are known so far."""
+    def _buy_and_hold(self, step: _Step) -> float | None:
+        """Return the benchmark's return at a step. Each lap of a recording invests the starting equity again."""
+        if self._data.spec.is_live:
+            first = self._curve.first_closes
+            # An instrument whose first price came after this step was not bought yet.
+            closes = [close or paid for close, paid in zip(step.closes, first, strict=False)]
+            return float(buy_and_hold(first, closes)) if first else None
+        steps = self._data.layout.steps_per_lap
+        lap, now = buy_and_hold(self._closes_at(0), [self._closes_at(steps - 1), step.closes])
+        return float(step.number // steps * lap + now)
+
+    def _history(self, unsettled: list[float]) -> ProfitHistory | None:
+        if not unsettled:
+            return None
+        data, step, sampler = self._data, self._curve.steps[-1], copy(self._curve.sampler)
+        for equity in unsettled:
+            sampler.see(equity)
+        benchmark = self._buy_and_hold(step)
+        packed = sampler.packed + sampler.point(self._curve.profit(unsettled[-1]), benchmark)
+        times_ns = step_time_ns(data, 0), step_time_ns(data, step.number)
+        return ProfitHistory(sampler.stride, packed, benchmark, *times_ns, step.number // data.layout.steps_per_lap)
+
+    def _unsettled(self) -> list[float]:
+        """Return the end of the equity curve, with the fills that are known so far."""
         curve = self._curve
-        cash, positions, equity = curve.cash, list(curve.positions), list(curve.settled)
+        cash, positions, equity = curve.cash, list(curve.positions), list[float]()
         for step in curve.steps:
             equity.append(_equity(cash, positions, step))
             cash += _book(step, positions)
-        return curve.drawdown.after(equity + [_equity(cash, positions, step) for step in curve.steps[-1:]])
+        return equity + [_equity(cash, positions, step) for step in curve.steps[-1:]]
 
     def row(self) -> ResultsRow:
         """Return the results in the quote currency."""
-        state, drawdown = self._state, self._drawdown()
+        state, unsettled = self._state, self._unsettled()
+        drawdown = self._curve.drawdown.after(self._curve.settled + unsettled)
         quantum = state.spec.quantum
         return ResultsRow(
             fees=state.portfolio.fees_paid * quantum,
@@ -180,6 +222,7 @@ class NodeResults:
             orders_open=len(state.open_decisions),
             changes=self._changes.counts(),
             are_changes_complete=self._are_changes_complete,
+            history=self._history(unsettled),
         )
 
     def save(self) -> None:
@@ -203,13 +246,21 @@ class NodeResults:
         if saved is not None and (saved.chain == state.chain or not self._curve.steps):
             self._curve, self._changes = saved.curve, TradeChanges(saved.changes)
             self._are_changes_complete = saved.are_changes_complete
+            if not saved.curve.starting_equity:
+                saved.curve.starting_equity = state.portfolio.starting_cash
+                saved.curve.sampler.high = saved.curve.drawdown.after(saved.curve.settled).high
             if saved.chain == state.chain:
                 return
         # Keep what this node saw before the gap, and continue from the restored portfolio.
         step = int(state.decided_step.max())
         steps = [_Step(step, self._closes_at(step))] if step >= 0 else []
-        portfolio = state.portfolio
-        self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), steps, self._drawdown(), is_complete=False)
+        portfolio, before = state.portfolio, self._curve
+        drawdown = before.drawdown.after(before.settled + self._unsettled())
+        self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), steps, drawdown, is_complete=False)
+        self._curve.sampler, self._curve.starting_equity = before.sampler, portfolio.starting_cash
+        self._curve.sampler.high = drawdown.high
+        if not steps or 0 not in before.first_closes:  # else a first price may lie in the gap
+            self._curve.first_closes = before.first_closes
         self._are_changes_complete = False
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -34,9 +36,9 @@ SLIP = 5
 class Follower:
     """Applies hand-made entries to a state and its results."""
 
-    def __init__(self, folder: Path, rules: int = NEWEST_RULES) -> None:
+    def __init__(self, folder: Path, rules: int = NEWEST_RULES, data: MarketData = DATA) -> None:
         self.state = make_state(rules=rules)
-        self.results = NodeResults(DATA, self.state, folder / "results.json")
+        self.results = NodeResults(data, self.state, folder / "results.json")
 
     def apply(self, payload: bytes) -> Applied:
         applied = self.state.apply(committed(self.state.applied_index + 1, payload))
@@ -147,3 +149,62 @@ def test_earlier_rules_refuse_cuts_and_report_that_the_counts_are_incomplete(tmp
     assert node.decide(0, cuts=(1, 0)).problem
     node.decide(0)
     assert not node.results.row().are_changes_complete
+
+
+def test_the_history_is_the_equity_curve_with_buy_and_hold(tmp_path):
+    node = Follower(tmp_path)
+    assert node.results.row().history is None
+    node.trade(range(6), late_steps=1)
+    node.fill(6)
+    history, curve = node.results.row().history, np.array(expected_curve())
+    held = (CLOSES / CLOSES[0]).mean(axis=1) - 1.0
+    assert history.points()[:, 0] == pytest.approx(np.delete(curve, 5) / curve[0] - 1.0, rel=1e-3, abs=1e-7)
+    assert history.points()[:, 1] == pytest.approx(held, rel=1e-3)
+    assert (history.buy_and_hold, history.lap) == (pytest.approx(held[-1]), 0)
+
+
+def test_buy_and_hold_starts_again_with_each_lap_and_ignores_the_jump_back(tmp_path):
+    node = Follower(tmp_path)
+    node.apply(encoded(batch(proposals(13, (0, Side.BUY, 1, CLOSES[1, 0])), {0: Veto.NONE})))
+    history, held = node.results.row().history, (CLOSES / CLOSES[0]).mean(axis=1) - 1.0
+    assert (history.buy_and_hold, history.lap) == (pytest.approx(2 * held[-1] + held[1]), 2)
+
+
+def test_the_history_survives_a_restart(tmp_path):
+    before = Follower(tmp_path)
+    before.trade(range(3))
+    before.results.save()
+    after = Follower(tmp_path)
+    after.restore(take_snapshot(before.state))
+    for node in (before, after):
+        node.trade(range(3, 6))
+    assert after.results.row().history == before.results.row().history
+
+
+def test_results_saved_by_an_earlier_release_leave_the_earlier_profit_unknown(tmp_path):
+    before = Follower(tmp_path)
+    before.trade(range(3))
+    before.results.save()
+    saved = json.loads((tmp_path / "results.json").read_text())
+    for name in ("sampler", "starting_equity", "first_closes"):
+        del saved[0]["curve"][name]
+    (tmp_path / "results.json").write_text(json.dumps(saved))
+    after = Follower(tmp_path)
+    after.restore(take_snapshot(before.state))
+    for node in (before, after):
+        node.trade(range(3, 6))
+    found, whole = (node.results.row().history.points() for node in (after, before))
+    assert np.isnan(found[:2]).all()
+    assert found[2:].tolist() == whole[2:].tolist()
+
+
+def test_on_a_live_market_buy_and_hold_needs_the_first_prices(tmp_path):
+    live = replace(DATA, spec=SimpleNamespace(is_live=True, step_ms=1_000))
+    peer, late = Follower(tmp_path / "peer", data=live), Follower(tmp_path, data=live)
+    peer.trade(range(1))
+    first = peer.state.marks.copy()
+    peer.trade(range(1, 3))
+    late.restore(take_snapshot(peer.state))
+    assert peer.results.row().history.buy_and_hold == pytest.approx((peer.state.marks / first).mean() - 1.0)
+    assert peer.results.row().history.buy_and_hold != 0.0
+    assert late.results.row().history.buy_and_hold is None

@@ -1,0 +1,83 @@
+"""The profit of a whole session as a curve of bounded size, which nodes send with their status."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+POINTS_MAX: Final = 128
+"""An even number. Beyond it, every second point is dropped."""
+_POINT: Final = np.dtype(("<f2", 3))
+"""Profit, buy-and-hold and drawdown as fractions; NaN if unknown. Three significant digits are enough to draw them."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProfitHistory:
+    """Profit, buy-and-hold and drawdown from the first market step to `ResultsRow.step`."""
+
+    stride: int
+    """Market steps between two points."""
+    packed: bytes
+    """Point i is of step i * stride, except the last, which is of the latest step."""
+    buy_and_hold: float | None
+    """The benchmark's latest return; None if the node missed the first prices of a live market."""
+    first_ns: int
+    last_ns: int
+    """Market time of the first and the latest step."""
+    lap: int
+    """Completed passes through recorded prices."""
+
+    def points(self) -> NDArray[np.float64]:
+        """Return float64 [k, 3]: profit, buy-and-hold, and the deepest drawdown since the point before."""
+        return np.frombuffer(self.packed, _POINT, len(self.packed) // _POINT.itemsize).astype(np.float64)
+
+
+class ProfitSampler(msgspec.Struct):
+    """Collects the points of a `ProfitHistory`. A node saves it with its results."""
+
+    stride: int = 1
+    packed: bytes = b""
+    high: float = 0.0
+    """Highest equity so far."""
+    drawdown: float = 0.0
+    """Deepest drawdown since the last point."""
+
+    def see(self, equity: float) -> None:
+        """Take the equity of the next step."""
+        self.high = max(self.high, equity)
+        self.drawdown = max(self.drawdown, 1.0 - equity / self.high if self.high > 0.0 else 0.0)
+
+    def is_due(self, step: int) -> bool:
+        return step // self.stride >= len(self.packed) // _POINT.itemsize
+
+    def add(self, step: int, profit: float, buy_and_hold: float | None) -> None:
+        """Add the point of a step that is due. Points of steps that were never seen stay unknown."""
+        while step // self.stride >= POINTS_MAX:
+            self._halve()
+        if self.is_due(step):
+            self.packed = self._padded(step // self.stride) + self.point(profit, buy_and_hold)
+            self.drawdown = 0.0
+
+    def point(self, profit: float, buy_and_hold: float | None) -> bytes:
+        return _pack((profit, math.nan if buy_and_hold is None else buy_and_hold, self.drawdown))
+
+    def _padded(self, count: int) -> bytes:
+        return self.packed + _pack([math.nan] * 3) * (count - len(self.packed) // _POINT.itemsize)
+
+    def _halve(self) -> None:
+        """Drop every second point, and pass its drawdown on to the next."""
+        count = -(-len(self.packed) // _POINT.itemsize // 2)
+        points = np.frombuffer(self._padded(2 * count), _POINT)
+        kept, dropped = np.where(np.isnan(points[::2]), points[1::2], points[::2]), points[1::2]
+        kept[1:, 2] = np.fmax(kept[1:, 2], dropped[:-1, 2])
+        self.drawdown = float(np.fmax.reduce(dropped[-1:, 2], initial=self.drawdown))
+        self.stride, self.packed = 2 * self.stride, _pack(kept)
+
+
+def _pack(points: ArrayLike) -> bytes:
+    return np.clip(points, -6e4, 6e4).astype(_POINT.base).tobytes()  # within the range of float16
