@@ -10,7 +10,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from core.analysis.equity import largest_drawdown
+from core.analysis.equity import buy_and_hold, largest_drawdown
 from core.backtest.period import Period, time_text
 from core.market.events import MarketData, PanelEvents
 from core.market.spec import scaled
@@ -88,6 +88,12 @@ class Outcome:
     @property
     def fee_bps(self) -> float:
         return self.exchange.fees.taker_ppm / 100
+
+    def buy_and_hold(self) -> NDArray[np.float64]:
+        """Return the benchmark's return at each value of `curve`; it buys at the first traded close."""
+        closes = self.data.events.closes(self.period.first, self.period.stop)
+        returns = buy_and_hold(closes[0], closes)
+        return np.append(returns, returns[-1])
 
     def figures(self) -> dict[str, Any]:
         """Return the figures by name. Money is in the quote currency; return and drawdown are fractions."""

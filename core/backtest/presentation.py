@@ -90,10 +90,14 @@ def to_dict(outcome: Outcome, search: Search | None) -> dict[str, Any]:
 
 def document_of(outcome: Outcome, search: Search | None) -> Document:
     """Return the content of the HTML report."""
-    found = outcome.figures()
+    found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+.2%}"
+    plotted = (
+        "Equity in the quote currency, drawdown from its peak, and the value of all positions. Buy and hold spends"
+        " the starting equity on equal amounts of all instruments at the first close, without fees or limits."
+    )
     result: list[Block] = [
-        Headline(f"Return {found['return']:+.2%}, largest drawdown {found['max_drawdown']:.2%}."),
-        Figure("earned", "Equity in the quote currency, drawdown from its peak, and the value of all positions."),
+        Headline(f"Return {found['return']:+.2%} ({held}), largest drawdown {found['max_drawdown']:.2%}."),
+        Figure("earned", plotted),
         ReportTable(("", ""), summary_rows(outcome), f"{conditions(outcome)}."),
     ]
     said = tuple(notes(outcome, search))
@@ -146,7 +150,7 @@ class Outputs:
             return []
         plots, problems = {}, []
         try:
-            plots = draw_equity(outcome.curve, outcome.times_ns)
+            plots = draw_equity(outcome.curve, outcome.times_ns, outcome.buy_and_hold())
         except PlotLibraryError as error:
             problems.append(f"{self.html} was written without its plot: {error}")
         self.html.write_text(to_html(document_of(outcome, search), plots), encoding="utf-8")

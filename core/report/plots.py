@@ -69,9 +69,11 @@ def draw(report: Report) -> dict[str, str]:
     return found if report.earned is None else found | draw_equity(report.earned)
 
 
-def draw_equity(earned: EquityCurve, times_ns: NDArray[np.int64] | None = None) -> dict[str, str]:
-    """Draw the plot `earned`, over the Unix time of each value if given, else over steps. Raises PlotLibraryError."""
-    return {"earned": _drawn(4.6, _earned, earned, times_ns)}
+def draw_equity(
+    earned: EquityCurve, times_ns: NDArray[np.int64] | None = None, held: NDArray[np.float64] | None = None
+) -> dict[str, str]:
+    """Draw the plot `earned` over Unix times or steps, with buy-and-hold's returns `held`. Raises PlotLibraryError."""
+    return {"earned": _drawn(4.6, _earned, earned, times_ns, held)}
 
 
 def draw_program(report: ProgramReport, names: Mapping[str, str]) -> dict[str, str]:
@@ -142,12 +144,17 @@ def _cycles(figure: Any, report: Report) -> None:
     right.set_ylabel("of cycles")
 
 
-def _earned(figure: Any, earned: EquityCurve, times_ns: NDArray[np.int64] | None) -> None:
-    rows = _extremes(earned.equity)
+def _earned(
+    figure: Any, earned: EquityCurve, times_ns: NDArray[np.int64] | None, held: NDArray[np.float64] | None
+) -> None:
+    rows = _extremes(earned.equity) if held is None else np.union1d(_extremes(earned.equity), _extremes(held))
     x = earned.steps[rows] if times_ns is None else times_ns[rows].astype("datetime64[ns]")
     values = earned.equity[rows]
     equity, drawdown, exposure = figure.subplots(3, 1, sharex=True, height_ratios=(3, 1, 1))
-    equity.plot(x, values, color=ACCENT)
+    equity.plot(x, values, color=ACCENT, label="strategy")
+    if held is not None:
+        equity.plot(x, values[0] * (1.0 + held[rows]), ":", color=INK, linewidth=0.9, label="buy and hold")
+        equity.legend(frameon=False)
     equity.axhline(values[0], color=FAINT, linewidth=0.8)
     equity.yaxis.set_major_formatter("{x:,.0f}")
     equity.set_ylabel("equity")

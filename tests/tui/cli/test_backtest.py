@@ -40,6 +40,8 @@ def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monk
     assert [order["reason"] for order in orders].index("final close") == len(orders) - 1
     assert {order["instrument"] for order in orders} == {f"'{SYMBOL}"}
     assert ("<svg" in page, "&lt;b&gt;" in page, "<b>" in page) == (True, True, False)
+    closes = [float(row["close"]) for row in csv.DictReader(Path("a.csv").read_text(encoding="utf-8").splitlines())]
+    assert f"buy and hold {closes[-1] / closes[50] - 1:+.2%}" in page
 
 
 def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
