@@ -34,7 +34,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.link_toggles import LinkToggles
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
-from core.model.records import Severity, VenueState
+from core.model.records import Severity, VenueState, mode_name
 from core.model.rules import RULES_OF_GENERATIONS
 from core.model.scale import scale_of
 from core.model.toggles import parse_toggles
@@ -344,7 +344,7 @@ class GatewayProcess:
         self._feed.event(
             Severity.INFO,
             f"the gateway accepts signatures of nodes {voters} starting with epoch {epoch} (consensus mode "
-            f"{mode.name.lower()}, log rules version {rules})",
+            f"{mode_name(mode)}, log rules version {rules})",
         )
 
     def _on_venue_state(self, state: VenueState, reason: str) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from core.model.link_toggles import LinkToggles
 from core.model.messages import OrderKind, application
 from core.model.proposals import Veto
-from core.model.records import Severity
+from core.model.records import Severity, mode_name
 from core.node.accusations import Accusations
 from core.node.agreement import PendingCommits
 from core.node.chart import ChartHistory
@@ -252,9 +252,7 @@ class ConsensusObserver:
             mode = self._replica.mode
             # A Byzantine leader that starts again has given up its view: another one may have led for long.
             if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
-                self._event(
-                    Severity.INFO, f"this node is the leader in term {term} (consensus mode {mode.name.lower()})"
-                )
+                self._event(Severity.INFO, f"this node is the leader in term {term} (consensus mode {mode_name(mode)})")
             self.tell_operators_words()
             self._leader.start()
         else:
@@ -265,7 +263,7 @@ class ConsensusObserver:
         voters = ", ".join(map(str, membership.voters))
         self._event(
             Severity.INFO,
-            f"epoch {epoch} begins: {mode.name.lower()} consensus from log index {base_index + 1}, voters {voters}",
+            f"epoch {epoch} begins: {mode_name(mode)} consensus from log index {base_index + 1}, voters {voters}",
         )
         self._opinions.set_voters(self._state.membership.voters, self._state.opinion_quorum)
         self._gossip.set_members(membership.keys)

@@ -9,7 +9,7 @@ from functools import partial
 from textual.geometry import Size
 
 from core.client.alerts import accused
-from core.model.records import NodeStatus, PeerLink, SwarmSnapshot
+from core.model.records import NodeStatus, PeerLink, SwarmSnapshot, mode_name
 from core.model.toggles import Consensus
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
@@ -21,6 +21,13 @@ from tui.widgets.table_panel import TablePanel
 
 BAR_ENTRIES = 200
 """A bar of the log shows its last so many entries: full is all of them."""
+DROPPING_NS = 5_000_000_000
+"""Dropped messages are a warning for this long."""
+_TURNED_AWAY = {
+    "answered with Retry": ("routine address checks", "muted"),
+    "strangers shed": ("unknown clients turned away", "warning"),
+}
+"""Text and style for the counters of `NodeStatus.turned_away`, by the names under which nodes send them."""
 
 
 def last_index(snapshot: SwarmSnapshot) -> int:
@@ -29,14 +36,14 @@ def last_index(snapshot: SwarmSnapshot) -> int:
 
 
 def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
-    """The end of the log on `width` cells: `█` committed, `▒` held and not committed, `·` not there yet."""
+    """The end of the log on `width` cells: `■` committed, `□` held and not committed, `·` not there yet."""
     first = max(0, last - BAR_ENTRIES)
     scale = max(1, last - first)
     full = min(width, round(max(0, committed - first) / scale * width))
     more = min(width, round(max(0, held - first) / scale * width)) - full
     return [
-        Part("█" * full, "own"),
-        Part("▒" * max(0, more), "inside"),
+        Part("■" * full, "own"),
+        Part("□" * max(0, more), "inside"),
         Part("·" * (width - full - max(0, more)), "muted"),
     ]
 
@@ -55,7 +62,7 @@ class NodesPanel(TablePanel):
             (
                 Column("node", lambda node: node.node),
                 Column("role", told(lambda replica: replica.role)),
-                Column("mode", told(lambda replica: replica.mode.name.lower())),
+                Column("mode", told(lambda replica: mode_name(replica.mode))),
                 Column("epoch", told(lambda replica: replica.epoch)),
                 Column("term", told(lambda replica: replica.term)),
                 Column("commit", told(lambda replica: replica.commit_index)),
@@ -75,7 +82,7 @@ class NodesPanel(TablePanel):
         return 2 * self._listed + 1
 
     def heading(self, view: View) -> str:
-        return f"Nodes, the last {BAR_ENTRIES} entries of each log: █ committed ▒ held · missing"
+        return f"Nodes, the last {BAR_ENTRIES} entries of each log: ■ committed □ pending · missing"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         snapshot = view.snapshot
@@ -83,8 +90,8 @@ class NodesPanel(TablePanel):
         head = self.table.head
         term = "view " if snapshot.toggles.consensus is Consensus.BFT else "term "
         heads = [
-            head("node", "    "), head("role", "role      "), head("mode", "mode "), head("epoch", "ep "),
-            head("term", term), head("commit", "   commit "), head("last", "     last "), head("lag", " lag "),
+            head("node", "    "), head("role", "role      "), head("mode", "mode    "), head("epoch", "epoch "),
+            head("term", term), head("commit", "   commit "), head("last", "     last " * wide), head("lag", " lag "),
             head("msg/s", " msg/s"),
         ]  # fmt: skip
         heads.append(head("elections", " elections") if wide else Part(""))
@@ -126,7 +133,7 @@ def _gateway_rows(snapshot: SwarmSnapshot) -> list[Row]:
 
 def _bar_from(wide: bool, snapshot: SwarmSnapshot) -> int:
     """Return the cell where the pictures of the logs begin."""
-    return (69 if wide else 59) + len(_host_cell("", snapshot))
+    return (75 if wide else 55) + len(_host_cell("", snapshot))
 
 
 def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
@@ -144,8 +151,8 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
     messages = view.message_rates.get(node.node)
     head += [
         Part(f"{replica.role if node.reachable else 'away':<9.9} ", style),
-        Part(f"{replica.mode.name.lower():<4} {replica.epoch:>2} {replica.term:>4}", "muted"),
-        Part(f" {replica.commit_index:>9,} {replica.last_index:>9,} {lag:>4}"),
+        Part(f"{mode_name(replica.mode):<9} {replica.epoch:>3} {replica.term:>4}", "muted"),
+        Part(f" {replica.commit_index:>9,}" + f" {replica.last_index:>9,}" * wide + f" {lag:>4}"),
         Part(f" {rate(messages) if messages is not None and node.reachable else '–':>6}"),
     ]
     if wide:
@@ -176,16 +183,19 @@ def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int,
     label = f"  matched {matched:,} "
     room = width - bar_from
     bar = log_bar(matched, matched, last, room) if room >= 6 else []
-    return (*fit((Part(text + label, "muted"),), bar_from), *bar)
+    return (*fit((Part(text + label, "muted"),), bar_from), *(Part(p.text.replace("■", "─"), p.style) for p in bar))
 
 
 class LinksPanel(TablePanel):
     """Every link as its node sees it: round trip in ms, `×` where it is down, `z` where it was resumed by 0-RTT.
 
-    Under them what was shed, and what strangers and malformed bytes came to.
+    Below them are the counts of dropped messages and refused connections.
     """
 
     TICKS_A_DRAW = 5
+    _dropped: int | None = None
+    _dropped_ns = 0
+    """When the count of dropped messages last rose."""
 
     def new_table(self) -> Table[NodeStatus]:
         return Table(lambda node: RowKey("node", str(node.node)), ())
@@ -200,27 +210,36 @@ class LinksPanel(TablePanel):
             Column("from", lambda node: f"node {node.node}"),
             *(Column(_peer(peer), partial(_round_trip_ms, peer=peer)) for peer in peers),
         )
-        shown = peers[: max(0, (width - 7) // 7)]
+        shown = peers[: max(0, (width - 8) // 7)]
         head = self.table.head
-        out: list[Row] = [(head("from", "from→to"), *(head(_peer(peer), f"{_peer(peer):>7}") for peer in shown))]
+        out: list[Row] = [(head("from", "from→to"), *(head(_peer(peer), f" {_peer(peer):>6}") for peer in shown))]
         for node in self.table.show(nodes, 1, height - 2):
             by_peer = {link.peer: link for link in node.links}
             parts = [Part(f"node {node.node} ", "plain" if node.reachable else "error")]
-            parts += [_link_cell(node, by_peer.get(peer), peer) for peer in shown]
+            for peer in shown:
+                parts += Part(" " * (len(_peer(peer)) - 6)), _link_cell(node, by_peer.get(peer), peer)
             out.append(tuple(parts))
-        shed = sum(link.shed for node in nodes for link in node.links)
+        dropped = sum(link.shed for node in nodes for link in node.links)
+        if self._dropped is not None and dropped > self._dropped:
+            self._dropped_ns = view.now_ns
+        self._dropped = dropped
+        if 0 <= view.now_ns - self._dropped_ns < DROPPING_NS:
+            out.append((Part(f"{dropped:>7,} messages dropped: peer away or slow", "warning"),))
+        elif dropped:  # every swarm drops a few while its links come up
+            out.append((Part(f"{dropped:>7,} messages dropped earlier", "muted"),))
         refused = [plain(link.refused) for node in nodes for link in node.links if link.refused]
-        if shed or refused:
-            out.append((Part(f"{shed:,} messages shed  {refused[-1] if refused else ''}", "warning"),))
+        out += [(Part(reason, "warning"),) for reason in refused[-1:]]
         turned_away: Counter[str] = Counter()
         for node in nodes:
             turned_away.update(dict(node.turned_away))
-        out += [(Part(f"{count:>7,} ", "warning"), Part(plain(what))) for what, count in turned_away.most_common()]
+        for what, count in turned_away.most_common():
+            text, style = _TURNED_AWAY.get(what, (plain(what), "warning"))
+            out.append((Part(f"{count:>7,} {text}", style),))
         return out[:height]
 
 
 def _peer(peer: int) -> str:
-    return f"node {peer}" if peer < 100 else "gate"
+    return f"node {peer}" if peer < 100 else "gateway"
 
 
 def _round_trip_ms(node: NodeStatus, peer: int) -> float | None:

@@ -117,7 +117,7 @@ def test_who_comes_to_lead_tells_however_it_got_the_words(tmp_path: Path, how: s
 
 
 @pytest.mark.parametrize(
-    ("given_up", "events"), [(False, ["this node is the leader in term 4 (consensus mode bft)"]), (True, [])]
+    ("given_up", "events"), [(False, ["this node is the leader in term 4 (consensus mode Byzantine)"]), (True, [])]
 )
 def test_nobody_says_that_it_leads_a_view_that_it_gave_up(tmp_path: Path, given_up: bool, events: list[str]) -> None:
     node = TellingNode(0, tmp_path)

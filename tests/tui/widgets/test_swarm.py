@@ -1,0 +1,36 @@
+"""Screen 3 warns only of present trouble, in plain words."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from tests.support.tui.fixtures import FakeSession
+from tui.view import ViewBuilder
+from tui.widgets.swarm import DROPPING_NS, LinksPanel, NodesPanel
+
+SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
+
+
+def view(dropped: int = 0, later_ns: int = 0):
+    first, *others = SNAPSHOT.nodes
+    links = (replace(first.links[0], shed=dropped), *first.links[1:])
+    first = replace(first, links=links, turned_away=(("answered with Retry", 11),))
+    return ViewBuilder().build(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns + later_ns)
+
+
+def text(rows, style: str = "") -> str:
+    return "".join(part.text for row in rows for part in row if style in ("", part.style))
+
+
+def test_dropped_messages_are_a_warning_only_while_their_count_rises():
+    panel = LinksPanel()
+    healthy = panel.rows(view(53), 44, 10)
+    assert text(healthy, "warning") == ""
+    assert all(words in text(healthy) for words in ("53 messages dropped earlier", "11 routine address checks"))
+    assert "60 messages dropped" in text(panel.rows(view(60), 44, 10), "warning")
+    assert text(panel.rows(view(60, DROPPING_NS), 44, 10), "warning") == ""
+
+
+def test_the_mode_is_called_byzantine_and_log_bars_leave_a_gap_between_rows():
+    shown = text(NodesPanel().rows(view(), 76, 5))
+    assert (shown.count("Byzantine"), "bft" in shown, "■" in shown, "█" in shown) == (4, False, True, False)
