@@ -46,6 +46,15 @@ class PriceChart:
         arrays = {name: getattr(self, name)[:count] for name in _ARRAYS}
         return replace(self, **arrays, fills=tuple(fill for fill in self.fills if fill.step <= step))
 
+    def ending_at(self, step: int, close: float) -> PriceChart:
+        """Return the chart with this close as its last point, so that it ends at the same step as a snapshot."""
+        count = int(np.searchsorted(self.steps, step))
+        last = {"steps": step, "times_ns": self.times_ns[min(count, len(self.steps) - 1)], "closes": close}
+        arrays: dict[str, Any] = {
+            name: np.append(getattr(self, name)[:count], last.get(name, np.nan)) for name in _ARRAYS
+        }
+        return replace(self, **arrays)
+
     def to_dict(self) -> dict[str, object]:
         """All but the fills, for MessagePack."""
         arrays = {name: getattr(self, name).astype(kind).tobytes() for name, kind in _ARRAYS.items()}

@@ -72,7 +72,8 @@ def test_legible_without_many_colours(tmp_path, env, few):
         wait_for(terminal, showing("untimed"))
         terminal.pump(2, showing("rounds/s"))
         assert hidden(terminal) == []
-        steps = ((b"4", "filled"), (b"\t", "spread"), (b"5", "over time"), (b"S", "nodes"), (b"\x1b", "own ms"))
+        steps = ((b"4", "drawdown"), (b"\t", "filled"), (b"\t", "spread"))
+        steps += ((b"5", "over time"), (b"S", "nodes"), (b"\x1b", "own ms"))
         for keys, word in steps:
             terminal.send(keys)
             wait_for(terminal, showing(word))

@@ -65,7 +65,8 @@ class Asking(MonitorBase):
             if message.ladder is not None:
                 message.quotes = self._quotes.read(message.ladder)
             self._book = message
-            self.tick()
+            if not self._asking_chart:  # else both are drawn when the prices arrive
+                self.tick()
 
     def _ask_for_chart(self, now_ns: int) -> None:
         """Poll the prices of the book's instrument. For a past view, request them once, up to that view's step."""
@@ -101,10 +102,8 @@ class Asking(MonitorBase):
                 self._frozen = replace(shown, instrument=message.instrument, chart=chart, chart_note=note)
                 self.tick()
             return
-        is_other = self._chart.instrument != message.instrument
         self._chart = message
-        if is_other:  # else the next tick is soon enough
-            self.tick()
+        self.tick()
 
     def action_zoom_chart(self, steps: int) -> None:
         """Show twice as many steps for each of `steps`, or half as many below 0."""
@@ -112,13 +111,14 @@ class Asking(MonitorBase):
             wanted = int(self._steps_a_column * 2.0**steps)
             self._steps_a_column = min(STEPS_A_COLUMN_MAX, max(1, wanted))
             self._chart_asked_ns = 0
+            self.front.show_chart()
             self._ask_anew()
             self.tick()
         else:
             self._say("- and + zoom the chart on the “orders” screen")
 
     def _ask_anew(self) -> None:
-        """For the prices of a view that stands still."""
+        """Request the prices of a frozen view again."""
         if self._frozen is not None:
             self._frozen = replace(self._frozen, steps_a_column=self._steps_a_column, chart=None, chart_note="")
 
@@ -127,6 +127,8 @@ class Asking(MonitorBase):
         self._book = LadderTaken(instrument, None)
         self._ask_anew()
         self.action_show(OrdersScreen.MODE)
+        if isinstance(self.front, OrdersScreen):
+            self.front.show_chart()
 
     def on_table_panel_chosen(self, message: TablePanel.Chosen) -> None:
         """Chart and book follow the cursor."""
@@ -142,6 +144,7 @@ class Asking(MonitorBase):
             if names:
                 at = names.index(self._book.instrument) if self._book.instrument in names else 0
                 self._book = LadderTaken(names[(at + steps) % len(names)], None)
+                self.front.show_chart()
                 self._ask_anew()
         elif isinstance(self.front, ProfileScreen):
             tree, idle = self._live.table.tree, self._live.table.idle

@@ -3,39 +3,56 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
+from tui.view import View
+from tui.widgets.chrome import Mode
 from tui.widgets.ladder import LadderPanel
-from tui.widgets.life_cycle import LifeCyclePanel, ProfitPanel
+from tui.widgets.life_cycle import LifeCyclePanel
+from tui.widgets.position_bars import PositionBarsPanel
 from tui.widgets.price_chart import ChartPanel
-from tui.widgets.trading import OrdersPanel, PositionsPanel
+from tui.widgets.profit import ProfitPanel
+from tui.widgets.trading import OrdersPanel
+
+HOLD_NS: Final = 1_500_000_000
+"""How long a view stays on the screen if no new prices arrive."""
 
 
 class OrdersScreen(PanelScreen):
     MODE = "orders"
     NEEDS_SWARM = True
-    TABS: ClassVar = ("orders", "book", "profit")
+    TABS: ClassVar = ("profit", "orders", "book", "life cycle")
     tab = TABS[0]
+    _held: View | None = None
 
     def next_tab(self) -> str:
-        if not self.has_class("-short"):
-            return ""
-        return self.TABS[(self.TABS.index(self.tab) + 1) % len(self.TABS)]
+        if self.has_class("-short") or self.has_class("-narrow"):
+            return self.TABS[(self.TABS.index(self.tab) + 1) % len(self.TABS)]
+        return "" if self.has_class("-wide") else "orders" if self.tab == "life cycle" else "life cycle"
 
     def show_tab(self, tab: str) -> None:
         self.tab = tab
         for each in self.TABS:
-            self.set_class(tab == each, f"-{each}")
+            self.set_class(tab == each, f"-{each.replace(' ', '-')}")
+
+    def show_chart(self) -> None:
+        """Turn to the price chart if a small window hides it."""
+        if self.tab not in ("orders", "book") and (self.has_class("-short") or self.has_class("-narrow")):
+            self.show_tab("book")
 
     def panels(self) -> Iterable[Widget]:
-        yield ChartPanel()
-        yield Horizontal(
-            Vertical(LifeCyclePanel(), ProfitPanel(), id="summary"),
-            Vertical(OrdersPanel(), LadderPanel(), id="trades"),
-            PositionsPanel(),
-            id="under-chart",
-        )
+        self.show_tab(self.tab)
+        trades = Horizontal(OrdersPanel(), LifeCyclePanel(), id="trades")
+        charts = Vertical(ProfitPanel(), ChartPanel(), trades, id="charts")
+        yield Horizontal(charts, Vertical(PositionBarsPanel(), LadderPanel(), id="holdings"), id="columns")
+
+    def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
+        """Keep the view in which the polled prices arrived: a newer snapshot would run ahead of the price chart."""
+        held = self._held or shown
+        is_stale = abs(shown.now_ns - held.now_ns) >= HOLD_NS or shown.snapshot.trading != held.snapshot.trading
+        self._held = held = shown if at_once or is_stale or held.chart is None or shown is not live else held
+        super().draw(live, held, mode, at_once)

@@ -6,7 +6,7 @@ from core.client.quote_reading import QuoteReading
 from core.model.book_ladder import BookLadder, LadderLevel
 from tui.figures import decimal_places, plain, quantity
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row
+from tui.widgets.panel import Panel, Part, Row, fold
 
 
 class LadderPanel(Panel):
@@ -20,7 +20,7 @@ class LadderPanel(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         keys = (Part(" [ ", "key", "app.choose(-1)"), Part(" ] ", "key", "app.choose(1)"), Part(" instrument", "muted"))
         if view.ladder is None:
-            return [keys, (Part(view.ladder_note or "asking the venue …", "muted"),)]
+            return [keys, *fold((Part(view.ladder_note or "asking the venue …", "muted"),), width, 0)]
         ladder = view.ladder
         room = max(0, height - 2 - (view.quotes is not None))
         above = min(len(ladder.asks), room - min(len(ladder.bids), room // 2))

@@ -1,4 +1,4 @@
-"""What became of the orders: counts by state, reasons for refusals, and the profit."""
+"""What became of the orders: counts by state, and reasons for refusals."""
 
 from __future__ import annotations
 
@@ -9,12 +9,11 @@ from typing import ClassVar
 from textual.binding import Binding, BindingType
 
 from core.model.records import OrderRow, OrderState
-from tui.figures import money, plain
+from tui.figures import plain
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row
+from tui.widgets.profit import ProfitPanel as ProfitPanel
 from tui.widgets.trade_changes import changes_rows
-from tui.widgets.trading import profit, stale_count
-from tui.widgets.trading_results import results_rows
 
 _ORDER = tuple(OrderState)
 
@@ -50,26 +49,4 @@ class LifeCyclePanel(Panel):
         for reason, count in reasons(s.orders).most_common(max(0, height - len(out) - len(below))):
             out.append((Part(f"{count:>4} ", "warning"), Part(reason, "muted")))
         out += below
-        return out[:height]
-
-
-class ProfitPanel(Panel):
-    """Profit now, and what trading has come to."""
-
-    TICKS_A_DRAW = 5
-
-    def heading(self, view: View) -> str:
-        return "Profit"
-
-    def rows(self, view: View, width: int, height: int) -> list[Row]:
-        realised, unrealised = profit(view.snapshot)
-        total = realised + unrealised
-        style = "good" if total > 0 else "loss" if total < 0 else "muted"
-        out: list[Row] = [
-            (Part(money(total), style), Part("  equity ", "muted"), Part(f"{view.snapshot.equity:,.0f}", "strong")),
-            (Part("realised ", "muted"), Part(money(realised)), Part("  cash ", "muted"),
-             Part(f"{view.snapshot.cash:,.0f}")),
-            (Part("unrealised ", "muted"), Part(money(unrealised)), *stale_count(view.snapshot)),
-        ]  # fmt: skip
-        out += results_rows(view.snapshot, width)
         return out[:height]

@@ -1,4 +1,4 @@
-"""The price of one instrument as a line with our fills on it, and the account's equity under it."""
+"""The price of one instrument as a line with our fills on it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from core.client.alerts import instruments_out
 from core.model.price_chart import PriceChart
 from core.model.records import PositionRow
-from tui.figures import clock, decimal_places, money, plain, quantity, sparkline
+from tui.figures import clock, decimal_places, plain, quantity, sparkline
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, row_of
 
@@ -32,7 +32,7 @@ class ChartPanel(Panel):
     """The lines under the head, and what they were drawn of: a chart stands for a second."""
 
     def heading(self, view: View) -> str:
-        return f"Price of {plain(view.instrument)}, ▲ bought ▼ sold, and equity" if view.instrument else "Price"
+        return f"Price of {plain(view.instrument)}, ▲ bought ▼ sold" if view.instrument else "Price"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         keys = (Part(" [ ", "key", "app.choose(-1)"), Part(" ] ", "key", "app.choose(1)"))
@@ -40,17 +40,16 @@ class ChartPanel(Panel):
         if chart is None or chart.instrument != view.instrument:
             return [(*keys, Part("  "), Part(view.chart_note or "asking for the prices …", "muted"))]
         held = next((row for row in view.snapshot.positions if row.instrument == chart.instrument), None)
+        results = view.snapshot.results
+        if held is not None and held.mark_price and results is not None and results.step >= 0:
+            chart = chart.ending_at(results.step, held.mark_price)
         highest = max(float(chart.closes.max()), held.average_price if held is not None else 0.0)
         places = decimal_places(chart.closes.tolist()) if highest < 10.0 else 2
-        equity_high = float(np.nanmax(chart.equity, initial=0.0))
-        beside = max(len(f"{highest:,.{places}f}"), len(f"{equity_high:,.0f}"))
+        beside = len(f"{highest:,.{places}f}")
         window = Window(chart, max(1, width - beside - 1), view.steps_a_column)
-        drawn_of = (chart, width, height, view.steps_a_column, held.average_price if held is not None else None)
+        drawn_of = (view.chart, int(chart.steps[-1]), held, width, height, view.steps_a_column)
         if self._body[0] != drawn_of:
-            lines = max(2, height - 2)
-            equity = max(1, lines // 4)
-            body = [*price_lines(window, held, lines - equity, places), *equity_lines(window, equity)]
-            self._body = drawn_of, [*body, _axis(window, width)]
+            self._body = drawn_of, [*price_lines(window, held, max(1, height - 2), places), _axis(window, width)]
         out = (each.state for each in instruments_out(view.snapshot) if each.symbol == chart.instrument)
         state = (Part(f"  {each}", "warning") for each in out)
         head = row_of((*keys, Part("  "), *_last(window, places), *state), _position(held, places), width)
@@ -110,6 +109,14 @@ def braille_line(values: NDArray[np.float64], steps_a_column: int, lines: int) -
     return cells
 
 
+def braille_area(levels: NDArray[np.float64], lines: int, *, hangs: bool = False) -> list[str]:
+    """Fill `levels` [2 * columns], given in lines, from the bottom, or from the top if it `hangs`. NaN stays blank."""
+    heights = np.arange(4 * lines)[:: 1 if hangs else -1, None]
+    drawn = heights < 4 * levels
+    cells = (drawn.reshape(lines, 4, len(levels) // 2, 2) * _DOTS[None, :, None, :]).sum(axis=(1, 3))
+    return [line.astype("<u4").tobytes().decode("utf-32-le") for line in np.where(cells, 0x2800 + cells, ord(" "))]
+
+
 def price_lines(window: Window, held: PositionRow | None, lines: int, places: int) -> list[Row]:
     """The line of prices; over and under it what was sold and bought, behind it the average price of what is held."""
     margin = 1 if lines >= 5 else 0  # room for marks beside the highest and the lowest price
@@ -141,7 +148,7 @@ def price_lines(window: Window, held: PositionRow | None, lines: int, places: in
 
 
 def equity_lines(window: Window, lines: int) -> list[Row]:
-    """Equity behind the last step of each column, from the lowest to the highest."""
+    """Draw equity from its lowest to its highest value. A released name; the monitor draws `tui.widgets.profit`."""
     latest = window.chart.equity[window.places][window.steps_a_column - 1 :: window.steps_a_column]
     known = latest[~np.isnan(latest)]
     if not known.size:
@@ -177,9 +184,7 @@ def _last(window: Window, places: int) -> tuple[Part, ...]:
 def _position(held: PositionRow | None, places: int) -> tuple[Part, ...]:
     if held is None or not held.quantity:
         return (Part("no position", "muted"),)
-    style = "good" if held.unrealised > 0.0 else "loss" if held.unrealised < 0.0 else "muted"
-    text = f"{quantity(held.quantity)} at ┄ {held.average_price:,.{places}f}  "
-    return Part(text, "muted"), Part(money(held.unrealised), style)
+    return (Part(f"holding {quantity(held.quantity)} at ┄ {held.average_price:,.{places}f}", "muted"),)
 
 
 def _axis(window: Window, width: int) -> Row:
@@ -187,7 +192,8 @@ def _axis(window: Window, width: int) -> Row:
     times = window.chart.times_ns[window.places]
     apart_ns = int(times[-1] - times[0]) // max(1, len(times) - 1)
     first, last = (_time(int(at), apart_ns, int(times[-1] - times[0])) for at in (times[0], times[-1]))
-    count = window.steps_a_column
+    apart = np.diff(window.chart.steps)  # a replay has one point per second, not per step
+    count = window.steps_a_column * max(1, int(np.median(apart)) if apart.size else 1)
     keys = (Part(" - ", "key", "app.zoom_chart(1)"), Part(" + ", "key", "app.zoom_chart(-1)"))
     text = f"  {count} steps per column" if count > 1 else "  1 step per column"
     return row_of((Part(f"{first} to {last}  ", "muted"), *keys, Part(text, "muted")), (), width)

@@ -12,7 +12,7 @@ from typing import Any
 from core.client.alerts import instruments_out
 from core.model.market_time import is_date, market_time
 from core.model.records import EventRow, OrderRow, OrderState, PositionRow, Severity, SwarmSnapshot
-from core.model.trade_changes import UNFILLED, totals_by_kind
+from core.model.trade_changes import CUT, DENIED, VETOED, totals_by_kind
 from tui.figures import clock, decimal_places, money, plain, quantity, shortened
 from tui.view import View
 from tui.widgets.panel import Part, Row, row_of
@@ -29,6 +29,8 @@ _STATE_STYLE = {
 _SEVERITY = {Severity.INFO: ("·", "muted"), Severity.WARNING: ("!", "warning"), Severity.ERROR: ("×", "error")}
 
 
+_ORDER_CELLS = 70
+"""The usual width of an order's row with all its columns."""
 _SMALL_PRICE = 10.0
 """From here on a cent is less than a thousandth of the price."""
 
@@ -77,11 +79,11 @@ def order_rows(
         return [(Part("no order yet", "muted"),)]
     heading = height >= 6
     table = table or order_table()
-    orders = table.show(snapshot.orders, line + heading, height - heading)
+    orders = table.show(snapshot.orders, line + heading, height - heading, lambda each: 1 + len(_reason(each, width)))
     places = _places(snapshot)
     shown = (f"{each.average_price or each.limit_price:,.{places[each.instrument]}f}" for each in orders)
-    prices, name_width = _column("price", 10, shown), _name_width(orders, width)
-    quantities = _column("qty", 7, (quantity(order.quantity) for order in orders))
+    prices, name_width = figure_column("price", 10, shown), _name_width(orders, width)
+    quantities = figure_column("qty", 7, (quantity(order.quantity) for order in orders))
     steps, times = _when(orders, width)
     out: list[Row] = []
     if heading:
@@ -97,8 +99,20 @@ def order_rows(
             )
         )
     for order, step, time, amount, price in zip(orders, steps[1:], times[1:], quantities[1:], prices[1:], strict=True):
-        out.append(_order_row(order, step + time, shortened(plain(order.instrument), name_width), amount, price))
+        row = _order_row(order, step + time, shortened(plain(order.instrument), name_width), amount, price)
+        below = _reason(order, width)
+        out += [row[:-1], *below] if below else [row]
     return out
+
+
+def _reason(order: OrderRow, width: int) -> list[Row]:
+    """Return the order's reason as rows of its own, or none if it fits after the state."""
+    reason = plain(order.reason)
+    if not reason or len(reason) <= width - _ORDER_CELLS:
+        return []
+    if len(reason) > width - 2:
+        reason = reason.partition(" (")[0]  # the figures in brackets are on the order's page
+    return [(Part(f"  {text}", "muted"),) for text in _folded(reason, max(20, width - 2), 2)]
 
 
 def _when(orders: Sequence[OrderRow], width: int) -> tuple[list[str], list[str]]:
@@ -145,6 +159,11 @@ def stale_count(snapshot: SwarmSnapshot) -> Row:
     return (Part(f"  {count} stale", "warning"),) if count else ()
 
 
+def position_value(position: PositionRow) -> float:
+    """Return the value at the latest price; negative for a short position."""
+    return position.quantity * position.mark_price
+
+
 def position_table() -> Table[PositionRow]:
     return Table(
         lambda position: RowKey("instrument", position.instrument),
@@ -156,6 +175,7 @@ def position_table() -> Table[PositionRow]:
             Column("unrealised", lambda position: position.unrealised),
             Column("realised", lambda position: position.realised),
             Column("profit", lambda position: position.realised + position.unrealised),
+            Column("value", position_value),
         ),
     )
 
@@ -167,13 +187,13 @@ def position_rows(
     if not snapshot.positions:
         return [(Part("no position yet", "muted"),)]
     heading = height >= 6
-    ranked = sorted(snapshot.positions, key=lambda row: -abs(row.quantity * row.mark_price))
+    ranked = sorted(snapshot.positions, key=lambda row: -abs(position_value(row)))
     table = table or position_table()
     shown = table.show(ranked, line + heading, height - heading - 1)
     places = _places(snapshot)
-    quantities = _column("qty", 9, (quantity(row.quantity) for row in shown))
-    prices = _column("price", 11, (f"{row.average_price:,.{places[row.instrument]}f}" for row in shown))
-    marks = _column("mark", 10, (f"{row.mark_price:,.{places[row.instrument]}f}" for row in shown))
+    quantities = figure_column("qty", 9, (quantity(row.quantity) for row in shown))
+    prices = figure_column("price", 11, (f"{row.average_price:,.{places[row.instrument]}f}" for row in shown))
+    marks = figure_column("mark", 10, (f"{row.mark_price:,.{places[row.instrument]}f}" for row in shown))
     if width < 66:
         prices = [""] * len(prices)
     states = {each.symbol: f" {each.state}" for each in instruments_out(snapshot)}
@@ -210,7 +230,7 @@ _ALL_PROFITS = 80
 """Cells from which on the sum of both has a column, beside realised and unrealised."""
 
 
-def _column(heading: str, least: int, figures: Iterable[str]) -> list[str]:
+def figure_column(heading: str, least: int, figures: Iterable[str]) -> list[str]:
     """The heading and the figures, all as wide as the longest with a blank before it, `least` cells at the least."""
     texts = [heading, *figures]
     width = max((least, *(len(text) + 1 for text in texts)))
@@ -224,23 +244,23 @@ def _position_row(row: PositionRow, width: int, name: str, held: str, price: str
         Part(held),
         Part(price, "muted"),
         Part(mark, "warning" if is_stale else "muted"),
-        Part(f"{money(row.unrealised):>12}", _sign(row.unrealised)),
-        Part(f"{money(row.realised):>12}" if width >= 50 else "", _sign(row.realised)),
-        Part(f"{money(profit):>12}" if width >= _ALL_PROFITS else "", _sign(profit)),
+        Part(f"{money(row.unrealised):>12}", sign_style(row.unrealised)),
+        Part(f"{money(row.realised):>12}" if width >= 50 else "", sign_style(row.realised)),
+        Part(f"{money(profit):>12}" if width >= _ALL_PROFITS else "", sign_style(profit)),
     )
 
 
 def _total_row(snapshot: SwarmSnapshot, width: int) -> Row:
     realised, unrealised = profit(snapshot)
     total = realised + unrealised
-    left = [Part("profit ", "muted"), Part(money(total), _sign(total))]
+    left = [Part("profit ", "muted"), Part(money(total), sign_style(total))]
     if width >= 50:
-        left += [Part("  realised ", "muted"), Part(money(realised), _sign(realised))]
+        left += [Part("  realised ", "muted"), Part(money(realised), sign_style(realised))]
     left[2:2] = stale_count(snapshot)
     return row_of(left, (Part("equity ", "muted"), Part(f"{snapshot.equity:,.0f}", "strong")), width)
 
 
-def _sign(value: float) -> str:
+def sign_style(value: float) -> str:
     return "good" if value > 0.0 else "loss" if value < 0.0 else "muted"
 
 
@@ -323,15 +343,17 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 _LIST_TICKS = 5
 
 
-def _changed(snapshot: SwarmSnapshot, width: int) -> Row:
-    """Return the numbers of cut, vetoed and denied trades, or the total of all changes if they do not fit."""
-    totals = totals_by_kind(snapshot.changes)
-    shown = {plain(kind): count for kind, count in totals.items() if count and kind != UNFILLED}
-    if shown and sum(len(f"  {count:,} {kind}") for kind, count in shown.items()) > width:
-        shown = {"changed": sum(totals.values())}
-    return tuple(
-        p for kind, count in shown.items() for p in (Part(f"  {count:,}", "warning"), Part(f" {kind}", "muted"))
-    )
+def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
+    """Return the counts of orders that fit in `width`, the most important first. `ends` follow the orders sent."""
+    kinds = totals_by_kind(snapshot.changes)
+    stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "made smaller")
+    row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))
+    for count, word in (*ends, *(each for each in stopped if each[0])):
+        more = (*row, Part(f"  {count:,}", "warning" if word == "refused" else "plain"), Part(f" {word}", "muted"))
+        if sum(len(part.text) for part in more) > width:
+            break
+        row = more
+    return row
 
 
 class OrdersPanel(TablePanel):
@@ -345,15 +367,8 @@ class OrdersPanel(TablePanel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         s = view.snapshot
-        totals: Row = (
-            Part(f"{s.orders_sent_total:,}", "strong"),
-            Part(" sent  ", "muted"),
-            Part(f"{s.orders_filled_total:,}"),
-            Part(" filled  ", "muted"),
-            Part(f"{s.orders_rejected_total:,}"),
-            Part(" unfilled", "muted"),
-        )
-        totals += _changed(s, width - sum(len(part.text) for part in totals))
+        unfilled = [(s.orders_rejected_total, "unfilled")] if s.orders_rejected_total else []
+        totals = _totals(s, width, (s.orders_filled_total, "filled"), *unfilled)
         return [totals, *order_rows(s, width, height - 1, self.table, 1)]
 
 
@@ -414,8 +429,7 @@ class PanePanel(TablePanel):
             rows = position_rows(s, width, height - 1, self._positions, 1)
         else:
             rows = event_rows(s, width, height - 1, self._events, 1)
-        sent = f"{s.orders_sent_total:,} sent" if self.tab == "orders" else ""
-        if sent and (changed := sum(each.count for each in s.changes)):
-            both = f"{sent}, {changed:,} changed"
-            sent = both if len(both) + sum(len(tab.text) for tab in tabs) < width else f"{changed:,} changed"
-        return [row_of(tabs, (Part(self.table.state.removeprefix(" · ") or sent, "muted"),), width), *rows]
+        right: Row = (Part(self.table.state.removeprefix(" · "), "muted"),)
+        if self.tab == "orders" and not self.table.state:
+            right = _totals(s, width - sum(len(tab.text) for tab in tabs))
+        return [row_of(tabs, right, width), *rows]

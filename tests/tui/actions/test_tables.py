@@ -86,6 +86,9 @@ def test_every_screen_has_a_table_where_a_row_can_be_chosen_and_opened(size):
             await pilot.press(key)
             for _ in range(3):  # a trace is asked for first
                 await settle(app, pilot)
+            if app.current_mode == "orders" and size == SIZES[0]:
+                await pilot.press("tab")
+                await settle(app, pilot)
             panel = app.screen.focused
             assert isinstance(panel, TablePanel)
             if not panel.table.rows:
@@ -170,7 +173,7 @@ def test_a_table_without_rows_has_no_cursor_on_what_it_says_instead():
         panel = app.screen.query_one(OrdersPanel)
         panel.focus()
         await pilot.press("down")
-        assert list(panel.cursor_lines()) == [2]
+        assert list(panel.cursor_lines()) == [2, 3], "a denied order and its reason"
         client.fixed = replace(client.session.snapshot(), orders=())
         assert "no order yet" in await settle(app, pilot)
         assert not list(panel.cursor_lines())

@@ -121,7 +121,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
 def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
-        await pilot.press("4")
+        await pilot.press("4", "tab")
         assert " D  decisions that the nodes denied" in await settle(app, pilot)
         await pilot.press("D")
         assert "none since this node started" in await settle(app, pilot)
@@ -152,7 +152,8 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
 @pytest.mark.slow
 def test_enter_in_the_life_cycle_of_orders_opens_the_denied_decisions():
     async def body(app, client, pilot):
-        await pilot.press("4", "h", "h")
+        await pilot.press("4", "tab")
+        await settle(app, pilot)
         assert isinstance(app.focused, LifeCyclePanel)
         await pilot.press("enter")
         await pilot.pause()

@@ -6,10 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.records import ResultsRow
+from core.model.records import OrderState, ResultsRow
+from core.model.trade_changes import ChangeCount
 from tests.support.tui.fixtures import FakeSession
+from tui.view import ViewBuilder
 from tui.widgets.trade_changes import changes_rows
-from tui.widgets.trading import order_rows
+from tui.widgets.trading import PanePanel, order_rows
 from tui.widgets.trading_results import results_rows
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
@@ -39,3 +41,21 @@ def test_figures_of_an_earlier_release_are_marked():
 def test_orders_show_the_time_of_an_intraday_bar(width, start):
     snapshot = replace(SNAPSHOT, orders=(replace(SNAPSHOT.orders[0], step=3, market_ns=3_600 * 10**9),))
     assert lines(order_rows(snapshot, width, 10))[1].startswith(start)
+
+
+@pytest.mark.parametrize("width", [46, 68, 140])
+def test_the_reason_of_a_denied_order_is_not_cut_off(width):
+    reason = "its price is too far from the venue's quote"
+    order = replace(SNAPSHOT.orders[0], state=OrderState.DENIED, reason=f"{reason} (120 basis points, XOM)")
+    shown = lines(order_rows(replace(SNAPSHOT, orders=(order,) * 9), width, 7))
+    assert sum(reason in line for line in shown) == sum("denied" in line for line in shown) > 0
+    assert (max(map(len, shown)) <= width, len(shown) <= 7) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("width", "end"), [(55, "759 sent  15 refused"), (80, "759 sent  15 refused  139 made smaller")]
+)
+def test_the_pane_says_what_happened_to_orders(width, end):
+    changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
+    snapshot = replace(SNAPSHOT, orders_sent_total=759, results=replace(SNAPSHOT.results, changes=changes))
+    assert lines(PanePanel().rows(ViewBuilder().build(snapshot, snapshot.taken_ns), width, 6))[0].endswith(end)

@@ -116,6 +116,14 @@ def test_a_chart_ends_where_a_person_looks_back_to() -> None:
             late.until(step)
 
 
+@pytest.mark.parametrize(
+    ("step", "steps", "closes"), [(1, [0, 1], [1.0, 9.0]), (7, [0, 1, 2, 7], [1.0, 2.0, 3.0, 9.0])]
+)
+def test_a_chart_ends_at_the_step_and_price_of_a_snapshot(step: int, steps: list[int], closes: list[float]) -> None:
+    chart = chart_of([1.0, 2.0, 3.0]).ending_at(step, 9.0)
+    assert (chart.steps.tolist(), chart.closes.tolist()) == (steps, closes)
+
+
 def test_a_line_runs_from_the_highest_to_the_lowest_without_a_gap() -> None:
     cells = braille_line(np.array([0.0, 10.0, 0.0, 0.0]), 1, 3)
     assert cells.shape == (3, 4)

@@ -1,0 +1,116 @@
+"""The profit panel and the position bars: signs, unknown figures, and one instant on the whole screen."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from core.model.profit_history import ProfitHistory
+from core.model.records import PositionRow
+from tests.support.tui.fixtures import FakeSession
+from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
+from tui.figures import money
+from tui.view import ViewBuilder
+from tui.widgets.position_bars import PositionBarsPanel
+from tui.widgets.profit import ProfitPanel, profit_lines
+from tui.widgets.trading import profit
+
+SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
+
+
+def lines(rows) -> list[str]:
+    return ["".join(part.text for part in row) for row in rows]
+
+
+def drawn(panel, width: int = 70, height: int = 16, **changes) -> list[str]:
+    return lines(panel.rows(ViewBuilder().build(replace(SNAPSHOT, **changes), SNAPSHOT.taken_ns), width, height))
+
+
+def results_with(points, held):
+    history = ProfitHistory(1, np.array(points, "<f2").tobytes(), held, 0, 86_400 * 10**9, 1)
+    return replace(SNAPSHOT.results, step=len(points) - 1, history=history)
+
+
+@pytest.mark.parametrize("size", [1e-6, 0.04, 30.0])
+@pytest.mark.parametrize(("sign", "style"), [(1, "good"), (-1, "loss")])
+def test_a_gain_is_above_the_zero_line_and_a_loss_below(size, sign, style):
+    rows = profit_lines(sign * np.linspace(0.0, size, 40), np.full(20, np.nan), 8)
+    zero = next(at for at, line in enumerate(lines(rows)) if line.endswith("─ 0"))
+    filled = {(np.sign(zero - at), row[0].style) for at, row in enumerate(rows) if at != zero and row[0].text.strip()}
+    assert filled == {(sign, style)}
+
+
+def test_a_far_better_benchmark_goes_off_scale_and_leaves_the_loss_visible():
+    shown = lines(profit_lines(np.full(40, -0.05), np.linspace(0.0, 40.0, 20), 9))
+    assert "↑↑↑" in shown[0]
+    assert "⣿" * 20 in "".join(shown)
+
+
+def test_buy_and_hold_laps_and_missed_steps_are_stated():
+    text = "\n".join(drawn(ProfitPanel(), results=results_with([[0, 0, 0], [np.nan] * 3, [0.1, 0.2, 0]], 0.2)))
+    assert all(words in text for words in ("buy and hold +20.00%", "pass 2, 1970-01-02", "steps missed"))
+
+
+@pytest.mark.parametrize("results", [None, replace(SNAPSHOT.results, history=None)])
+def test_what_older_nodes_do_not_report_is_unknown(results):
+    text = "\n".join(drawn(ProfitPanel(), results=results))
+    assert all(words in text for words in ("buy and hold unknown", "recent steps only", money(sum(profit(SNAPSHOT)))))
+
+
+@pytest.mark.parametrize("width", [1, 12, 40, 150])
+@pytest.mark.parametrize("height", [1, 2, 9, 10, 40])
+def test_the_profit_comes_first_at_any_size(width, height):
+    shown = drawn(ProfitPanel(), width, height, results=results_with([[0, 0, 0]], 0.0))
+    assert shown[0].startswith(money(sum(profit(SNAPSHOT))))
+    assert drawn(PositionBarsPanel(), width, height)
+
+
+def test_positions_keep_their_order_with_short_left_and_long_right():
+    held = tuple(
+        PositionRow(name, n, 10.0, 10.0, 0.0, 0.0) for name, n in (("B", 1), ("A", -500), ("C", 0), ("D", 900))
+    )
+    sides = [line.split("│") for line in drawn(PositionBarsPanel(), positions=held)[1:5]]
+    assert [(left[1], left[-1], right[0]) for left, right in sides] == [
+        ("B", " ", "▪"), ("A", "■", " "), ("C", " ", " "), ("D", " ", "■"),
+    ]  # fmt: skip
+    assert drawn(PositionBarsPanel(), height=4, positions=held)[-1].endswith("1 more")
+
+
+@pytest.mark.parametrize("size", [*EACH_SIZE, pytest.param((90, 45), marks=pytest.mark.slow)])
+def test_profit_and_positions_come_first_and_tab_reaches_the_rest(size):
+    async def body(app, client, pilot):
+        await pilot.press("4")
+        text = await settle(app, pilot)
+        assert all(title in text for title in ("Profit since the start", "short│long"))
+        for _ in range(3):
+            await pilot.press("tab")
+            text += await settle(app, pilot)
+        assert all(title in text for title in ("Price of", "─ Orders", "Life cycle", "Book of"))
+
+    drive(size, body)
+
+
+@pytest.mark.slow
+def test_the_screen_waits_for_the_polled_prices_but_not_for_ever():
+    async def body(app, client, pilot):
+        async def after_ticks() -> str:
+            app._asking_chart = app._asking_book = True  # no response arrives
+            for _ in range(10):
+                app.tick(at_once=False)
+            await pilot.pause()
+            return screen_text(app)
+
+        await pilot.press("4")
+        await settle(app, pilot)
+        before, now_ns = money(sum(profit(client.snapshot()))), client.session.now_ns
+        client.session.advance(5)
+        client.session.now_ns = now_ns + 10**9
+        assert before in await after_ticks()
+        client.session.now_ns += 10**9
+        text, snapshot = await after_ticks(), client.snapshot()
+        assert money(sum(profit(snapshot))) in text
+        assert f"]   {snapshot.positions[0].mark_price:,.2f}" in text
+
+    drive(SIZES[1], body)

@@ -1,0 +1,102 @@
+"""Profit since the start: an area above or below a zero line, with buy-and-hold and the drawdown."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.market_time import market_time
+from tui.figures import bar_scale, money
+from tui.view import View
+from tui.widgets.panel import Panel, Part, Row, fold, row_of
+from tui.widgets.price_chart import braille_area
+from tui.widgets.trading import profit, sign_style, stale_count
+from tui.widgets.trading_results import results_rows
+
+LABEL_CELLS: Final = 9
+BENCHMARK_REACH: Final = 3.0
+"""The axis follows buy-and-hold up to this multiple of the largest profit or loss; further would flatten the profit."""
+
+
+class ProfitPanel(Panel):
+    TICKS_A_DRAW = 5
+
+    def heading(self, view: View) -> str:
+        return "Profit since the start"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        snapshot = view.snapshot
+        total = sum(profit(snapshot))
+        start = snapshot.equity - total
+        if start <= 0.0:
+            return [(Part("the account's equity is not known yet", "muted"),)]
+        history = snapshot.results.history if snapshot.results is not None else None
+        held = history.buy_and_hold if history is not None else None
+        head = (
+            Part(f"{money(total)}  {total / start:+.2%}", sign_style(total)),
+            *stale_count(snapshot),
+            Part(f"   • buy and hold {'unknown' if held is None else f'{held:+.2%}'}", "own"),
+            Part(" (equal weights)" if held is not None else "", "muted"),
+        )
+        above, below = fold(head, width, 0), results_rows(snapshot, width)
+        columns = max(1, width - LABEL_CELLS)
+        points, axis = _curve(view, start, total / start, columns)
+        lines = height - len(above) - len(below) - len(axis)
+        strip = 0 if np.isnan(points[2]).all() else 1 + (lines >= 12)
+        chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
+        return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
+
+
+def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArray[np.float64], list[Row]]:
+    """Return profit, buy-and-hold and drawdown at each dot, float64 [3, 2 * columns], and the rows of the time axis."""
+    results = view.snapshot.results
+    if results is not None and (history := results.history) is not None and len(points := history.points()):
+        steps = np.append(np.arange(len(points) - 1) * history.stride, results.step)
+        first, last = market_time(history.first_ns), market_time(history.last_ns)
+        last = (last.removeprefix(first[:10]) or last).strip()  # the time alone on the same day
+        last = f"pass {history.lap + 1}, {last}" if history.lap else last
+        gaps = "  blank: steps missed" if np.isnan(points[:, 0]).any() else ""
+        axis = [row_of((Part(first + gaps, "muted"),), (Part(last, "muted"),), columns)]
+    else:
+        equity = view.chart.equity[~np.isnan(view.chart.equity)] if view.chart is not None else np.empty(0)
+        steps, points = np.arange(len(equity) + 1), np.full((len(equity) + 1, 3), np.nan)
+        points[:-1, 0] = equity / start - 1.0
+        axis = fold((Part("recent steps only: the nodes report no full history", "muted"),), columns + LABEL_CELLS, 0)
+    points[-1, 0] = latest
+    dots = np.linspace(0, steps[-1], 2 * columns)
+    curve = np.array([np.interp(dots, steps, values) for values in points.T])
+    np.fmax.at(curve[2], np.searchsorted(dots, steps), points[:, 2])  # a short, deep fall must not slip between dots
+    return curve, axis
+
+
+def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> list[Row]:
+    """Draw `profits` [2 * columns] from a zero line, and `benchmark` [columns] as dots, or arrows where off scale."""
+    reach = BENCHMARK_REACH * float(np.nanmax(np.abs(profits), initial=0.0)) or math.inf
+    shown = np.append(profits, np.clip(benchmark, -reach, reach))
+    high, low = float(np.nanmax(shown, initial=0.0)), -float(np.nanmin(shown, initial=0.0))
+    needed, up = min((max(high / up, low / (lines - 1 - up)), up) for up in range(1, lines - 1))
+    per_line = bar_scale(100.0 * needed) / 100.0
+    down = lines - 1 - up
+    areas = [
+        *((text, "good") for text in braille_area(profits / per_line, up)),
+        ("─" * len(benchmark), "muted"),
+        *((text, "loss") for text in braille_area(-profits / per_line, down, hangs=True)),
+    ]
+    cells = [[Part(character, style) for character in text] for text, style in areas]
+    for column, level in enumerate((benchmark / per_line).tolist()):
+        if not math.isnan(level):
+            line = up - int(math.copysign(math.ceil(abs(level) - 0.125), level))
+            mark = "↑" if line < 0 else "↓" if line >= lines else "•"
+            cells[min(lines - 1, max(0, line))][column] = Part(mark, "own" if mark == "•" else "muted")
+    labels = {0: f" {100 * up * per_line:+,g}%", up: " 0", lines - 1: f" {-100 * down * per_line:+,g}%"}
+    return [(*line, Part(labels.get(at, ""), "muted")) for at, line in enumerate(cells)]
+
+
+def drawdown_lines(drawdowns: NDArray[np.float64], lines: int) -> list[Row]:
+    """Draw `drawdowns` [2 * columns] hanging from the top; the deepest fills all `lines`."""
+    deepest = float(np.nanmax(drawdowns, initial=0.0)) or 1.0
+    area = braille_area(drawdowns / deepest * lines, lines, hangs=True)
+    return [(Part(text, "inside"), Part("" if at else " drawdown", "muted")) for at, text in enumerate(area)]
