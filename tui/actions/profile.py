@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from textual import work
+from textual.widgets import Input
 
 from core.client.profile_snapshot import INDEX_FILE, PairDiff
 from core.model.toggles import OwnSwitch, Toggles, in_words
 from core.tracing.stacks import flame
+from tui.flame_graph import flame_graph
 from tui.messages import ProfileFailed, ProfileWritten
 from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen, ProfileScreen
@@ -70,15 +73,19 @@ class ProfileActions(MonitorBase):
         else:
             self.post_message(ProfileWritten(folder, shown))
 
-    def on_profile_written(self, message: ProfileWritten) -> None:
+    async def on_profile_written(self, message: ProfileWritten) -> None:
         self._profiling = self._pairing = False
         if message.shown is not None:
             self._profile = message.shown
-            for screen in self.screen_stack:
-                if isinstance(screen, ProfileScreen):
-                    screen.show_tab("flame")
-        said = f"{message.folder}\n{INDEX_FILE} explains how to open each file."
-        self.notify(said, title="profile snapshot written to", timeout=15, markup=False)
+            self._frozen = self._frozen and replace(self._frozen, profile=message.shown)
+        if message.shown is None or self.screen is not self.front or isinstance(self.focused, Input):
+            said = f"{message.folder}\n{INDEX_FILE} explains how to open each file."
+            self.notify(said, title="profile snapshot written to", timeout=15, markup=False)
+        else:
+            await self.switch_mode(ProfileScreen.MODE)
+            if isinstance(self.screen, ProfileScreen):
+                self.screen.show_tab("flame")
+            self.call_after_refresh(self.tick)
         self.tick()
 
     def on_profile_failed(self, message: ProfileFailed) -> None:
@@ -97,7 +104,8 @@ def profile_shown(
     file = folder / ("profile.folded" if pair is None else "b/profile.folded")
     if not file.exists():
         return None
-    setting = f"B, {in_words(pair.second, own)}" if pair is not None else in_words(toggles, own)
+    setting = f"A {in_words(pair.first, own)} → B {in_words(pair.second, own)}" if pair else in_words(toggles, own)
     at = time.strftime("%H:%M:%S", time.localtime(file.stat().st_mtime))
     title = f"the leader at {at}, {setting}" if is_swarm else f"the program at {at}"
-    return ProfileShown(title, flame(file.read_bytes()), pair)
+    first = None if pair is None else flame((folder / "a/profile.folded").read_bytes())
+    return flame_graph(ProfileShown(title, flame(file.read_bytes()), pair), folder, first)

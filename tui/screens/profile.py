@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from textual.containers import Horizontal
+from textual.containers import Container
 from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
-from tui.widgets.flame import FlamePanel
+from tui.widgets.filter_line import FilterLine
+from tui.widgets.flame import FlamePanel, HottestPanel
 from tui.widgets.heat import HeatPanel
 from tui.widgets.program.cycles import StageCurvePanel
 from tui.widgets.program.stages import StageRankingPanel
@@ -20,14 +21,23 @@ class ProfileScreen(PanelScreen):
     tab = "heat"
 
     def next_tab(self) -> str:
-        if self.has_class("-wide"):
-            return ""
-        return "flame" if self.tab != "flame" else "heat" if self.is_swarm else "curve"
+        return "flame" if self.tab != "flame" else "ranking"
 
     def show_tab(self, tab: str) -> None:
         self.tab = tab
+        self.action_show_all()
         self.set_class(tab == "flame", "-flame")
+        self.set_focus(self.query_one(FlamePanel if tab == "flame" else RankingPanel), scroll_visible=False)
+
+    def action_search(self) -> None:
+        """Search the flame graph by filtering its list of functions."""
+        if isinstance(self.focused, FlamePanel):
+            self.action_show_all()
+            self.query_one(FilterLine).open(self.query_one(HottestPanel))
+        else:
+            super().action_search()
 
     def panels(self) -> Iterable[Widget]:
         yield RankingPanel() if self.is_swarm else StageRankingPanel()
-        yield Horizontal(HeatPanel() if self.is_swarm else StageCurvePanel(), FlamePanel(), id="under")
+        yield Container(HeatPanel() if self.is_swarm else StageCurvePanel(), id="under")
+        yield Container(flame := FlamePanel(), HottestPanel(flame), id="flame")

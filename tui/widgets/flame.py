@@ -1,107 +1,300 @@
-"""The last profile snapshot: a flame view of its stacks, and the difference of a pair by function."""
+"""The last profile: a flame graph to explore, its hottest functions, and the difference of a pair by function."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Collection, Iterator
+from math import isinf
+from typing import ClassVar
+
+from rich.cells import set_cell_size
+from textual import events
+from textual.binding import Binding, BindingType
+from textual.geometry import Offset
 
 from core.client.profile_snapshot import FunctionCost
-from core.tracing.stacks import FlameFrame
-from tui.figures import percent, plain
-from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, row_of
+from tui.figures import plain
+from tui.flame_graph import EVENT_LOOP as EVENT_LOOP
+from tui.flame_graph import Box, FlameGraph, HotFunction, flame_graph
+from tui.view import ProfileShown, View
+from tui.widgets.panel import EMPTY, Panel, Part, Row, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 NARROWEST_CELLS = 2
-"""Frames narrower than this are left out, with all below them."""
-EVENT_LOOP = "run runners.py:"
-"""The last frame of Python while uvloop waits."""
+"""Narrower boxes are drawn as dots, without their callees."""
 STYLES = ("flame-even", "flame-odd")
+_CHANGES = {-1: ("▼", "flame-less"), 0: ("│", "flame-same"), 1: ("▲", "flame-more")}
+_KEYS = (("/", "search", "screen.search", "screen.search"), (".", "folding", "hide_small", "fold"))
+"""The usual key, its label, the global or table action that a user may rebind, and the action here."""
+_CURSOR_KEYS = (
+    ("↑", "", "move(-1)", "ascend"), ("↓", "", "move(1)", "descend"), ("←", "", "scrub(-1)", "sideways(-1)"),
+    ("→", "move", "scrub(1)", "sideways(1)"), ("enter", "zoom", "open", "zoom"), ("esc", "back", "", "leave"),
+)  # fmt: skip
 
 
 class FlamePanel(Panel):
-    """A row a depth, the outermost above; a frame is as wide as its share of the samples, and stands over its own."""
+    """One row per call depth, the outermost on top. A box is as wide as its share of the samples."""
+
+    TICKS_A_DRAW = 5
+    COMPONENT_CLASSES: ClassVar[set[str]] = {f"line--flame-{name}" for name in ("cursor", "less", "more", "same")}
+    # The ids are those of the table and history keys, so that a user's own keys apply here too.
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("down,j", "descend", "largest callee", show=False, id="next_row"),
+        Binding("up,k", "ascend", "caller", show=False, id="row_before"),
+        Binding("left", "sideways(-1)", "box to the left", show=False, id="earlier"),
+        Binding("right", "sideways(1)", "box to the right", show=False, id="later"),
+        Binding("enter", "zoom", "zoom in or out", show=False, id="details"),
+        Binding("slash", "screen.search", "search", show=False, priority=True, id="filter"),
+        Binding("full_stop", "fold", "fold or unfold wrappers", show=False, id="hide_small"),
+        Binding("escape", "leave", "zoom out, then hide the cursor", show=False),
+    ]
+
+    def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:
+        super().__init__(id=id, classes=classes)
+        self.cursor: Box | None = None
+        self._profile: ProfileShown | None = None
+        self._graph: FlameGraph | None = None
+        self._top: Box | None = None
+        """The box that fills the width."""
+        self._folds = True
+        self._marked: Collection[str] = ()
+        self._scrolled = 0
+        self._drawn: dict[int, list[tuple[int, int, Box]]] = {}
+        """Left edge, right edge and box, by line."""
+
+    def graph(self, view: View) -> FlameGraph | None:
+        """Return the graph of the view's profile. A new profile resets the cursor and the zoom."""
+        if view.profile is not self._profile:
+            self._profile = profile = view.profile
+            self._graph = profile if profile is None or isinstance(profile, FlameGraph) else flame_graph(profile)
+            self.cursor, self._top, self._scrolled, self._drawn = None, self._root, 0, {}
+        return self._graph
+
+    @property
+    def _root(self) -> Box | None:
+        return (self._graph.folded if self._folds else self._graph.unfolded) if self._graph else None
+
+    def heading(self, view: View) -> str:
+        return "Flame view" if view.profile is None else f"Flame view of {view.profile.title}"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        graph, top = self.graph(view), self._top
+        if graph is None or top is None:
+            is_swarm = view.snapshot.program is None
+            text = " samples the " + ("leader's loop" if is_swarm else "program") + " and shows it here"
+            note = "profiling slows the leader; statistics exclude those cycles" * is_swarm
+            return [(Part(" e ", "key", "app.export"), Part(text, "muted")), (Part(note, "muted"),)]
+        head: list[Row] = []
+        if graph.folder is not None:
+            head.append((Part("Saved in ", "muted"), Part(_tail(plain(str(graph.folder)), width - 9), "strong")))
+        if top.parent is not None:
+            head.append((Part(_tail(f"zoomed in: {_path(top.parent)} ›", width), "accent"),))
+        levels, room = self._levels(top, width), max(1, height - len(head) - 2)
+        at = self.cursor.depth - top.depth if self.cursor else 0
+        self._scrolled = min(max(self._scrolled, at - room + 2), at, max(0, len(levels) - room))
+        self._drawn = dict(enumerate(levels[self._scrolled : self._scrolled + room], len(head)))
+        lines = [self._line(graph, level) for level in self._drawn.values()]
+        hidden = (("↑", self._scrolled), ("↓", len(levels) - self._scrolled - len(lines)))
+        more = Part("".join(f" {arrow}{count} more" for arrow, count in hidden if count), "muted")
+        padding = [EMPTY] * (room - len(lines))
+        return [*head, *lines, *padding, self._details(graph, width), row_of(self._keys(), (more,), width)]
+
+    def _levels(self, top: Box, width: int) -> list[list[tuple[int, int, Box]]]:
+        """Place the boxes below `top`. The cursor and its callers get at least one cell."""
+        scale, levels, boxes, path = width / max(1, top.total_us), [], [top], _callers(self.cursor)
+        while boxes:
+            level: list[tuple[int, int, Box]] = []
+            for box in boxes:
+                left, right = (round((box.start_us - top.start_us + us) * scale) for us in (0, box.total_us))
+                left = max(left, level[-1][1] if level else 0)
+                if right > left or box in path:
+                    level.append((left, max(right, left + 1), box))
+            levels += [level] if level else []
+            wide = (box for left, right, box in level if right - left >= NARROWEST_CELLS or box in path)
+            boxes = [callee for box in wide for callee in box.below]
+        return levels
+
+    def _line(self, graph: FlameGraph, level: list[tuple[int, int, Box]]) -> Row:
+        parts, at = list[Part](), 0
+        for k, (left, right, box) in enumerate(level):
+            edge, style, figure = "│", STYLES[(box.depth + k) % 2], graph.share(box.total_us)
+            if graph.pair is not None:
+                change = graph.change(box)
+                edge, style = _CHANGES[0 if not change else 1 if change > 0 else -1]
+                figure = _change_words(change)
+            if box is self.cursor:
+                edge, style = "▶", "flame-cursor"
+            elif any(name in self._marked for name in box.names):
+                edge, style = "●", "caution"
+            elif right - left < NARROWEST_CELLS:
+                edge, style = "·", "muted"
+            label = set_cell_size(edge + _label(box, figure, right - left - 1), right - left)
+            parts += [Part(" " * (left - at)), Part(label, style)]
+            at = right
+        return tuple(parts)
+
+    def _details(self, graph: FlameGraph, width: int) -> Row:
+        box, busy_us, pair = self.cursor, graph.folded.total_us, graph.pair
+        if box is None:
+            legend = "per decision, A → B: ▼ less ▲ more ~ too few samples" if pair else "width is time"
+            return (Part(f"{busy_us / 1e6:.1f} s busy of {graph.flame.total_us / 1e6:.1f} s; {legend}", "muted"),)
+        figures = f"{box.total_us / 1e3:,.0f} ms, {graph.share(box.total_us)} of busy time"
+        if pair is not None:
+            first, second = box.first_us / pair.first_decisions, box.total_us / pair.second_decisions
+            figures = f"{first:,.1f} → {second:,.1f} µs per decision, {_change_words(graph.change(box))}"
+        return Part(f"{figures}  ", "strong"), Part(_tail(_path(box), width - len(figures) - 2))
+
+    def _keys(self) -> Iterator[Part]:
+        keys = [*(_CURSOR_KEYS if self.cursor else [("↓", "select", "move(1)", "descend")]), *_KEYS]
+        for usual, word, bound_to, action in keys:
+            yield Part(f" {self.own_keys.get(f'app.{bound_to}', usual)} ", "key", action)
+            yield Part(word and f" {word} ", "muted", action)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Leave left, right and escape to the monitor while there is no cursor."""
+        return action not in ("sideways", "leave") or self.cursor is not None
+
+    def select(self, box: Box | None) -> None:
+        """Move the cursor, zooming out as far as needed. None hides the cursor and resets the zoom."""
+        self.cursor, path = box, _callers(box)
+        self._top = next((each for each in reversed(_callers(self._top)) if each in path), self._root)
+        self.draw_again()
+
+    def select_function(self, name: str) -> bool:
+        """Select the widest box of a function; return whether it has one."""
+        boxes = [box for box in self._root.walk() if name in box.names] if self._root else []
+        self.select(max(boxes, key=lambda box: box.total_us, default=None))
+        return bool(boxes)
+
+    def mark(self, names: Collection[str]) -> None:
+        """Highlight the boxes of these functions."""
+        if names != self._marked:
+            self._marked = names
+            self.draw_again()
+
+    def action_descend(self) -> None:
+        self.select(next(iter(self.cursor.below), self.cursor) if self.cursor else self._top)
+
+    def action_ascend(self) -> None:
+        self.select(self.cursor.parent or self.cursor if self.cursor else self._top)
+
+    def action_sideways(self, steps: int) -> None:
+        if self.cursor is not None and self._top is not None:
+            row = [box for box in self._top.walk() if box.depth == self.cursor.depth]
+            self.select(row[max(0, min(len(row) - 1, row.index(self.cursor) + steps))])
+
+    def action_zoom(self) -> None:
+        self._top = self._root if self.cursor in (None, self._top) else self.cursor
+        self.select(self.cursor or self._top)
+
+    def action_fold(self) -> None:
+        self._folds = not self._folds
+        self.select_function(self.cursor.names[-1] if self.cursor else "")
+
+    def action_leave(self) -> None:
+        is_zoomed, self._top = self._top is not self._root, self._root
+        self.select(self.cursor if is_zoomed else None)
+
+    async def on_click(self, event: events.Click) -> None:
+        """Select a box on a click, and zoom on a double click."""
+        at = event.get_content_offset(self) or Offset(-1, -1)
+        for left, right, box in self._drawn.get(at.y, ()):
+            if left <= at.x < right:
+                self.select(box)
+                if event.chain > 1:
+                    self.action_zoom()
+
+    def on_blur(self) -> None:
+        if self.screen.focused not in (None, self):  # The terminal's window may lose the focus too.
+            self.select(None)
+
+
+def _callers(box: Box | None) -> list[Box]:
+    """Return the path from the root to `box`."""
+    return [*_callers(box.parent), box] if box else []
+
+
+def _function(name: str) -> str:
+    """Return a frame's name without its file and line."""
+    function, _, place = plain(name).rpartition(" ")
+    return function if function and ":" in place else plain(name)
+
+
+def _path(box: Box) -> str:
+    *callers, name = (name for each in _callers(box) for name in each.names)
+    return " › ".join((*map(_function, callers), plain(name)))
+
+
+def _tail(text: str, width: int) -> str:
+    return text if len(text) <= width else f"…{text[len(text) - width + 1 :]}"
+
+
+def _change_words(change: float | None) -> str:
+    return "~" if change is None else "new" if isinf(change) else f"{change:+.0%}"
+
+
+def _label(box: Box, figure: str, width: int) -> str:
+    """Return the fullest label that fits. A folded chain is named after its innermost function."""
+    name, function, folded = plain(box.names[-1]), _function(box.names[-1]), len(box.names) - 1
+    chain = f"{_function(box.names[0])} › " * (folded > 0) + f"{folded - 1} more › " * (folded > 1)
+    short = "›" * (folded > 0) + function
+    labels = (f"{chain}{name} {figure}", f"{chain}{function} {figure}", f"{short} {figure}", short, function)
+    return next((label for label in labels if len(label) <= width), f"{function[: width - 1]}…" * (width > 3))
+
+
+class HottestPanel(TablePanel):
+    """The functions of a flame graph by self time. A filter's matches, or else the selected row, are marked there."""
 
     TICKS_A_DRAW = 5
 
+    def __init__(self, flame: FlamePanel) -> None:
+        super().__init__()
+        self._flame = flame
+        self._per: tuple[int, int] | None = None
+        """The decisions of A and B, if the profile is a pair."""
+
+    def new_table(self) -> Table[HotFunction]:
+        return Table(
+            lambda each: RowKey("function", each.name),
+            (
+                Column("function", lambda each: each.name),
+                # A search looks only at the names.
+                Column("own ms", lambda each: each.self_us / 1e3, 99),
+                Column("total ms", lambda each: each.total_us / 1e3, 99),
+                Column("A µs", lambda each: self._per and each.first_self_us / self._per[0], 99),
+                Column("B µs", lambda each: self._per and each.self_us / self._per[1], 99),
+            ),
+        )
+
     def heading(self, view: View) -> str:
-        profile = view.profile
-        if profile is None:
-            return "Flame view"
-        work_s, sampled_s = _at_work(profile.flame).total_us / 1e6, profile.flame.total_us / 1e6
-        return f"Flame view of {profile.title}: {work_s:.1f} s busy of {sampled_s:.1f} s, width is time"
+        return "Hottest functions" + (", own time per decision" if self._per else "")
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        profile = view.profile
-        if profile is None and view.snapshot.program is not None:
-            return [(Part(" e ", "key", "app.export"), Part(" samples the program and shows it here", "muted"))]
-        if profile is None:
-            return [
-                (Part(" e ", "key", "app.export"), Part(" samples the leader's loop and shows it here", "muted")),
-                (Part("profiling slows the leader; statistics exclude those cycles", "muted"),),
-            ]
-        return [tuple(line) for line in _lines(_cut(_at_work(profile.flame)), width, height)]
+        graph, table, width = self._flame.graph(view), self.table, min(width, 90)
+        if graph is None:
+            return []
+        self._per = (graph.pair.first_decisions, graph.pair.second_decisions) if graph.pair else None
+        columns = table.columns[3:] if self._per else table.columns[1:3]
+        heads = [
+            *(table.head(column.name, f"{column.name:>10}") for column in columns),
+            Part(" of B" if self._per else "  own", "muted"),
+        ]
+        rows = [row_of((table.head("function", "function "),), heads, width)]
+        for each in table.show(graph.functions, 1, height - 1):
+            figures = "".join(f"{column.value(each):>10,.1f}" for column in columns)
+            share = Part(f"{graph.share(each.self_us):>5}", "strong")
+            rows.append(row_of((Part(plain(each.name)),), (Part(figures), share), width))
+        chosen = table.cursor and {table.cursor.name}
+        self._flame.mark({each.name for each in table.rows} if table.words else chosen or ())
+        return rows if table.rows else [*rows, (Part("no function matches", "muted"),)]
 
-
-def _at_work(frame: FlameFrame) -> FlameFrame:
-    """Without the time in which the event loop waits: of a paced swarm, that would take most of the width."""
-    if frame.name.startswith(EVENT_LOOP) and frame.self_us:
-        return replace(frame, total_us=frame.total_us - frame.self_us, self_us=0)
-    if not frame.below:
-        return frame
-    trunk, *others = frame.below
-    worked = _at_work(trunk)
-    below = sorted((worked, *others), key=lambda each: -each.total_us)
-    return replace(frame, total_us=frame.total_us - trunk.total_us + worked.total_us, below=tuple(below))
-
-
-def _cut(root: FlameFrame) -> FlameFrame:
-    """Without the outermost frames that hold nearly everything: the loop that runs the loop says nothing."""
-    frame = _end_of_trunk(root)
-    # Samples of compiled kernels have no callers, and stand beside the trunk.
-    return replace(frame, below=(*map(_end_of_trunk, frame.below[:1]), *frame.below[1:]))
-
-
-def _end_of_trunk(root: FlameFrame) -> FlameFrame:
-    frame = root
-    while frame.below and frame.below[0].total_us >= 0.95 * root.total_us:
-        frame = frame.below[0]
-    return frame
-
-
-def _lines(root: FlameFrame, width: int, height: int) -> list[list[Part]]:
-    """One list of parts for each depth; every frame starts where its caller does or right of its larger siblings."""
-    scale = width / max(1, root.total_us)
-    lines: list[list[Part]] = []
-    row: list[tuple[float, FlameFrame]] = [(0.0, root)]
-    while row and len(lines) < height:
-        parts: list[Part] = []
-        at = 0
-        below: list[tuple[float, FlameFrame]] = []
-        for k, (start, frame) in enumerate(row):
-            left, right = round(start * scale), round((start + frame.total_us) * scale)
-            if right - left < NARROWEST_CELLS:
-                continue
-            if left > at:
-                parts.append(Part(" " * (left - at)))
-            parts.append(Part(_label(frame, root, right - left), STYLES[(len(lines) + k) % 2]))
-            at = right
-            for child in frame.below:
-                below.append((start, child))
-                start += child.total_us
-        if not parts:
-            break
-        lines.append(parts)
-        row = below
-    return lines
-
-
-def _label(frame: FlameFrame, root: FlameFrame, width: int) -> str:
-    """The frame's name with its share, as far as there is room; a bar at its left edge tells it from its neighbour."""
-    share = f" {percent(frame.total_us / max(1, root.total_us))}"
-    name = plain(frame.name)
-    text = name + share if len(name) + len(share) < width else name
-    return f"│{text[: width - 1]:<{width - 1}}"
+    def action_open(self) -> None:
+        """Show the function in the flame graph."""
+        if self.table.cursor is not None and self._flame.select_function(self.table.cursor.name):
+            self.call_next(self.run_action, "screen.show_all")
+            self._flame.focus(scroll_visible=False)
+        else:
+            self._say("this function was sampled only in profile A; the graph shows B")
 
 
 class FunctionsPanel(TablePanel):

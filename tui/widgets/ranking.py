@@ -8,25 +8,24 @@ from math import isfinite
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
 from core.analysis.what_if import ACTS_ON, amdahl, family
-from core.model.toggles import Toggles, pressed
+from core.model.toggles import Toggles, pressed, word_of
 from tui.figures import milliseconds, percent, shortened
 from tui.view import View
 from tui.widgets.panel import Part, Row
 from tui.widgets.spans import HIDDEN_SHARE
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.toggles import value_word
 
-LARGE_SHARE = 0.2
+LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
-WORTH_TRYING = "bmspcxod"
-"""Where several toggles act on a span, the one that can save more of it comes first."""
+WORTH_TRYING = "bmspcod"
+"""Where several toggles act on a span, the one that can save more of it comes first. `x` pays only under loss."""
 LONG_TAIL = 5.0
-"""p99.9 this many times p50 is a stall rather than work."""
+"""p99 this many times p50 is a stall rather than work."""
 
 
 def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
-    """A word of advice and its style. `tail` is p99.9 / p50 of the span, 0 where it is not known."""
+    """Return a word of advice and its style. `tail` is p99 / p50 of a span that delays the slow cycles, else 0."""
     if largest:
         return "start here", "largest"
     if row.exclusive_share < SMALL_SHARE:
@@ -36,16 +35,27 @@ def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
     return ("worth it", "accent") if row.exclusive_share >= LARGE_SHARE else ("small", "plain")
 
 
+def _tail(row: SpanRow, ranks: Percentiles | None, cycle: Percentiles | None) -> float:
+    """Return p99 / p50 if the span itself accounts for most of what a slow cycle takes longer, else 0.
+
+    On a busy machine every span has a long tail, and a parent inherits the tails of the spans nested in it.
+    """
+    if ranks is None or cycle is None or not ranks.p50_ms or row.exclusive_ms < row.inclusive_ms / 2:
+        return 0.0
+    extra_ms = ranks.p99_ms - ranks.p50_ms
+    return ranks.p99_ms / ranks.p50_ms if extra_ms > max(cycle.p99_ms - cycle.p50_ms, cycle.p50_ms) / 2 else 0.0
+
+
 def remedy(name: str, toggles: Toggles) -> str:
     """A key that changes a toggle which acts on the span and is not on yet, such as `b → on`; empty for none."""
     for key in WORTH_TRYING:
-        if any(name in family(span) for span in ACTS_ON[key]) and value_word(toggles, key) in (
+        if any(name in family(span) for span in ACTS_ON[key]) and word_of(toggles, key) in (
             "off",
             "msgpack",
             "bft",
             "python",
         ):
-            return f"{key} → {value_word(pressed(toggles, key), key)}"
+            return f"{key} → {word_of(pressed(toggles, key), key)}"
     return ""
 
 
@@ -108,8 +118,7 @@ class RankingPanel(TablePanel):
 def _row(row: SpanRow, view: View, wide: bool, name: int, bar: int, largest: bool) -> Row:
     ranks = view.percentiles.get(row.name)
     own_ms = row.exclusive_ms / max(1, view.table.cycles)
-    tail = ranks.p999_ms / ranks.p50_ms if ranks is not None and ranks.p50_ms else 0.0
-    word, style = verdict(row, largest, tail)
+    word, style = verdict(row, largest, _tail(row, ranks, view.percentiles.get(view.table.rows[0].name)))
     parts = [
         Part(f"{shortened(row.name, name - 1)} ", "largest" if largest else "plain"),
         Part(f"{milliseconds(own_ms):>7}"),
@@ -124,7 +133,11 @@ def _row(row: SpanRow, view: View, wide: bool, name: int, bar: int, largest: boo
         parts.append(Part(f"{milliseconds(ranks.p999_ms) if ranks else '–':>7}", "muted"))
         parts.append(Part(f"{half:>5.2f}×  "))
     parts.append(Part(f"{word:<11} ", style))
-    parts.append(Part(f"{remedy(row.name, view.snapshot.toggles) if row.exclusive_share >= SMALL_SHARE else '':<9}"))
+    advice = remedy(row.name, view.snapshot.toggles) if row.exclusive_share >= SMALL_SHARE else ""
+    if not advice and (largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
+        parts += [Part("e", "key", "app.export"), Part(" profile")]
+    else:
+        parts.append(Part(f"{advice:<9}"))
     if bar >= 8:
         parts.append(Part(" " + "█" * round(row.exclusive_share * (bar - 1)), "own"))
     return tuple(parts)

@@ -1,0 +1,145 @@
+"""The flame view after `e`: opening, the cursor, zoom, search and the keys that stay the monitor's."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from core.client.profile_snapshot import LeaderProfile, difference, write_pair
+from core.model.toggles import BASELINE, OPTIMISED
+from core.tracing.stacks import flame
+from tests.support.tui.fixtures import FOLDED_A, FOLDED_B
+from tests.support.tui.pilot import monitor, settle
+from tui.actions.profile import profile_shown
+from tui.dialogs.help import HelpScreen
+from tui.flame_graph import flame_graph
+from tui.keys import parse_keys, shown_keys
+from tui.messages import ProfileWritten
+from tui.view import ProfileShown
+from tui.widgets.flame import FlamePanel
+
+pytestmark = pytest.mark.slow
+
+FOLDER = Path("profiles/20251115-143000")
+
+
+def explore(body, folded=FOLDED_B, before=(), shown=None, size=(80, 24)):
+    """Press the keys `before`, deliver a profile, and run `body(app, press, pilot)`; `press` returns the screen."""
+
+    async def session():
+        app, _ = monitor()
+        async with app.run_test(size=size, notifications=True) as pilot:
+
+            async def press(*keys):
+                await pilot.press(*keys)
+                await settle(app, pilot)
+                return await settle(app, pilot)
+
+            await press()
+            await press(*before)
+            app.post_message(ProfileWritten(FOLDER, shown or flame_graph(ProfileShown("x", flame(folded)), FOLDER)))
+            await press()
+            await body(app, press, pilot)
+
+    asyncio.run(session())
+
+
+@pytest.mark.parametrize("before", [(), ("space",), ("5", "Z")])
+def test_it_opens_after_an_export_and_names_the_folder(before):
+    async def body(app, press, pilot):
+        text = await press()
+        assert f"Saved in {FOLDER}" in text
+        assert "Hottest functions" in text
+        assert "best_matches dtw_batch.py:44" in text
+        assert not app.screen.query("Toast")
+
+    explore(body, before=before)
+
+
+def test_an_open_dialog_stays_open():
+    async def body(app, press, pilot):
+        assert isinstance(app.screen, HelpScreen)
+        assert str(FOLDER) in await press()
+        assert "Saved in" in await press("escape", "5", "tab")
+
+    explore(body, before=("question_mark",))
+
+
+def test_the_cursor_moves_and_zooms_and_then_returns_the_arrows_to_the_history():
+    async def body(app, press, pilot):
+        assert "▶_judge" in await press("down", "down", "down", "right")
+        assert app._frozen is None
+        text = await press("enter")
+        assert "zoomed in" in text
+        assert "_coordinate" not in text
+        assert "zoomed in" not in await press("escape")
+        assert "▶" not in await press("escape")
+        await press("left")
+        assert app._frozen is not None
+
+    explore(body)
+
+
+def test_a_click_selects_and_a_double_click_zooms():
+    async def body(app, press, pilot):
+        await pilot.click(FlamePanel, offset=(4, 4))
+        assert "▶_coordinate" in await press()
+        await pilot.double_click(FlamePanel, offset=(4, 4))
+        assert "zoomed in" in await press()
+
+    explore(body)
+
+
+def test_a_search_marks_boxes_and_leads_to_a_function_too_small_to_draw():
+    async def body(app, press, pilot):
+        assert "●_judge" in await press("slash", *"judge")
+        assert "no function matches" in await press("x")
+        await press("escape", "slash", *"tiny", "enter")
+        assert "▶tiny a.py:1" in await press("enter", "enter")
+
+    explore(body, FOLDED_B + b"run_forever base_events.py:600;tiny a.py:1 10\n")
+
+
+def test_a_deep_stack_unfolds_and_scrolls_with_the_cursor():
+    async def body(app, press, pilot):
+        assert "all › 29 more › f29 100%" in await press()
+        assert "↓21 more" in await press("full_stop")
+        assert "▶f29" in await press(*["down"] * 31)
+
+    explore(body, ";".join(f"f{k}" for k in range(30)).encode() + b" 1000\n")
+
+
+def test_a_profile_of_an_idle_loop_can_be_explored():
+    async def body(app, press, pilot):
+        assert "0.0 s busy of 2.0 s" in await press()
+        assert "▶" in await press("down", "right", "enter", "down", "full_stop", "up")
+
+    explore(body, b"MainThread;run runners.py:86 2000000\n")
+
+
+def test_the_users_own_keys_move_the_cursor_and_are_shown():
+    async def body(app, press, pilot):
+        keymap = parse_keys("next_row=n")
+        app.set_keymap(keymap)
+        app.own_keys = shown_keys(keymap)
+        assert " n  select" in await press()
+        assert "▶" in await press("n")
+
+    explore(body)
+
+
+def test_a_pair_gives_the_change_in_text(tmp_path):
+    sides = [
+        LeaderProfile(t, {"profile.folded": text}, 640) for t, text in ((BASELINE, FOLDED_A), (OPTIMISED, FOLDED_B))
+    ]
+    write_pair(tmp_path, *sides, difference(*sides))
+
+    async def body(app, press, pilot):
+        text = await press()
+        assert "▼_coordinate cycle.py:140 -57%" in text
+        assert "│_judge trader.py:120 ~" in text
+        assert "1,921.9 → 828.1 µs per decision" in await press("down", "down", "down")
+
+    explore(body, shown=profile_shown(tmp_path, difference(*sides), OPTIMISED))

@@ -1,0 +1,120 @@
+"""A profile prepared for the flame view: without idle time, with folded chains, and with totals by function."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from core.tracing.stacks import FlameFrame
+from tui.figures import percent
+from tui.view import ProfileShown
+
+EVENT_LOOP = "run runners.py:"
+"""The innermost Python frame while uvloop waits."""
+WRAPPER_SHARE = 0.95
+"""A callee that has this share of a box's time is folded into the box."""
+SAMPLE_US = 1000
+
+
+@dataclass(eq=False, slots=True)
+class Box:
+    """One box of the graph: a function, or a chain of wrappers that ends in a function."""
+
+    names: list[str]
+    total_us: int
+    first_us: int
+    """Time of the same call path in profile A."""
+    parent: Box | None
+    depth: int
+    start_us: int
+    below: list[Box] = field(default_factory=list)
+
+    def walk(self) -> Iterator[Box]:
+        """Yield this box and all below it, from left to right."""
+        pending = [self]
+        while pending:
+            yield (box := pending.pop())
+            pending += reversed(box.below)
+
+
+class HotFunction(NamedTuple):
+    name: str
+    self_us: int
+    total_us: int
+    first_self_us: int
+    """Self time in profile A."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FlameGraph(ProfileShown):
+    folder: Path | None
+    folded: Box
+    unfolded: Box
+    functions: list[HotFunction]
+    """Sorted by self time, the largest first; for a pair, by the larger of both sides."""
+
+    def share(self, us: int) -> str:
+        """Return a time as a percentage of the busy time."""
+        return percent(us / max(1, self.folded.total_us))
+
+    def change(self, box: Box) -> float | None:
+        """Return B / A - 1 for a box's time per decision, or None if it is within the sampling error."""
+        if self.pair is None:
+            return None
+        a, b = self.pair.first_decisions, self.pair.second_decisions
+        first, second = box.first_us / a, box.total_us / b
+        # Sample counts are roughly Poisson; a change must exceed two standard deviations.
+        if (second - first) ** 2 <= 4 * SAMPLE_US * (box.first_us + box.total_us) / (a * b):
+            return None
+        return second / first - 1 if first else float("inf")
+
+
+def flame_graph(profile: ProfileShown, folder: Path | None = None, first: FlameFrame | None = None) -> FlameGraph:
+    """Prepare a profile for drawing. `first` holds the stacks of A if the profile is a pair."""
+    root, first = _at_work(profile.flame), first and _at_work(first)
+    (own, total), (first_own, _) = _by_function(root), _by_function(first)
+    weight = profile.pair.second_decisions / profile.pair.first_decisions if profile.pair else 0.0
+    functions = [HotFunction(name, own[name], total[name], first_own[name]) for name in total | first_own]
+    functions.sort(key=lambda each: (-max(each.self_us, each.first_self_us * weight), -each.total_us))
+    folded, unfolded = (_box(root, first, None, 0, fold) for fold in (True, False))
+    return FlameGraph(
+        profile.title, profile.flame, profile.pair, folder=folder, folded=folded, unfolded=unfolded, functions=functions
+    )
+
+
+def _at_work(frame: FlameFrame) -> FlameFrame:
+    """Remove the time in which the event loop waits: in a paced swarm it would take most of the width."""
+    below = sorted((each for each in map(_at_work, frame.below) if each.total_us), key=lambda each: -each.total_us)
+    self_us = 0 if frame.name.startswith(EVENT_LOOP) else frame.self_us
+    return FlameFrame(frame.name, self_us + sum(each.total_us for each in below), self_us, tuple(below))
+
+
+def _by_function(root: FlameFrame | None) -> tuple[Counter[str], Counter[str]]:
+    """Return self and total µs by function. Recursive calls count once."""
+    own, total = Counter[str](), Counter[str]()
+    pending = [(frame, frozenset[str]()) for frame in root.below] if root else []
+    while pending:
+        frame, callers = pending.pop()
+        own[frame.name] += frame.self_us
+        total[frame.name] += 0 if frame.name in callers else frame.total_us
+        pending += ((callee, callers | {frame.name}) for callee in frame.below)
+    return own, total
+
+
+def _box(frame: FlameFrame, first: FlameFrame | None, parent: Box | None, start_us: int, fold: bool) -> Box:
+    depth = parent.depth + 1 if parent else 0
+    box = Box([], frame.total_us, first.total_us if first else 0, parent, depth, start_us)
+    callees = [(frame, first)]
+    while not box.names or (fold and callees and callees[0][0].total_us >= WRAPPER_SHARE * box.total_us):
+        frame, first = callees.pop(0)
+        box.names.append(frame.name)
+        before = {each.name: each for each in first.below} if first else {}
+        callees += ((each, before.get(each.name)) for each in frame.below)
+        callees.sort(key=lambda each: -each[0].total_us)
+    for callee, first in callees:
+        box.below.append(_box(callee, first, box, start_us, fold))
+        start_us += callee.total_us
+    return box
