@@ -229,7 +229,7 @@ class SwarmClient(SwarmLink):
 
     async def profile(self, seconds: float) -> dict[str, Any]:
         """Sample the leader's loop: `files` by name, `decisions` that were committed meanwhile. Raises SessionError."""
-        from core.tracing.rendering import render_in_child  # Imports pyinstrument, which most commands do not need.
+        from core.client.profile_rendering import render_in_child  # Most commands do not need pyinstrument.
 
         request = {"seconds": seconds, "raw": True}
         reply = obeyed(await self.ask_leader(Control.PROFILE, request, timeout_s=seconds + 60))

@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
+from core.client.profile_rendering import pack_session, render_in_child
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
 from core.model.records import CAPTIONS, CycleRecord, Fault, InControl, Severity, StrategyStatus
 from core.model.rules import RULES_OF_OWN_UNITS
@@ -32,7 +33,6 @@ from core.state.machine import SwarmState
 from core.state.signed_changes import STRICTNESS, decode_limits, decode_parameters, decode_toggles, decode_trading
 from core.strategy.load import check_parameters
 from core.tracing.cycle_trace import TraceBuffer
-from core.tracing.rendering import pack_session, render_in_child
 from core.tracing.sampling import profile_loop
 from core.tracing.tracer import CycleTracer
 from net.consensus.replica.core import Replica

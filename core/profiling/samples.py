@@ -54,7 +54,7 @@ class SampleTotals:
 
 async def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
     """Return the files of `core.tracing.sampling.render`; none without samples. Raises ValueError."""
-    from core.tracing.rendering import render_in_child
+    from core.client.profile_rendering import render_in_child
 
     return await render_in_child(await asyncio.to_thread(_packed, stacks, description)) if stacks else {}
 
@@ -62,7 +62,7 @@ async def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
 def _packed(stacks: Stacks, description: str) -> bytes:
     from pyinstrument.session import Session as ProfileSession
 
-    from core.tracing.rendering import pack_session
+    from core.client.profile_rendering import pack_session
 
     records = [([_TOP, *map(_identifier, frames)], ns / 1e9) for frames, ns in stacks.items()]
     seconds = [each for _, each in records]

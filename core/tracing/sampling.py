@@ -126,7 +126,7 @@ def _library_files(session: ProfileSession) -> list[str]:
 
 
 def render(session: ProfileSession) -> dict[str, bytes]:
-    """Return HTML, speedscope, text, folded stacks and session files by name. See `core.tracing.rendering`."""
+    """Return HTML, speedscope, text, folded stacks and session files by name. Slow: call it in a child process."""
     session = _without_wrappers(session)
     session.sys_prefixes = _library_files(session)
     # Without this option speedscope would lose every frame under 0.2 % of the time.

@@ -28,7 +28,7 @@ def pack_session(session: ProfileSession) -> bytes:
 
 async def render_in_child(packed: bytes) -> dict[str, bytes]:
     """Return the files of `render` for a packed session. Raises ValueError. Cancelling kills the child."""
-    pipe, command = asyncio.subprocess.PIPE, module_command("core.tracing.rendering")
+    pipe, command = asyncio.subprocess.PIPE, module_command("core.client.profile_rendering")
     try:
         child = await asyncio.create_subprocess_exec(
             *command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment_of("renderer")

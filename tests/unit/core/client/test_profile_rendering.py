@@ -8,9 +8,9 @@ import json
 import pytest
 from pyinstrument.session import Session as ProfileSession
 
+from core.client.profile_rendering import pack_session, render_in_child
 from core.profiling import wire
 from core.profiling.samples import profile_files
-from core.tracing.rendering import pack_session, render_in_child
 from core.tracing.sampling import render
 
 SITE = "/venv/lib/python3.11/site-packages"
