@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+from dataclasses import replace
+
 from textual import work
 
 from core.model.records import InControl
-from core.model.toggles import SWITCH_OF_KEY
+from core.model.toggles import SWITCH_OF_KEY, DtwKernel, pressed
 from tui.actions.trading import TradingActions
-from tui.dialogs.new_code import after_warning
+from tui.dialogs.new_code import PlainPythonDialog, after_warning
 from tui.messages import (
     ControlAnswered,
     KeyAnswered,
@@ -17,6 +20,9 @@ from tui.monitor_base import said_of
 
 KEYS_WAITING = 32
 """Toggle keys sent and not yet answered; more are refused rather than queued without end."""
+REPORTED_S = 1.0
+"""Nodes report a change of the toggles within this time, also to a monitor with slowed pushes."""
+REPORT_POLLS = 40
 
 
 class ToggleActions(TradingActions):
@@ -35,7 +41,10 @@ class ToggleActions(TradingActions):
         if key in SWITCH_OF_KEY and key not in self._live.snapshot.loop.keys:
             self._say(f"{key} is for a switch of your own strategy; see docs/strategy.md")
             return
-        after_warning(self, (key,), lambda: self._ask_for(key))
+        if key == "d":  # its warning depends on the keys that are still waiting
+            self._ask_for(key)
+        else:
+            after_warning(self, (key,), lambda: self._ask_for(key))
 
     def _ask_for(self, key: str) -> None:
         self._asked.append(key)
@@ -47,11 +56,33 @@ class ToggleActions(TradingActions):
         """Keys reach the swarm one at a time, in the order in which they were pressed."""
         async with self._press_order:
             try:
-                sentence = await self._client.press(key)
+                is_kernel = key == "d" and not self._client.read_only
+                sentence = await (self._next_kernel() if is_kernel else self._client.press(key))
             except Exception as error:  # a monitor must outlive whatever breaks on the way; the person is told
                 self.post_message(KeyFailed(key, said_of(error)))
             else:
                 self.post_message(KeyAnswered(key, sentence))
+
+    async def _next_kernel(self) -> str:
+        """Press `d`, but ask before plain Python, and offer to skip it. Return the outcome in a sentence."""
+        before = self._client.snapshot().toggles
+        is_slow = pressed(before, "d").dtw_kernel is DtwKernel.PYTHON
+        takes_next = await self.push_screen_wait(PlainPythonDialog(may_skip=True)) if is_slow else True
+        if takes_next is None:
+            return "d cancelled: the DTW kernel is unchanged"
+        if takes_next:
+            sentence = await self._client.press("d")
+        else:
+            if self._answered_ns is not None and self._clock_ns() - self._answered_ns < REPORTED_S * 1e9:
+                await asyncio.sleep(REPORTED_S)  # an outdated snapshot would undo the previous key
+            wanted = replace(self._client.snapshot().toggles, dtw_kernel=DtwKernel.NUMBA)
+            sentence = f"d: {await self._client.set_toggles(wanted)}"
+        # The next `d` must see this kernel in the snapshot, or it could reach plain Python without the question.
+        for _ in range(REPORT_POLLS):
+            if self._client.snapshot().toggles.dtw_kernel is not before.dtw_kernel:
+                break
+            await asyncio.sleep(2 * REPORTED_S / REPORT_POLLS)
+        return sentence
 
     def on_key_answered(self, message: KeyAnswered) -> None:
         self._asked.remove(message.key)

@@ -1,4 +1,4 @@
-"""Asks before a function that has differed from the old one, or was never compared, decides for real."""
+"""Asks before risky code runs for real: a function that differed or was never compared, or the slowest DTW kernel."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
+from core.model.toggles import DtwKernel, pressed
 from net.bounded import shorten
 from tui.figures import plain
 from tui.monitor_base import MonitorBase
@@ -21,7 +22,7 @@ WARNINGS_CHARACTERS_MAX: Final = 600
 
 
 def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[], object]) -> None:
-    """Call `act`, which flips the switches of `keys`; ask first if that would enable a doubtful function."""
+    """Call `act`, which flips the switches of `keys`; ask first if that would enable a doubtful or slow function."""
     snapshot = monitor.source.snapshot()
     tries = () if snapshot.program is None or monitor.source.read_only else snapshot.program.tries
     enabled = (each for each in tries if each.key in keys and not snapshot.toggles.is_on(each.key))
@@ -33,6 +34,8 @@ def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[],
 
     if warnings:
         monitor.push_screen(NewCodeDialog(warnings), answered)
+    elif "d" in keys and pressed(snapshot.toggles, "d").dtw_kernel is DtwKernel.PYTHON:
+        monitor.push_screen(PlainPythonDialog(may_skip=False), answered)
     else:
         act()
 
@@ -58,3 +61,23 @@ class NewCodeDialog(ModalScreen[bool]):
             box.border_title = "Let the new function decide for real?"
             box.border_subtitle = "y uses it anyway · escape keeps the old one"
             yield Static(page)
+
+
+class PlainPythonDialog(NewCodeDialog):
+    """Dismissed with True for plain Python, False to skip it, and None to change nothing."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("d,enter", "dismiss(False)", "skip it"),
+        Binding("n,escape,q", "dismiss(None)", "cancel"),
+    ]
+
+    def __init__(self, may_skip: bool) -> None:
+        super().__init__(())
+        self._skip = "d or enter skips to numba · " if may_skip else ""
+
+    def compose(self) -> ComposeResult:
+        text = "One cycle can then take tens of seconds. Trading stalls meanwhile, and toggle keys wait for its end."
+        with Vertical() as box:
+            box.border_title = "Slow down trading?"
+            box.border_subtitle = f"{self._skip}y uses Python · escape cancels"
+            yield Static(Text.assemble(("The next DTW kernel is plain Python.\n\n", "bold"), text))
