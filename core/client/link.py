@@ -23,7 +23,7 @@ from core.model.order_history import DeniedDecision, OrderHistory, denied_decisi
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
 from core.runtime.endpoints import monitor_transport_settings, peer_name
-from core.runtime.push_schedule import PUSH_INTERVAL_S
+from core.runtime.push_schedule import LARGEST_INTERVAL_S, PUSH_INTERVAL_S
 from core.runtime.remote.service import MemberService, stop_this_process
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
@@ -168,6 +168,7 @@ class SwarmLink:
         self.owns_swarm = owns_swarm and self.session is not None
         self.may_stop = not self._place.is_remote and not self.read_only
         self._push_interval_s = push_interval_s
+        self._interval_min_s = 0.0
         stale_after_s = max(STALE_AFTER_S, 2.5 * push_interval_s)
         self._news = SwarmNews(keep_cycles, order_changes=order_changes, stale_after_s=stale_after_s)
         self._news.session, self._news.settings = self._place.name, self._place.settings
@@ -470,9 +471,20 @@ class SwarmLink:
         elif is_refusal(event):
             self._refusals[event.peer] = event.reason
 
-    def _greet(self, peer: int) -> None:
-        wanted = {**self._news.wanted_of(peer), **self._wanted, "interval_s": self._push_interval_s}
+    def slow_pushes(self, is_slow: bool) -> None:
+        """Have the nodes push as rarely as they can without seeming lost, or as usual. No cycle or event is lost."""
+        self._interval_min_s = LARGEST_INTERVAL_S if is_slow else 0.0
+        for peer in self._news.connected:
+            if peer < GATEWAY_ID:  # a gateway would send all its orders again
+                self._subscribe(peer)
+
+    def _subscribe(self, peer: int) -> None:
+        interval_s = max(self._push_interval_s, self._interval_min_s if peer < GATEWAY_ID else 0.0)
+        wanted = {**self._news.wanted_of(peer), **self._wanted, "interval_s": interval_s}
         self._send(peer, application(Channel.TELEMETRY, Telemetry.SUBSCRIBE, wanted))
+
+    def _greet(self, peer: int) -> None:
+        self._subscribe(peer)
         if peer < GATEWAY_ID and self._service is not None:
             self._service.register(peer)
         if peer < GATEWAY_ID and self._news.settings is None:

@@ -176,7 +176,8 @@ class SwarmNews:
 
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
         if events:
-            self.add_events(events)
+            known = set(self._events)  # a new subscription repeats the events that were on their way
+            self.add_events(event for event in events if event not in known)
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:

@@ -275,3 +275,10 @@ def test_results_come_from_a_node_that_missed_nothing_and_include_the_gateways(h
     assert news.snapshot().results == replace(
         whole, changes=(cut, expired, ChangeCount("unfilled", "reason unknown", 1))
     )
+
+
+def test_events_that_a_new_subscription_repeats_are_kept_once() -> None:
+    news, events = SwarmNews(), tuple(EventRow(at, Severity.INFO, "node 0", "leads") for at in (1, 2))
+    for pushed in (events[:1], events):
+        news.hear(0, Telemetry.STATUS, report(0, events=pushed))
+    assert news.snapshot().events == events
