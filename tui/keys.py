@@ -56,10 +56,24 @@ BINDINGS: Final = (
     Binding("question_mark", "help", "help", show=False, id="help"),
     Binding("e", "export", "profile snapshot", show=False, id="profile"),
     Binding("q", "leave", "quit", show=False, id="leave"),
+    Binding("ctrl+z", "suspend_process", "suspend", show=False, priority=True, id="suspend"),
     Binding("ctrl+q,ctrl+c", "leave", "quit", show=False, priority=True),
     Binding("escape", "close_messages", "close messages", show=False, priority=True),
 )
 """Bindings active on every screen. Each `id` is the action's name in the setting `keys`."""
+
+_FIRST_ACTIONS: Final = (  # noqa: SIM905
+    "control copy_row details earlier experiment fewer_steps filter first_row freeze halt help hide_small "
+    "inject_fault last_row later leave more_steps much_earlier much_later next_one next_pane next_panel next_row "
+    "one_before page_down page_up panel_before present profile resume row_before save_table settings sort_before "
+    "sort_next start turn_order zoom preset_0 preset_9 screen_monitor screen_compare screen_swarm screen_orders "
+    "screen_profile screen_cycle batching serialization consensus optimistic_execution stream_multiplexing zero_rtt "
+    "parallel_orders async_confirmation dtw_kernel switch_t switch_u switch_v switch_w "
+).split()
+"""The actions whose default keys no stored setting can use. Never add to them: any other action yields its key."""
+_SPARE_KEYS: Final = {"denied": "ctrl+d"}
+UNBOUND: Final = "unbound"
+"""Stands in a key map for an action without a key. Textual would ignore an empty string."""
 
 _KNOWN: Final = {key.value for key in Keys} | {f"f{number}" for number in range(1, 25)}
 _WITH: Final = re.compile(r"(ctrl\+|alt\+|shift\+)+")
@@ -74,6 +88,7 @@ def bindings() -> list[Binding]:
 def parse_keys(text: str) -> dict[str, str]:
     """The keys of each action that has others than usual, by its name, as Textual's keymap wants them.
 
+    An action that is newer than the setting gives up its default key if the user has bound that key.
     Raises ConfigError for a name that no action has, a key that there is not, and one that two actions would have.
     """
     if not text.strip():
@@ -94,11 +109,13 @@ def parse_keys(text: str) -> dict[str, str]:
             )
         found[name] = ",".join(_key(key, text) for key in keys.split())
     taken = {key: name for name, keys in found.items() for key in keys.split(",")}
-    if "D" in taken:  # stored settings may have it for something else, and must still open
-        found.setdefault("denied", "ctrl+d")
-        taken.setdefault("ctrl+d", "denied")
+    for each in known:
+        if each.key in taken and each.id and each.id not in found and each.id not in _FIRST_ACTIONS:
+            spare = _SPARE_KEYS.get(each.id)
+            kept = [other.key for other in known if other.id == each.id] + [spare]
+            found[each.id] = ",".join(key for key in kept if key and key not in taken) or UNBOUND
     for name, keys in found.items():
-        for key in keys.split(","):
+        for key in taken.keys() & keys.split(","):
             other = next((each for each in known if each.key == key and each.id not in found), None)
             rival = taken[key] if taken[key] != name else other and (other.id or other.description)
             if rival:
@@ -164,7 +181,7 @@ def _key(key: str, text: str) -> str:
 
 def shown(key: str) -> str:
     """Format a key for display."""
-    return format_key(key).replace("ctrl+", "^")
+    return "(no key)" if key == UNBOUND else format_key(key).replace("ctrl+", "^")
 
 
 def shown_keys(keymap: Mapping[str, str]) -> dict[str, str]:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from textual.binding import Binding
 
 from core.runtime.settings import ConfigError
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
 from tui.dialogs.fault import FaultDialog
-from tui.keys import own_keys, parse_keys
+from tui.dialogs.help import HelpScreen
+from tui.keys import BINDINGS, own_keys, parse_keys
 from tui.widgets.spans import SpansPanel
 from tui.widgets.table_panel import TablePanel
 
@@ -159,3 +161,21 @@ def test_a_monitor_that_looks_on_says_why_it_injects_no_fault():
         assert "no fault injected: read-only monitor" in await settle(app, pilot)
 
     drive(SIZES[0], body)
+
+
+@pytest.mark.parametrize("key", ["ctrl+z", "D", "T", "U", "N"])
+def test_a_users_binding_wins_over_any_newer_default(key, monkeypatch):
+    monkeypatch.setattr("tui.keys.BINDINGS", (*BINDINGS, Binding("N,f12", "new", id="new")))
+    keymap = parse_keys(f"help={key}")
+    assert [name for name, keys in keymap.items() if key in keys.split(",")] == ["help"]
+    assert keymap.get("new") == ("f12" if key == "N" else None)
+
+
+def test_a_displaced_action_is_shown_without_a_key():
+    async def body(app, client, pilot):
+        app._bind_own("help=ctrl+z,freeze=D,leave=ctrl+d")
+        assert app.own_keys["app.suspend_process"] == app.own_keys["app.denied"] == "(no key)"
+        await pilot.press("ctrl+z")
+        assert isinstance(app.screen, HelpScreen)
+
+    drive(SIZES[1], body)
