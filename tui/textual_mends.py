@@ -7,7 +7,9 @@ Private methods are patched on known versions only.
 
 from __future__ import annotations
 
+import codecs
 import signal
+from functools import partial
 from typing import Any
 
 from textual.await_complete import AwaitComplete
@@ -21,12 +23,15 @@ from textual.widgets import OptionList
 
 from core.runtime.libraries import fast_path
 
+INVALID = "\N{REPLACEMENT CHARACTER}"
+"""The character of the key that a byte becomes if it is not valid UTF-8."""
 NARROWEST_CELLS = 8
 """Padding and scroll bars leave no room for a letter in less, and wrapping text at width 0 raises ValueError."""
 
 _move_page: Any = getattr(OptionList, "_move_page", None)
 _update_lines: Any = getattr(OptionList, "_update_lines", None)
 _parse_rules: Any = getattr(Stylesheet, "_parse_rules", None)
+_compositor_refresh: Any = getattr(Screen, "_compositor_refresh", None)
 _parsed: LRUCache[Any, Any] = LRUCache(256)
 """The rules of each piece of a style sheet, by theme."""
 _dismiss = Screen.dismiss
@@ -60,6 +65,12 @@ def _parse_rules_once(self: Stylesheet, css: str, *where: Any, **named: Any) -> 
     if rules is None:
         rules = _parsed[key] = _parse_rules(self, css, *where, **named)
     return rules
+
+
+def _render_unless_discarded(self: Screen[Any]) -> None:
+    """While updates are delayed, as after a screen key, Textual renders whole screens and then discards them."""
+    if not self.app._batch_count:
+        _compositor_refresh(self)
 
 
 class _PartsOnDemand(dict[str, RenderStyles]):
@@ -105,8 +116,20 @@ def _outlive_the_terminal() -> None:
     linux_driver.WriterThread = Writer  # type: ignore[attr-defined]
 
 
+def _replace_invalid_bytes() -> None:
+    """Decode invalid input as `INVALID`: a Latin-1 letter or an old-style mouse report raised UnicodeDecodeError.
+
+    Dropping the byte instead would leave the report incomplete, and its other bytes would count as keys.
+    """
+    from textual.drivers import linux_driver
+
+    lenient = partial(codecs.getincrementaldecoder("utf-8"), errors="replace")
+    linux_driver.getincrementaldecoder = lambda encoding: lenient  # type: ignore[attr-defined,assignment]
+
+
 def mend_textual() -> None:
     """From now on, everywhere in this process; a second call changes nothing."""
+    _replace_invalid_bytes()
     Screen.dismiss = _dismiss_once  # type: ignore[method-assign]
     OptionList.get_content_height = _get_content_height_of_some_width  # type: ignore[method-assign]
     if fast_path("textual"):
@@ -114,6 +137,7 @@ def mend_textual() -> None:
         OptionList._update_lines = _update_lines_where_there_is_room  # type: ignore[method-assign]
         Stylesheet._parse_rules = _parse_rules_once  # type: ignore[method-assign]
         Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
+        Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
         _outlive_the_terminal()
 
 
