@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import time
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar
 
+from textual import events
 from textual.app import SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
 from textual.screen import Screen
 
+from core.client.link import SwarmLink
 from core.client.source import CycleSource
 from core.model.toggles import name_of, word_of
+from core.runtime.libraries import fast_path
 from tui import help_program
 from tui.actions.experiment import ExperimentActions
 from tui.actions.faults import FaultActions
@@ -30,8 +35,9 @@ from tui.dialogs.tour import TourScreen
 from tui.experiments import Experiments
 from tui.help_texts import KEY_GROUPS
 from tui.history import ViewHistory
-from tui.keys import BINDINGS, KeyHints, explained, parse_keys, remembered_keys, shown_keys
+from tui.keys import BINDINGS, UNBOUND, KeyHints, explained, parse_keys, remembered_keys, shown, shown_keys
 from tui.messages import DetailsWanted
+from tui.pacing import FramePacer, HeldKey
 from tui.pages.denied import DeniedScreen
 from tui.pages.details import open_details
 from tui.panel_screen import PanelScreen
@@ -46,16 +52,19 @@ from tui.screens import (
     modes_of,
 )
 from tui.session import Seekable
-from tui.textual_mends import mend_textual
+from tui.suspend import stop_until_foreground
+from tui.textual_mends import INVALID, mend_textual
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, trading_word
 
-TICK_S = 0.1
+TICK_S = 0.25
 SEEK_NS = 1_000_000_000
 COVERED_INTERVAL_NS = 1_000_000_000
 """A screen under a dialog is drawn less often: Textual then composes both anew."""
+STARVED_TRACE_NS = 15_000_000_000
+"""Polling interval for traces with little CPU time: decoding one costs as much as five frames."""
 
 
 class MonitorApp(
@@ -111,7 +120,10 @@ class MonitorApp(
         self.theme = name if name in self.available_themes else CALM.name
         if table_directory is not None:
             self._table_directory = table_directory
-        self._tick_s = tick_s
+        # A program's table covers ten times as many cycles as a swarm's.
+        self._pacer = FramePacer(tick_s * (1 if self.is_swarm else 2), self._draw_frame) if tick_s > 0.0 else None
+        self._held_key = HeldKey()
+        self._was_starved = False
         self._config_file = config_file
         self._keys_file = keys_file
         self._session_file = session_file
@@ -128,10 +140,35 @@ class MonitorApp(
         for problem in self._theme_problems:
             self.notify(problem, title="theme not loaded", severity="warning", timeout=15, markup=False)
         # Keys and the palette ask what is live, and may come before anything is drawn.
-        self.tick()
+        self._draw_frame(at_once=True)
         self.call_after_refresh(self.tick)
-        if self._tick_s > 0.0:
-            self.set_interval(self._tick_s, lambda: self.tick(at_once=False))
+        if self._pacer is not None:
+            self.run_worker(self._pacer.run(), group="frames")
+            if fast_path("textual"):
+                self.run_worker(self._prepare_screens(self._pacer), group="frames")
+
+    async def _prepare_screens(self, pacer: FramePacer) -> None:
+        """Build the other screens between frames: that takes five times as long as showing one."""
+        for mode in modes_of(self.is_swarm):
+            await asyncio.sleep(pacer.rest_s)
+            while not self._live.started:
+                await asyncio.sleep(pacer.rest_s)
+            if mode not in self._screen_stacks:
+                await self._init_mode(mode)
+                screen = self._screen_stacks[mode][0]
+                if isinstance(screen, PanelScreen) and screen is not self.front:
+                    await screen.prepare(self._live, self._mode(screen, self._clock_ns(), self._live))
+        if gc.get_freeze_count():  # `tune_garbage_collection` was called; walking the screens would stall a key
+            gc.collect(1)
+            gc.freeze()
+
+    async def on_event(self, event: events.Event) -> None:
+        if isinstance(event, events.Key) and not event.is_forwarded:
+            if event.character == INVALID:
+                return
+            if self._pacer is not None and self._held_key.is_stale(event) and self.screen is self.front:
+                return
+        await super().on_event(event)
 
     @property
     def monitor(self) -> MonitorScreen | None:
@@ -140,10 +177,19 @@ class MonitorApp(
         return front if isinstance(front, MonitorScreen) else None
 
     def tick(self, at_once: bool = True) -> None:
-        """Take one snapshot and draw it; history goes on while frozen or under a dialog.
+        """Request a frame, which follows the input that is waiting. With `tick_s` 0 it is drawn by this call."""
+        if self._pacer is None:
+            self._draw_frame(at_once)
+        else:
+            self._pacer.request()
 
-        The timer leaves `at_once` out: lists are then drawn a few times a second only, as fast as a person reads.
+    def _draw_frame(self, at_once: bool) -> None:
+        """Take one snapshot and draw every panel from it; history goes on while frozen or under a dialog.
+
+        A screen under a dialog is drawn only once per second, unless `at_once`.
         """
+        if self._exit:  # the screens are being removed
+            return
         now_ns = self._clock_ns()
         screen = self.front
         snapshot = self._client.snapshot()
@@ -163,7 +209,6 @@ class MonitorApp(
             (self._chart.chart, self._chart.reason, self._steps_a_column),
             with_percentiles=isinstance(screen, ProfileScreen),
             heat_of=self._heat_of,
-            at_once=at_once,
         )
         if screen is not None and screen.is_mounted:
             explain = self._tour and live.table.cycles > 0
@@ -171,7 +216,7 @@ class MonitorApp(
             if not is_covered or at_once or abs(now_ns - self._drawn_ns) >= COVERED_INTERVAL_NS:
                 self._drawn_ns = now_ns
                 mode = self._mode(screen, now_ns, live)
-                screen.draw(live, self._frozen or live, mode, at_once or explain or is_covered)
+                screen.draw(live, self._frozen or live, mode, at_once)
             self._warn_over_dialogs(live)
             if explain and not is_covered:
                 self._tour = False  # not before: the page explains figures
@@ -179,12 +224,25 @@ class MonitorApp(
         self._live = live
         self._notice_control(snapshot.in_control)
         self._notice_experiment_elsewhere(live.is_experiment_elsewhere)
-        if isinstance(screen, CycleScreen) and live.started:
-            self._ask_for_trace(now_ns)
-        if isinstance(screen, OrdersScreen) and live.started:
-            self._ask_for_book(now_ns)
-            self._ask_for_chart(now_ns)
+        is_starved = self._pacer is not None and self._pacer.is_starved
+        self._notice_starvation(is_starved)
+        if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
+            if isinstance(screen, CycleScreen) and not (
+                is_starved and now_ns - self._trace_asked_ns < STARVED_TRACE_NS
+            ):
+                self._ask_for_trace(now_ns)
+            if isinstance(screen, OrdersScreen):
+                self._ask_for_book(now_ns)
+                self._ask_for_chart(now_ns)
         self._history.add(live)
+
+    def _notice_starvation(self, is_starved: bool) -> None:
+        if is_starved != self._was_starved:
+            self._was_starved = is_starved
+            if isinstance(self._client, SwarmLink):
+                self._client.slow_pushes(is_starved)
+            if is_starved and not self.note:
+                self._say("this monitor gets little CPU time and redraws less often")
 
     def _notice_experiment_elsewhere(self, runs: bool) -> None:
         ended, self._was_experiment_elsewhere = self._was_experiment_elsewhere and not runs, runs
@@ -229,6 +287,14 @@ class MonitorApp(
 
     # -- the view
 
+    def action_show(self, mode: str) -> None:
+        """Show a screen. With little CPU time it first gets the last view, because a new one would delay it."""
+        super().action_show(mode)
+        if self._was_starved and (screen := self.front) is not None and screen.is_mounted:
+            screen.draw(self._live, self.shown(), self._mode(screen, self._live.now_ns, self._live), at_once=True)
+        else:
+            self.tick()
+
     def action_next_screen(self) -> None:
         modes = modes_of(self.is_swarm)
         self.action_show(modes[(modes.index(self.current_mode) + 1) % len(modes)])
@@ -264,6 +330,10 @@ class MonitorApp(
         self._builder = ViewBuilder()
         self._frozen = None
         self.tick()
+
+    def action_seek_to(self, at_ns: int) -> None:
+        if isinstance(self._client, Seekable):
+            self._seek(self._client, at_ns)
 
     def action_scrub_to_start(self) -> None:
         if isinstance(self._client, Seekable):
@@ -349,6 +419,22 @@ class MonitorApp(
             dialog = QuitDialog(self._client.owns_swarm, self._client.may_stop, self._live.snapshot)
             self.push_screen(dialog, self._answered)
 
+    def action_suspend_process(self) -> None:
+        """Return to the shell until `fg`, unless the swarm or program depends on this monitor at the moment."""
+        if self._driver is None or not self._driver.can_suspend:
+            self._say("cannot suspend: this monitor has no terminal")
+        elif self.unsettled:
+            self._say("cannot suspend during an experiment or a profile")
+        elif any(each.group in ("keys", "trading", "faults") and not each.is_finished for each in self.workers):
+            self._say("cannot suspend before the last key is answered")
+        else:
+            shown_ns = self._clock_ns()
+            with self.suspend():
+                stop_until_foreground(self._client)
+            if isinstance(self._client, Seekable):
+                self._client.seek(shown_ns)
+            self.tick()
+
     def action_command_palette(self) -> None:
         """Open the palette without Textual's fixed id, which would clash with a palette that is still closing."""
         if not isinstance(self.screen, CommandPalette):
@@ -363,7 +449,8 @@ class MonitorApp(
 
     def _key(self, action: str, usual: str) -> str:
         """`key f`, or the one that a person has put in its place."""
-        return f"key {self.own_keys.get(f'app.{action}', usual)}"
+        key = self.own_keys.get(f"app.{action}", usual)
+        return key if key == shown(UNBOUND) else f"key {key}"
 
     def get_system_commands(self, screen: Screen[object]) -> Iterable[SystemCommand]:
         """The palette finds the words of their titles only."""
@@ -395,8 +482,8 @@ class MonitorApp(
                 next_tab = self._key("next_tab", "tab")
                 yield SystemCommand(f"Show {tab}", next_tab, lambda tab=tab: self.action_show_tab(tab))
         for mode in modes_of(loop.is_swarm):
-            shown = self._key(f"show('{mode}')", KEY_OF_SCREEN[mode])
-            yield SystemCommand(f"Screen {mode}", shown, lambda mode=mode: self.action_show(mode))
+            key = self._key(f"show('{mode}')", KEY_OF_SCREEN[mode])
+            yield SystemCommand(f"Screen {mode}", key, lambda mode=mode: self.action_show(mode))
         for title, action, key, text in (
             ("Interleaved experiment", "experiment", "a", "compare toggles"),
             ("Control", "control", "C", "take or release control of the swarm"),

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from typing import ClassVar, Protocol, cast
 
 from textual import events
-from textual.app import ComposeResult
+from textual.app import ComposeResult, active_app
 from textual.binding import Binding, BindingType
 from textual.containers import Container
 from textual.screen import Screen
@@ -14,20 +15,25 @@ from textual.widget import Widget
 
 from core.runtime.libraries import fast_path
 from tui.messages import DetailsWanted
+from tui.session import Playback
 from tui.view import View
 from tui.widgets.chrome import Banner, CaptionsLine, KeyBar, Mode, StartupPanel, StatusLine
 from tui.widgets.filter_line import FilterLine
 from tui.widgets.panel import Panel
 from tui.widgets.program.switches import SwitchesPanel
+from tui.widgets.seek_bar import SeekBar
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import TogglesPanel
 
+PREPARE_S = 0.1
+"""Time for the panels of a hidden screen to receive their size, and for waiting keys."""
 LIVE_WHILE_FROZEN = (TogglesPanel, SwitchesPanel, Banner)
 """A frozen toggle panel would lie about what a key does, and a warning must not wait."""
 
 
 class _Monitor(Protocol):
     is_swarm: bool
+    source: object
 
 
 class PanelScreen(Screen[None]):
@@ -52,10 +58,18 @@ class PanelScreen(Screen[None]):
         super().__init__()
         self._beside: list[Panel] = []
         """All panels, while one fills the screen."""
+        app = active_app.get(None)
+        self._styled_in = app.theme if app is not None else ""
+        """The theme at the last time that this screen was shown."""
         if fast_path("textual"):
             from tui.panel_compositor import PanelCompositor
 
             self._compositor = PanelCompositor()
+            if app is not None and app.screen_stack:
+                # Otherwise Textual would style the previous screen again, and this one twice.
+                self._css_update_count = app.screen_stack[0]._css_update_count = app._css_update_count
+                self.add_class(*self._get_breakpoint_classes(app.size.width, self.HORIZONTAL_BREAKPOINTS))
+                self.add_class(*self._get_breakpoint_classes(app.size.height, self.VERTICAL_BREAKPOINTS))
 
     @property
     def is_swarm(self) -> bool:
@@ -80,6 +94,8 @@ class PanelScreen(Screen[None]):
         yield StartupPanel(id="startup")
         yield FilterLine()
         yield CaptionsLine()
+        if isinstance(source := cast(_Monitor, self.app).source, Playback):
+            yield SeekBar(source)
         yield KeyBar()
 
     def on_mount(self) -> None:
@@ -88,7 +104,10 @@ class PanelScreen(Screen[None]):
         for panel in self.query_one("#body").query(Panel):
             panel.can_focus = True
         self._status, self._keys = self.query_one(StatusLine), self.query_one(KeyBar)
-        self._ticks = 0
+
+    def on_screen_resume(self, event: events.ScreenResume) -> None:
+        """Keep the styles unless the theme has changed: computing them is half of the cost of a screen key."""
+        event.refresh_styles, self._styled_in = self._styled_in != self.app.theme, self.app.theme
 
     # -- the panel where the keys act
 
@@ -166,9 +185,16 @@ class PanelScreen(Screen[None]):
 
     # -- drawing
 
+    async def prepare(self, live: View, mode: Mode) -> None:
+        """Draw and render this screen out of sight, which fills Textual's caches. Needs its fast path."""
+        self.draw(live, live, mode, at_once=True)
+        await asyncio.sleep(PREPARE_S)
+        if not self.is_current:
+            self._refresh_layout(self.app.size)
+            self._compositor.render_full_update()
+
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
-        """`shown` is the frozen view, or `live` itself; `at_once` draws also what is not due at this tick."""
-        self._ticks += 1
+        """`shown` is the frozen view, or `live` itself. All panels are drawn together, whatever `at_once` is."""
         if self.focused is None:  # at first, and where a change of layout took it
             first = min(self._in_reach(), key=lambda panel: not isinstance(panel, TablePanel), default=None)
             self.set_focus(first, scroll_visible=False)
@@ -177,7 +203,5 @@ class PanelScreen(Screen[None]):
         if mode.own_keys is not self._keys.own_keys:
             for panel in self._panels:
                 panel.own_keys = mode.own_keys
-        for place, panel in enumerate(self._panels):
-            # Not all at the same tick: none takes long then.
-            if at_once or (self._ticks + place) % panel.TICKS_A_DRAW == 0:
-                panel.draw(live if isinstance(panel, LIVE_WHILE_FROZEN) else shown)
+        for panel in self._panels:
+            panel.draw(live if isinstance(panel, LIVE_WHILE_FROZEN) else shown)

@@ -83,3 +83,15 @@ class Seekable(Protocol):
 
     def seek(self, at_ns: int) -> None:
         """Go on from `at_ns`, kept within the recording."""
+
+
+@runtime_checkable
+class Playback(Seekable, Protocol):
+    """A recording with what its seek bar shows (`core.client.replay.Replay`)."""
+
+    first_ns: int
+    speed: float
+
+    def toggle_marks(self) -> list[tuple[int, str]]: ...
+
+    def fault_marks(self) -> list[int]: ...
