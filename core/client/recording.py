@@ -6,6 +6,7 @@ Cycles are plain columns, one for each span and kind of time, so any SQL or Parq
 
 from __future__ import annotations
 
+import json
 import math
 import os
 from collections.abc import Sequence
@@ -34,6 +35,7 @@ from core.model.records import (
     OrderRow,
     SwarmSnapshot,
 )
+from core.model.toggles import Toggles, from_dict
 from core.runtime.masking import mask_text
 
 _ENDED_NS = "started_ns + CAST(floor(wall_ms * 1e6) AS BIGINT)"
@@ -320,6 +322,21 @@ class SessionRecording:
             (since_ns,),
         ).fetchall()
         return [(int(taken_ns), tuple(map(mask_text, msgpack.unpackb(state)["captions"]))) for taken_ns, state in found]
+
+    def toggle_changes(self) -> list[tuple[int, Toggles, Toggles]]:
+        """Return each change of the toggles: the end of its first cycle (Unix ns), the old and the new toggles."""
+        found = self._db.execute(
+            f"SELECT {_ENDED_NS}, lag(toggles) OVER (ORDER BY cycle) AS old, toggles FROM cycles"
+            " QUALIFY old != toggles ORDER BY cycle"
+        ).fetchall()
+        return [(int(at_ns), from_dict(json.loads(old)), from_dict(json.loads(new))) for at_ns, old, new in found]
+
+    def fault_times_ns(self) -> list[int]:
+        """Return the Unix times of injected faults and of errors. Only its text marks an event as the former."""
+        found = self._db.execute(
+            "SELECT time_ns FROM events WHERE severity = 'error' OR starts_with(text, 'injected fault') ORDER BY 1"
+        ).fetchall()
+        return [int(time_ns) for (time_ns,) in found]
 
     def order_states(self, since_ns: int) -> list[tuple[int, str]]:
         """Return the market step and the last state of each order seen since `since_ns`."""

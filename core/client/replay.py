@@ -14,7 +14,7 @@ from core.model.book_ladder import BookLadder
 from core.model.order_history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
-from core.model.toggles import Toggles
+from core.model.toggles import TOGGLE_KEYS, Toggles, pressed
 from core.runtime.settings import Settings
 from core.tracing.cycle_trace import SwarmTrace
 
@@ -57,6 +57,18 @@ class Replay:
     def seek_to_cycle(self, cycle: int) -> None:
         """Go on from the end of `cycle`. Raises RecordingError where it was not recorded."""
         self.seek(self._recording.end_of_cycle_ns(cycle))
+
+    def toggle_marks(self) -> list[tuple[int, str]]:
+        """Return the Unix time of each change of the toggles, and the key that makes it; "" if no single key does."""
+        try:
+            changes = self._recording.toggle_changes()
+        except ValueError:  # toggles of a later release: `snapshot` reports them when they are reached
+            return []
+        return [(at, next((key for key in TOGGLE_KEYS if pressed(old, key) == new), "")) for at, old, new in changes]
+
+    def fault_marks(self) -> list[int]:
+        """Return the Unix time of each injected fault and each error."""
+        return self._recording.fault_times_ns()
 
     def snapshot(self) -> SwarmSnapshot:
         """What the swarm's monitors knew at `now_ns`."""

@@ -1,0 +1,45 @@
+"""The seek bar on a real recording."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from core.client.recorder import recording_file
+from core.client.recording import Moment, SessionRecording
+from core.client.replay import Replay
+from core.model.records import EventRow, Severity
+from core.model.toggles import OPTIMISED
+from tests.support.recorded.sitting import load
+from tests.support.sessions.recorded import recorded_session
+from tests.support.tui.pilot import SIZES, settle
+from tui.app import MonitorApp
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", SIZES[:2])
+def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
+    recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
+    first_ns, last_ns = recording.span_ns()
+    killed = EventRow((first_ns + last_ns) // 2, Severity.WARNING, "monitor", "injected fault: node 1 was killed")
+    recording.append([Moment(replace(load()[0], taken_ns=last_ns), events=(killed,))])
+    replay = Replay(recording, speed=0.0)
+
+    async def session():
+        app = MonitorApp(replay, clock_ns=lambda: replay.now_ns, tick_s=0.0)
+        async with app.run_test(size=size) as pilot:
+            row = size[1] - 2
+            bar = (await settle(app, pilot)).split("\n")[row]
+            assert bar.startswith(f" paused  0:00 / 0:{(last_ns - first_ns) // 10**9:02} ●─")
+            await pilot.click(offset=(bar.index("×"), row))
+            assert replay.now_ns == killed.time_ns
+            assert (await settle(app, pilot)).split("\n")[row].index("━●") == bar.index("×") - 1
+            await pilot.click(offset=(bar.index("─9") + 1, row))
+            assert [each.toggles == OPTIMISED for each in replay.cycles[-2:]] == [False, True]
+            await pilot.press("ctrl+end")
+            assert (await settle(app, pilot)).split("\n")[row].split()[0] == "end"
+        await replay.close()
+
+    asyncio.run(session())
