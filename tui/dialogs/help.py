@@ -1,4 +1,4 @@
-"""`?`: help for the screen that is shown, then the rest, all of it searchable. The texts are in `tui.help_texts`."""
+"""`?`: the keys, help for the screen that is shown, then the rest, all searchable. `tui.help_texts` has the texts."""
 
 from __future__ import annotations
 
@@ -65,14 +65,13 @@ def sections(mode: str, groups: Groups = KEY_GROUPS, loop: Loop | None = None) -
 
 
 def help_page(mode: str = "monitor", groups: Groups = KEY_GROUPS, loop: Loop | None = None) -> Group:
-    """The keys in columns between this screen and the rest."""
-    first, *rest = sections(mode, groups, loop)
+    """Lay out the keys in columns, followed by the help for screen `mode` and all the rest."""
     *above, tables = groups
     keys = groups[tables]
     third = -(-len(keys) // 3)
     below = {tables: keys[:third], " ": keys[third : 2 * third], "  ": keys[2 * third :]}
     columns = _columns({name: groups[name] for name in above}), _columns(below)
-    return Group(_title(first[0]), _rows(first[1]), _title("Keys"), columns[0], Text(), columns[1], *_parts(rest))
+    return Group(columns[0], Text(), columns[1], *_parts(sections(mode, groups, loop)))
 
 
 def found_page(mode: str, words: str, groups: Groups = KEY_GROUPS, loop: Loop | None = None) -> Group:

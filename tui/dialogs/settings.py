@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import ClassVar
 
@@ -19,11 +19,18 @@ from textual.widgets.option_list import Option
 from core.runtime.settings import ConfigError, Settings, shown_value
 from core.runtime.settings_file import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
+from tui.setting_groups import grouped_settings
 from tui.web.privacy import PAGE_SETTINGS
 
 NAME_CELLS = 30
 ALERTS = ("on_alert", "alert_rate_max_minute", "alert_format", "heartbeat_url")
 """Settings that a running swarm applies without a restart."""
+
+
+class _SettingsList(OptionList):
+    def validate_highlighted(self, highlighted: int | None) -> int | None:
+        """Keep the cursor on the first setting when a page up ends on the heading above it."""
+        return super().validate_highlighted(highlighted or 1)
 
 
 class SettingsScreen(ModalScreen[str]):
@@ -80,17 +87,21 @@ class SettingsScreen(ModalScreen[str]):
         with Vertical() as box:
             box.border_title = Content(f"Settings in {self._path}")
             box.border_subtitle = "/ search · enter edits · ^s writes the file · escape closes"
-            yield OptionList(*(Option(self._line(name), id=name) for name in Settings.model_fields))
+            yield _SettingsList(*self._options())
             yield Static(id="meaning")
             yield Input(id="value", placeholder="enter on a setting edits it")
             yield Static(self._problem, id="problem", markup=False)
+
+    def _options(self) -> Iterator[Option]:
+        for number, (heading, names) in enumerate(grouped_settings().items()):
+            yield Option(Text("\n" * bool(number) + heading), disabled=True)  # the cursor skips it
+            yield from (Option(self._line(name), id=name) for name in names)
 
     def on_mount(self) -> None:
         self.query_one(Input).disabled = True
         listed = self.query_one(OptionList)
         listed.focus()
-        if self._first:
-            listed.highlighted = listed.get_option_index(self._first)
+        listed.highlighted = listed.get_option_index(self._first) if self._first else 1
 
     def _line(self, name: str) -> Text:
         value, before = getattr(self._settings, name), getattr(self._before, name)
@@ -147,11 +158,11 @@ class SettingsScreen(ModalScreen[str]):
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:
         """Go to the first setting whose name begins with the text, or else contains it."""
-        names = list(Settings.model_fields)
-        found = [name for name in names if event.value.strip() in name]
+        found = [name for name in Settings.model_fields if event.value.strip() in name]
         if self._searching and event.value and found:
             best = min(found, key=lambda name: not name.startswith(event.value.strip()))
-            self.query_one(OptionList).highlighted = names.index(best)
+            listed = self.query_one(OptionList)
+            listed.highlighted = listed.get_option_index(best)
 
     @on(Input.Submitted)
     def _submitted(self) -> None:

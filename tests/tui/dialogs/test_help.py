@@ -1,4 +1,4 @@
-"""`?` begins with the screen that is shown, has the keys in columns, and finds words."""
+"""`?` begins with the keys in columns, goes on with the screen that is shown, and finds words."""
 
 from __future__ import annotations
 
@@ -26,9 +26,12 @@ def test_every_screen_has_its_help_and_every_short_text_fits() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
-def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
+def test_the_keys_come_first_then_the_screen_that_is_shown_and_words_are_found(size):
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["orders"], "question_mark")
+        await pilot.pause()
+        assert " batching " in "".join(screen_text(app).split("\n")[:6])
+        app.screen.action_scroll(19)
         await pilot.pause()
         assert "This screen: orders" in screen_text(app)
         assert "▲ bought" in screen_text(app)
@@ -42,7 +45,7 @@ def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
         assert "No matches for “amdahlxyz”." in screen_text(app)
         await pilot.press("escape")
         await pilot.pause()
-        assert "This screen: orders" in screen_text(app)
+        assert " batching " in "".join(screen_text(app).split("\n")[:6])
         assert isinstance(app.screen, HelpScreen)
         await pilot.press("escape")
         await pilot.pause()

@@ -18,6 +18,7 @@ from tui.app import MonitorApp
 from tui.dialogs.settings import SettingsScreen
 from tui.dialogs.tour import TourScreen, is_first_start
 from tui.keys import keys_file, own_keys
+from tui.setting_groups import grouped_settings
 
 
 def monitor(path: Path, tour: bool = False) -> tuple[MonitorApp, FakeClient]:
@@ -28,7 +29,7 @@ def monitor(path: Path, tour: bool = False) -> tuple[MonitorApp, FakeClient]:
     return app, client
 
 
-TO_CYCLES = ["down"] * list(Settings.model_fields).index("cycles")
+TO_CYCLES = ["down"] * grouped_settings()["Swarm"].index("cycles")
 """From the first setting."""
 
 
@@ -279,5 +280,19 @@ def test_a_change_is_not_dropped_without_a_word():
         assert "escape again" in await settle(app, pilot)
         await pilot.press("escape")
         assert not isinstance(app.screen, SettingsScreen)
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.slow
+def test_settings_stand_under_headings_that_the_cursor_skips():
+    async def body(app, client, pilot):
+        await pilot.press("S")
+        await pilot.pause()
+        text = screen_text(app)
+        assert text.index("Swarm") < text.index(" nodes ") < text.index("Market data") < text.index(" data_reading ")
+        for key in (*["down"] * 7, "pagedown", "pagedown", "end", "pageup", "home", "pageup", "up"):
+            await pilot.press(key)
+            assert app.screen._chosen() in Settings.model_fields, key
 
     drive(SIZES[0], body)
