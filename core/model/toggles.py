@@ -114,10 +114,10 @@ def name_of(key: str, switches: Sequence[OwnSwitch] = ()) -> str:
 
 
 def word_of(toggles: Toggles, key: str, switches: Sequence[OwnSwitch] = ()) -> str:
-    """`on`, `off`, the value's own name, or the strategy's word for it."""
+    """Return a toggle's value for display: `on`, `off`, `Byzantine`, `capnp`, or the strategy's word for it."""
     value = getattr(toggles, ANY_FIELD_OF_KEY[key])
     if not isinstance(value, bool):
-        return str(value)
+        return _SPOKEN[value] if value in (Consensus.BFT, Consensus.RAFT) else str(value)
     words = {switch.key: (switch.off, switch.on) for switch in switches}
     return words.get(key, ("off", "on"))[value]
 

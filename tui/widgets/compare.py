@@ -7,6 +7,8 @@ from functools import partial
 from math import isfinite, isnan
 from typing import NamedTuple
 
+from rich.cells import cell_len
+
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.interleaved import P99_LOOKS, ContrastResult, Result, SpanResult, SpeedVerdict
@@ -21,7 +23,7 @@ from core.report.experiment_words import how_long, interval_line, processor_word
 from core.runtime.plain_text import duration
 from tui.figures import age, clock, milliseconds, plain, shortened, time_change
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, fold, row_of
+from tui.widgets.panel import Panel, Part, Row, fit, fold, row_of
 from tui.widgets.program.words import name_cell
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
@@ -45,6 +47,11 @@ def verdict_parts(each: ContrastResult, running: bool = False) -> list[Part]:
 class ExperimentPanel(Panel):
     """The running experiment, or the last one."""
 
+    def draw(self, view: View) -> None:
+        state = view.experiment
+        self.screen.set_class(state is not None and len(state.cells) > 4, "-many-effects")
+        super().draw(view)
+
     def heading(self, view: View) -> str:
         state = view.experiment
         return "Experiment" if state is None or state.running else "Last experiment"
@@ -60,7 +67,7 @@ class ExperimentPanel(Panel):
         out = [*fold(head, width), *fold(_progress(state, view, width), width)]
         found: list[list[Row]] = [[]]
         if state.result is not None:
-            found = _found(state.result, state.running, width)
+            found = _found(state.result, state.running, words, width)
             if state.result.processor is not None:
                 used = tuple(Part(f"{each}  ", "muted") for each in processor_words(state.result.processor))
                 found.insert(1 if len(state.cells) == 2 else len(found), fold(used, width))
@@ -154,13 +161,14 @@ def _progress(state: ExperimentState, view: View, width: int) -> Row:
     return (Part("━" * done, "accent"), Part("─" * (room - done), "muted"), Part(f" {text}"))
 
 
-def _found(result: Result, running: bool, width: int) -> list[list[Row]]:
+def _found(result: Result, running: bool, words: Sequence[str], width: int) -> list[list[Row]]:
     """The lines of each contrast, the main effects first; of two settings also what the slowest cycles say."""
     if len(result.design.cells) == 2:
         main = result.main
-        first, second = result.cell_ms
-        times = Part(f"  {time_change(first, second)}", "muted")
-        lines = [*fold((*verdict_parts(main, running), times), width), _picture(main.ratio, min(70, width))]
+        verdict = verdict_parts(main, running)
+        room = min(40, width - sum(len(part.text) for part in verdict) - 3)
+        lines = [row_of(verdict, _picture(main.ratio, room), width)] if room >= 20 else fold(verdict, width)
+        lines += _bars(result.cell_ms, words, width)
         return [lines, fold(_slowest(result), width)] if running or result.p99_ratio is not None else [lines]
     reach = reach_of([each.ratio for each in result.contrasts])
     name = min(24, max(len(each.contrast.name) for each in result.contrasts) + 1)
@@ -173,6 +181,18 @@ def _found(result: Result, running: bool, width: int) -> list[list[Row]]:
         else:
             out.append([row_of(said, (Part(interval_line(each.ratio, bar, reach), "accent"),), width)])
     return out
+
+
+def _bars(cell_ms: Sequence[float], words: Sequence[str], width: int) -> list[Row]:
+    """Draw the cycle times of settings A and B on one scale that starts at zero."""
+    name = min(width // 4, max(map(cell_len, words)))
+    room, rows = max(1, width - name - 14), list[Row]()
+    for letter, word, ms, style in zip("AB", words, cell_ms, ("inside", "accent"), strict=True):
+        bar = "▇" * round(room * ms / (max(cell_ms) or 1.0)) or "▏"
+        rows.append(
+            (Part(f"{letter} ", "strong"), *fit([Part(word)], name), Part(f" {bar} ", style), Part(duration(ms)))
+        )
+    return rows
 
 
 def _picture(ratio: PairedRatio, width: int) -> Row:
@@ -202,6 +222,11 @@ VAGUE = 3.0
 class SpanRatiosPanel(TablePanel):
     """Per span: median time under both settings, first / second, and what that span alone gave."""
 
+    _left_out = 0
+
+    def remark(self) -> str:
+        return (f" · {self._left_out} spans hidden" if self._left_out else "") + super().remark()
+
     def new_table(self) -> Table[ShownRatio]:
         return Table(lambda shown: RowKey("span", shown.span.name), ())
 
@@ -215,7 +240,7 @@ class SpanRatiosPanel(TablePanel):
         return f"Per span, {replicates} replicate{'s' * (replicates != 1)}: {state.label}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        state = view.experiment
+        state, self._left_out = view.experiment, 0
         if state is None or state.result is None:
             return [(Part("each span's time under both settings appears here", "muted"),)]
         if not state.result.spans:
@@ -223,6 +248,7 @@ class SpanRatiosPanel(TablePanel):
         words = setting_words(state.result.design.cells, view.snapshot.loop.switches)
         idle, loop = view.table.idle, view.snapshot.loop
         spans = tuple(span for span in state.result.spans if span.name not in idle or span.first_ms or span.second_ms)
+        self._left_out = 0 if self.table.is_arranged else max(0, len(spans) - max(1, height - 1))
         return _span_rows(spans, loop.spans, words, width, height, self.table)
 
 
@@ -274,35 +300,47 @@ def _span_rows(
 ) -> list[Row]:
     """Where there is no room for all, those that moved the cycle most; sorted or filtered all that are left."""
     table.columns = columns = _columns(words)
-    place = {name: at for at, name in enumerate(tree.family(tree.root))}
-    spans = sorted(spans, key=lambda span: place.get(span.name, len(place)))
+    place = {name: at for at, name in enumerate(tree.family(tree.root))} | {UNTIMED: len(tree.depths)}
+    spans = sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
     whole_ms = spans[0].first_ms
     order: Sequence[int] = range(len(spans))
     if len(spans) > height - 1 and not table.is_arranged:
-        moved = sorted(order[1:], key=lambda k: -abs(spans[k].first_own_ms - spans[k].second_own_ms))
-        order = [0, *sorted(moved[: max(0, height - 2)])]
-    name, cells = (36 if width >= 96 else 28, 8) if tree.is_swarm else (min(44, max(12, width - 49)), 9)
+        order = _most_changed(spans, tree, max(1, height - 1))
+    words = [word.removeprefix("msgpack-")[:9] for word in words]
+    cells = max(8 if tree.is_swarm else 9, *(len(word) + 1 for word in words))
+    name = min(36 if tree.is_swarm else 44, max(12, width - 31 - 2 * cells))
     bar = width - name - 31 - 2 * cells
     shown = table.show([ShownRatio(spans[k], _depth(tree, spans[k].name)) for k in order], 1, height - 1)
     reach = reach_of([each.span.ratio for each in shown if each.span.ratio is not None])
     header = (
         table.head("span", f"{'span':<{name}}"),
-        *(table.head(column.name, word[:7].rjust(cells)) for column, word in zip(columns[1:3], words, strict=True)),
+        *(table.head(column.name, word.rjust(cells)) for column, word in zip(columns[1:3], words, strict=True)),
         table.head("ratio", f"{'ratio':>8}"),
         Part(f"  {'95 % interval':<{_interval_cells(bar)}}{'alone':>6}", "muted"),
     )
-    return [header, *(_span_row(*each, tree, whole_ms, name, bar, reach) for each in shown)]
+    return [header, *(_span_row(*each, tree, whole_ms, name, cells, bar, reach) for each in shown)]
 
 
-def _span_row(span: SpanResult, depth: int, tree: SpanTree, whole_ms: float, name: int, bar: int, reach: float) -> Row:
+def _most_changed(spans: Sequence[SpanResult], tree: SpanTree, count: int) -> list[int]:
+    """Return the indices of the `count` spans whose own time changed most, each preceded by its parents."""
+    paths: list[list[int]] = []
+    for k, span in enumerate(spans):
+        paths.append([*(paths[-1][: _depth(tree, span.name)] if paths else ()), k])
+    paths.sort(key=lambda path: -abs(spans[path[-1]].first_own_ms - spans[path[-1]].second_own_ms))
+    return sorted(list(dict.fromkeys(k for path in paths for k in path))[:count])
+
+
+def _span_row(
+    span: SpanResult, depth: int, tree: SpanTree, whole_ms: float, name: int, cells: int, bar: int, reach: float
+) -> Row:
     times = span.first_ms, span.second_ms
     if tree.is_swarm:
-        label = "  " * depth + span.name if name > 28 else span.name
+        label = " " * (2 if name >= 36 else 1) * depth + span.name
         parts = [Part(f"{shortened(label, name - 1)} ", "strong" if depth == 0 else "plain" if depth == 1 else "muted")]
-        parts += [Part(f"{milliseconds(ms) if ms else '–':>8}") for ms in times]
+        parts += [Part(f"{milliseconds(ms) if ms else '–':>{cells}}") for ms in times]
     else:
         parts = name_cell(span.name, name, "plain" if depth else "strong", depth)
-        parts += [Part(f"{duration(ms) if ms else '–':>9}") for ms in times]
+        parts += [Part(f"{duration(ms) if ms else '–':>{cells}}") for ms in times]
     alone = _alone(span, depth, whole_ms) if is_sequential(tree, span.name) else Part(f"{'–':>6}", "muted")
     ratio = span.ratio
     if ratio is None:
