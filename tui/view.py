@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from statistics import median
+from statistics import median, median_low
 from typing import Final, NamedTuple
 
+from core.analysis.advice import waiting_share
 from core.analysis.before_after import Change, EffectTracker
 from core.analysis.drift import DriftTracker
 from core.analysis.experiment_elsewhere import is_switched_in_turn
@@ -29,6 +30,7 @@ from core.tracing.cycle_trace import SwarmTrace
 from core.tracing.stacks import FlameFrame
 from net.former_names import first_is_not, former_arguments
 from tui.figures import bar_scale
+from tui.marks import Mark, MarkTracker
 
 WINDOW_CYCLES = 200
 SLOWEST_KEPT: Final = 20
@@ -75,6 +77,15 @@ class ProfileShown:
     """Where it was taken in A and in B; the flame is then B's."""
 
 
+class TourLine(NamedTuple):
+    """The step that a guided tour is at."""
+
+    number: int
+    steps: int
+    explanations: tuple[str, ...]
+    """The same explanation in several lengths, the longest first."""
+
+
 @former_arguments(
     "is_experiment_elsewhere",
     "results message_rates equity trace trace_note instrument ladder quotes ladder_note profile heat"
@@ -91,7 +102,7 @@ class View:
     """Over the last `WINDOW_CYCLES` cycles that ran under the present toggles (see `under`); for a program, over all
     that the snapshot has, because its heavy cycles may be rare."""
     scale_ms: float
-    """Length of the bars' axis; it holds every span's p99 but the whole cycle's."""
+    """A round time that is at least every span's p99 but the whole cycle's."""
     cycles_per_s: float
     rounds_per_s: float
     round_p50_ms: float
@@ -151,6 +162,14 @@ class View:
     """Set if a program does much of its work in rare cycles."""
     chosen_span: str = ROOT
     """The span whose time the profile screen shows."""
+    rounds_per_cycle: int | None = None
+    """The median over the cycles of `table`; None if it has none."""
+    rounds_total: int = 0
+    """Rounds that the nodes have led since they started; a restart that this monitor saw does not reset it."""
+    waiting_share: float | None = None
+    """The share of the latest cycles' time that was spent waiting for a CPU; None if it is not known."""
+    marks: tuple[Mark, ...] = ()
+    tour: TourLine | None = None
 
     @property
     def silent_s(self) -> float:
@@ -312,6 +331,11 @@ class ViewBuilder:
         self._measured_ns = 0
         self._table = span_table(())
         self._round_ms = (0.0, 0.0)
+        self._rounds_per_cycle: int | None = None
+        self._rounds_of: dict[int, int] = {}
+        self._rounds_total = 0
+        self._waiting_share: float | None = None
+        self._marks = MarkTracker()
         self._uncounted: list[CycleRecord] = []
         self._histograms = SpanHistograms()
         self._heat = LatencyHeat()
@@ -375,6 +399,10 @@ class ViewBuilder:
             others = newer_than(snapshot.cycles, self._own_until)
             self._is_experiment_elsewhere = not is_own and is_switched_in_turn(others)
         drift = self._drift.update(snapshot.cycles) if program is None else None  # a program's work varies by itself
+        faults = tuple(each for each in snapshot.captions if each.startswith("fault"))
+        is_experiment = is_own or self._is_experiment_elsewhere
+        if fresh:
+            self._waiting_share = waiting_share(snapshot.cycles)
         return View(
             snapshot=snapshot,
             now_ns=now_ns,
@@ -387,7 +415,7 @@ class ViewBuilder:
             decisions_per_cycle=_mean([record.decisions_committed for record in recent]),
             orders_per_cycle=_mean([record.orders_sent for record in recent]),
             seconds=self._history.update(fresh, snapshot.taken_ns) if self._last_cycle else (),
-            change=self._change(snapshot, is_own or self._is_experiment_elsewhere),
+            change=self._change(snapshot, faults, is_experiment),
             alerts=alerts(snapshot, now_ns, drift, self._rates.strategies_mended),
             asked=asked,
             experiment=experiments[-1] if experiments else None,
@@ -413,13 +441,24 @@ class ViewBuilder:
             slowest=self._slowest.get(snapshot.toggles, ()),
             heavy=self._heavy,
             chosen_span=heat_of if heat_of in self._table.tree else self._table.tree.root,
+            rounds_per_cycle=self._rounds_per_cycle,
+            rounds_total=self._count_rounds(snapshot),
+            waiting_share=self._waiting_share,
+            marks=self._marks.update(snapshot, fresh, faults, is_experiment),
         )
 
-    def _change(self, snapshot: SwarmSnapshot, is_experiment: bool) -> Change | None:
+    def _count_rounds(self, snapshot: SwarmSnapshot) -> int:
+        for node in snapshot.nodes:
+            if node.replica is not None:
+                led, before = node.replica.rounds, self._rounds_of.get(node.node, 0)
+                self._rounds_total += led - before if led >= before else led  # a restarted node counts from 0
+                self._rounds_of[node.node] = led
+        return self._rounds_total
+
+    def _change(self, snapshot: SwarmSnapshot, faults: tuple[str, ...], is_experiment: bool) -> Change | None:
         if is_experiment:
             self._tracker.forget(snapshot.cycles)
             return None
-        faults = tuple(each for each in snapshot.captions if each.startswith("fault"))
         return self._tracker.update(snapshot.cycles, faults)
 
     def _count(self) -> None:
@@ -447,6 +486,7 @@ class ViewBuilder:
         chosen = under(snapshot.cycles, snapshot.toggles, WINDOW_CYCLES)
         self._table = span_table(chosen)
         self._round_ms = round_latency_ms(chosen, _CONSENSUS)
+        self._rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
         longest = max(row.p99_ms for row in self._table.rows[1:])
         if chosen and (longest > self._scale_ms or longest < self._scale_ms * 0.55):
             self._scale_ms = bar_scale(longest)

@@ -1,4 +1,4 @@
-"""Compares cycle times before and after a toggle change: the quick estimate shown next to the key that was pressed.
+"""Compares the cycles before and after a toggle change: the quick estimate shown when a key is pressed.
 
 From the first cycles on it is a rough ratio with what may be said of it so soon; from `CYCLES_NEEDED` cycles on either
 side a ratio of medians with a bootstrap interval. The first cycles of a run are dropped: they pay for the switch.
@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from math import exp, isinf, sqrt
+from statistics import median
 
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
@@ -19,6 +20,7 @@ from numpy.typing import NDArray
 
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.confidence_sequence import standard_errors
+from core.analysis.stages import Stage, TypicalCycle, stage_of_keys, stage_times_ms, typical_cycle
 from core.analysis.statistics import newer_than
 from core.model.records import CycleRecord
 from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, name_of, word_of
@@ -41,6 +43,8 @@ and the early ones tell of large effects only (as O'Brien and Fleming 1979 have 
 """
 WARM_UP_CYCLES = 3
 _RUNS_KEPT = 16
+_LEAST_MS = 1e-6
+"""Keeps logarithms finite for a stage that did not run in some cycles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +159,44 @@ def early_ratio(before_ms: Sequence[float], after_ms: Sequence[float]) -> Paired
 
 
 @dataclass(frozen=True, slots=True)
+class Timing:
+    """The median time of one stage, or of the whole cycle, before and after a change."""
+
+    before_ms: float
+    after_ms: float
+    interval: PairedRatio | None
+    """Before / after; None while there are too few cycles."""
+    is_rough: bool
+    """True with fewer than `CYCLES_NEEDED` cycles on either side; see `early_ratio`."""
+    is_sure: bool
+    """True if a change in the machine's own speed can hardly explain the difference."""
+
+
+def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int, confidence: float = 0.95) -> Timing:
+    """Compare two series of times, each in time order and with at least one value."""
+    medians_ms = median(before_ms), median(after_ms)
+    before, after = ([max(_LEAST_MS, each) for each in side] for side in (before_ms, after_ms))
+    if min(len(before), len(after)) < CYCLES_NEEDED:
+        early = early_ratio(before, after)
+        return Timing(*medians_ms, early, is_rough=True, is_sure=early is not None and early.excludes_one)
+    found, noise = effect(before, after, seed, confidence=confidence), exp(wander(before))
+    is_sure = found.low > noise or found.high < 1.0 / noise
+    return Timing(*medians_ms, PairedRatio(found.ratio, found.low, found.high), is_rough=False, is_sure=is_sure)
+
+
+@dataclass(frozen=True, slots=True)
+class KeyFigures:
+    """What a change did to a swarm's counts, and to the stage that its keys act on."""
+
+    before: TypicalCycle
+    after: TypicalCycle
+    stage: Stage
+    stage_time: Timing
+    is_compiling: bool
+    """True if one side has only cycles in which kernels were still being compiled; its times have no interval."""
+
+
+@dataclass(frozen=True, slots=True)
 class Change:
     """The last change of toggles and what is known of its effect.
 
@@ -171,9 +213,27 @@ class Change:
     early: PairedRatio | None = None
     """What is known while there is no `effect`: see `early_ratio`."""
     ended: str = ""
-    """What ended the comparison: it stands `until the lead changed`. Empty while it goes on."""
+    """What ended the comparison, such as `the lead changed`. Empty while it continues."""
     wander: float = 0.0
-    """See there."""
+    """The result of `wander` for the cycles before the change."""
+    figures: KeyFigures | None = None
+    """None for a profiled program, and if the comparison ended before it had a cycle."""
+
+    @property
+    def is_measuring(self) -> bool:
+        """Whether the cycles after the change are still too few for a full comparison."""
+        return not self.ended and self.measured_cycles < CYCLES_NEEDED
+
+    @property
+    def cycle_time(self) -> Timing | None:
+        """The comparison of the whole cycle, in the same form as that of the stage."""
+        if (found := self.effect) is not None:
+            interval = PairedRatio(found.ratio, found.low, found.high)
+            return Timing(found.before_p50_ms, found.after_p50_ms, interval, False, self.is_sure)
+        if self.figures is None:
+            return None
+        is_sure = self.early is not None and self.early.excludes_one
+        return Timing(self.figures.before.wall_ms, self.figures.after.wall_ms, self.early, True, is_sure)
 
     @property
     def is_sure(self) -> bool:
@@ -203,7 +263,19 @@ class _Run:
     leader: int
     faults: tuple[str, ...]
     cycles: int = 0
-    wall_ms: deque[float] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
+    """Counts the cycles whose kernels were all compiled."""
+    timed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
+    """The latest of those cycles, without the warm-up."""
+    untimed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_NEEDED))
+    """The latest other cycles. Their counts are valid, so they are shown until a cycle is timed."""
+
+    @property
+    def wall_ms(self) -> list[float]:
+        return [record.wall_ms for record in self.timed]
+
+    @property
+    def shown(self) -> list[CycleRecord]:
+        return list(self.timed if len(self.timed) >= EARLY_CYCLES else (*self.untimed, *self.timed))
 
 
 class EffectTracker:
@@ -220,6 +292,7 @@ class EffectTracker:
         self._last_cycle = 0
         self._change: Change | None = None
         self._milestone = 0
+        self._judged_cycle = 0
 
     def update(self, cycles: Sequence[CycleRecord], faults: tuple[str, ...] = ()) -> Change | None:
         """Take the records newer than those seen before (oldest first) and return the last change, if there is one.
@@ -228,9 +301,9 @@ class EffectTracker:
         """
         for record in newer_than(cycles, self._last_cycle):
             skipped = record.tree.is_swarm and 0 < self._last_cycle < record.cycle - 1  # a fast program is sampled
-            self._last_cycle = record.cycle
             if self._runs and (ended := _interruption(self._runs[-1], record, faults, skipped)):
                 self._end(ended, record.toggles)
+            self._last_cycle = record.cycle
             self._append(record, faults)
         return self._judge()
 
@@ -245,57 +318,70 @@ class EffectTracker:
         last = self._runs[-1]
         if toggles != last.toggles:
             keys = changed_keys(last.toggles, toggles)
-            self._change = Change(last.toggles, toggles, keys, len(last.wall_ms), 0, None, ended=ended)
+            self._change = Change(last.toggles, toggles, keys, len(last.timed), 0, None, ended=ended)
         elif (change := self._judge()) is not None and not change.ended:
             self._change = replace(change, ended=ended)
         self._runs.clear()
         self._milestone = 0
 
     def _append(self, record: CycleRecord, faults: tuple[str, ...]) -> None:
-        if record.numpy_kernels:
-            # what the compiler brings is no effect of a toggle
-            return
         if not self._runs or self._runs[-1].toggles != record.toggles:
             if self._runs:
                 self._change, self._milestone = None, 0
+                if len(self._runs[-1].timed) >= EARLY_CYCLES:  # no earlier run can be `before` again
+                    self._runs = deque([self._runs[-1]], maxlen=_RUNS_KEPT)
             self._runs.append(_Run(record.toggles, record.cycle, record.leader, faults))
         run = self._runs[-1]
-        run.cycles += 1
-        if run.cycles > WARM_UP_CYCLES:
-            run.wall_ms.append(record.wall_ms)
+        run.cycles += not record.numpy_kernels  # what the compiler gains is no effect of a toggle
+        (run.timed if run.cycles > WARM_UP_CYCLES and not record.numpy_kernels else run.untimed).append(record)
 
     def _judge(self) -> Change | None:
-        if len(self._runs) < 2:
+        if len(self._runs) < 2 or (self._judged_cycle == self._last_cycle and self._change is not None):
             return self._change
-        now = self._runs[-1]
-        earlier = [run for run in list(self._runs)[:-1] if len(run.wall_ms) >= EARLY_CYCLES]
-        before = earlier[-1] if earlier else self._runs[-2]
+        self._judged_cycle = self._last_cycle
+        *earlier, now = self._runs
+        long_enough = (
+            run for run in earlier[::-1] if len(run.timed) + len(run.untimed) >= WARM_UP_CYCLES + EARLY_CYCLES
+        )
+        before = next(long_enough, earlier[-1])
         if before.toggles == now.toggles:
             return None
-        measured = len(now.wall_ms)
-        if self._change is not None and self._change.effect is not None and measured < 2 * self._milestone:
+        measured = len(now.timed)
+        is_rough = min(measured, len(before.timed)) < CYCLES_NEEDED
+        if self._change is not None and (measured < 2 * self._milestone or self._milestone >= max(LOOKS)):
             return self._change
-        keys = changed_keys(before.toggles, now.toggles)
-        if min(measured, len(before.wall_ms)) < CYCLES_NEEDED:
-            early = early_ratio(before.wall_ms, now.wall_ms)
-            return Change(before.toggles, now.toggles, keys, len(before.wall_ms), measured, None, early)
-        if measured >= 2 * self._milestone and self._milestone < max(LOOKS):
-            self._milestone = measured
-            found = effect(
-                np.array(before.wall_ms),
-                np.array(now.wall_ms),
-                seed=self._seed + now.first_cycle,
-                confidence=max(each for each in LOOKS.items() if each[0] <= measured)[1],
-            )
-            counts = len(before.wall_ms), measured
-            self._change = Change(before.toggles, now.toggles, keys, *counts, found, wander=wander(before.wall_ms))
+        self._milestone = measured if measured >= CYCLES_NEEDED else 0
+        change = Change(
+            before.toggles, now.toggles, changed_keys(before.toggles, now.toggles), len(before.timed), measured, None
+        )
+        seed = self._seed + now.first_cycle
+        confidence = LOOKS[max((look for look in LOOKS if look <= measured), default=CYCLES_NEEDED)]
+        if is_rough:
+            change = replace(change, early=early_ratio(before.wall_ms, now.wall_ms))
+        else:
+            found = effect(before.wall_ms, now.wall_ms, seed=seed, confidence=confidence)
+            change = replace(change, effect=found, wander=wander(before.wall_ms))
+        self._change = replace(change, figures=_figures(before, now, change.keys, seed, confidence))
         return self._change
 
 
+def _figures(before: _Run, now: _Run, keys: Sequence[str], seed: int, confidence: float) -> KeyFigures | None:
+    first, second = before.shown, now.shown
+    if not second[-1].tree.is_swarm:
+        return None
+    stage = stage_of_keys(keys, now.toggles, first)
+    found = timing(stage_times_ms(stage, first), stage_times_ms(stage, second), seed, confidence)
+    if min(len(before.timed), len(now.timed)) < EARLY_CYCLES:
+        found = replace(found, interval=None, is_rough=True, is_sure=False)
+    is_compiling = bool(first[-1].numpy_kernels or second[-1].numpy_kernels)
+    return KeyFigures(typical_cycle(first), typical_cycle(second), stage, found, is_compiling)
+
+
 def _interruption(run: _Run, record: CycleRecord, faults: tuple[str, ...], skipped: bool) -> str:
-    """What makes `record` no continuation of `run`, other toggles apart."""
-    if record.leader != run.leader:
+    """Return why `record` does not continue `run`, apart from other toggles; empty if it does."""
+    # Another protocol elects its own leader, which is part of what the key does.
+    if record.leader != run.leader and record.toggles.consensus is run.toggles.consensus:
         return "the lead changed"
     if faults != run.faults:
         return "the faults changed"
-    return "a gap in the cycles" if skipped else ""  # those that run under the profiler are told to nobody
+    return "a gap in the cycles" if skipped else ""  # cycles under the profiler are not reported

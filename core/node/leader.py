@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from core.market.pace import parse_pace
 from core.model.records import CycleRecord, Severity, VenueState, done
-from core.model.toggles import Toggles, in_words
+from core.model.toggles import Toggles, differences, in_words
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle
@@ -316,7 +316,7 @@ class Leader:
 
     async def _carry_out(self, change: ToggleChange) -> ToggleAnswer:
         """Commit `change`, unless another leader has, and switch where it orders that."""
-        state = self._state
+        state, before = self._state, self._state.toggles
         if state.toggles_signed_ns != change.signed_ns:
             try:
                 applied = await self._agreement.commit(encode_toggle_change(change))
@@ -326,7 +326,9 @@ class Leader:
                 return ToggleAnswer(f"refused: {applied.problem}; press the key again", applied.stale)
         await self._follow_order()
         if state.toggles == change.toggles:
-            return ToggleAnswer(f"now {in_words(state.toggles)}")
+            # What changed comes first, because a narrow screen cuts off the end.
+            changed = differences(state.toggles, before)
+            return ToggleAnswer(f"now {changed[0] if len(changed) == 1 else in_words(state.toggles)}")
         if state.switch_order is not None:
             return ToggleAnswer(f"consensus is still {state.toggles.consensus}; the switch is in progress")
         text = (

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
+from textual import events
 from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
+from core.model.toggles import Toggles
 from tui.panel_screen import PanelScreen
+from tui.view import View
+from tui.widgets.chrome import Mode
 from tui.widgets.consensus import ConsensusPanel
+from tui.widgets.overview.effect import EffectPanel
+from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.program.cycles import PacePanel, SlowestPanel
 from tui.widgets.program.stages import StagesPanel
 from tui.widgets.program.switches import SwitchesPanel
@@ -16,6 +23,9 @@ from tui.widgets.spans import SpansPanel
 from tui.widgets.throughput import ThroughputPanel
 from tui.widgets.toggles import TogglesPanel
 from tui.widgets.trading import TABS, EventsPanel, OrdersPanel, PanePanel, PositionsPanel
+
+EFFECT_TAB: Final = "effect"
+"""In a low window, the effect of the last key shares its place with the other tabs."""
 
 
 class MonitorScreen(PanelScreen):
@@ -25,30 +35,67 @@ class MonitorScreen(PanelScreen):
 
     tab = TABS[0]
 
+    def __init__(self) -> None:
+        super().__init__()
+        self._is_unfolded: bool | None = None
+        """None until the user chooses; a large window is then unfolded."""
+        self._toggles: Toggles | None = None
+
     def panels(self) -> Iterable[Widget]:
+        self._headline, self._effects = HeadlinePanel(), [EffectPanel(id="effect-left"), EffectPanel(id="effect-right")]
+        yield self._headline
         if not self.is_swarm:
             yield from (StagesPanel(), SlowestPanel(), SwitchesPanel())
             yield Horizontal(PacePanel(), EventsPanel(), id="pace")
             return
-        yield Vertical(SpansPanel(), ThroughputPanel(id="throughput-left"), PanePanel(id="pane-left"), id="timing")
-        yield Vertical(
-            ThroughputPanel(id="throughput-right"),
-            ConsensusPanel(),
-            TogglesPanel(),
-            EventsPanel(id="events"),
-            PanePanel(id="pane-right"),
-            id="state",
+        timing = (SpansPanel(), self._effects[0], ThroughputPanel(id="throughput-left"), PanePanel(id="pane-left"))
+        state = (TogglesPanel(), self._effects[1], ConsensusPanel(), ThroughputPanel(id="throughput-right"))
+        yield Horizontal(
+            Vertical(*timing, id="timing"),
+            Vertical(*state, EventsPanel(id="events"), PanePanel(id="pane-right"), id="state"),
+            Vertical(OrdersPanel(), PositionsPanel(), id="market"),
+            id="columns",
         )
-        yield Vertical(OrdersPanel(), PositionsPanel(), id="market")
+
+    def on_resize(self, event: events.Resize) -> None:
+        if self.is_swarm:
+            self.set_class(event.size.width < 100 or event.size.height < 40, "-compact")
+            self._apply_folding()
+
+    def toggle_folding(self) -> None:
+        """Show all spans, or only the stages again."""
+        self._is_unfolded = not self.has_class("-unfolded")
+        self._apply_folding()
+
+    def _apply_folding(self) -> None:
+        is_large = self.app.size.width >= 170 and self.app.size.height >= 46
+        is_unfolded = is_large if self._is_unfolded is None else self._is_unfolded
+        self.set_class(is_unfolded, "-unfolded")
+        for panel in self.query(SpansPanel):
+            panel.is_unfolded = is_unfolded
+            panel.draw_again()
+
+    def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
+        for panel in (self._headline, *self._effects):
+            panel.mode = mode
+        if self._toggles != live.snapshot.toggles and not (mode.experimenting or live.is_experiment_elsewhere):
+            self._toggles = live.snapshot.toggles
+            self.remove_class("-pane")  # whoever presses a key wants to see its effect
+        super().draw(live, shown, mode, at_once)
 
     @property
     def shows_all_panes(self) -> bool:
         if not self.is_swarm:
             return not self.has_class("-short")
-        return self.has_class("-wide") and not (self.has_class("-short") or self.has_class("-medium"))
+        return self.has_class("-wide") and not self.has_class("-compact")
 
     def show_tab(self, tab: str) -> None:
         """The keys of tables act there from now on."""
+        self.set_class(tab != EFFECT_TAB, "-pane")
+        if tab == EFFECT_TAB:
+            return
+        if self.has_class("-unfolded") and not self.has_class("-tall"):  # the spans have taken the pane's place
+            self.toggle_folding()
         self.tab = tab
         self.set_class(tab == "events", "-events")
         for pane in self.query(PanePanel):
@@ -61,4 +108,8 @@ class MonitorScreen(PanelScreen):
             return ""
         if not self.is_swarm:
             return "cycles" if self.tab == "events" else "events"
+        if self.has_class("-short") and not self.has_class("-pane"):
+            return TABS[0]
+        if self.has_class("-short") and self.tab == TABS[-1]:
+            return EFFECT_TAB
         return TABS[(TABS.index(self.tab) + 1) % len(TABS)]

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
 from core.model.market_time import market_time
@@ -16,9 +17,13 @@ from tui import help_program
 from tui.figures import age, clock, plain, shortened
 from tui.help_texts import SCREENS
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, fit, row_of
+from tui.widgets.panel import Panel, Part, Row, first_fitting, fit, key_part, row_cells, row_of
 from tui.widgets.program.cycles import running_rows
 from tui.widgets.program.words import running_for, wrapped
+
+WIDE_CELLS: Final = 150
+"""From this width on, the context is in the first line; in a narrower window it shares the line of the captions."""
+PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample headlines": "sample news"}
 
 
 @former_arguments(
@@ -58,41 +63,32 @@ class Mode:
 
 
 class StatusLine(Panel):
-    """Product, market, step and lap, or how live the market is; at the right what the swarm and the screen do."""
+    """The tab bar; on the right, what the swarm and the screen are doing; between them, as much context as fits."""
 
     mode = Mode()
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        snapshot = view.snapshot
-        left = [Part(f" tradetui {self.mode.screen} ", "strong")]
-        if self.mode.note:
-            left.append(Part(f" {plain(self.mode.note)}", "accent"))
-            return [row_of(left, self._right(view, width), width)]
-        if snapshot.program is not None:
-            return [row_of([*left, *_about(view, snapshot.program, width)], self._right(view, width), width)]
-        market = plain(snapshot.market) or "no swarm yet"
-        latest = snapshot.cycles[-1] if snapshot.cycles else None
-        live = market_of(snapshot)
-        rest: list[Part] = []
-        if live is not None:
-            rest += _live(live, latest, width)
-        elif latest is not None:
-            rest += [Part("   step ", "muted"), Part(f"{latest.step:,}"), Part("  lap ", "muted")]
-            rest.append(Part(f"{latest.lap}"))
         right = self._right(view, width)
-        time = market_time(latest.market_ns) if latest is not None and latest.market_ns else ""
-        used = sum(len(part.text) for part in (*left, *rest, *right)) + 3
-        if live is not None and width >= 100 and used + len(market) + len(time) > width:
-            time = ""  # A live market's time is about now, so its description matters more.
-        if time:
-            fits = used + len(market.partition(":")[0]) + len(time) <= width
-            rest.append(Part(f"  {time if fits else time.rpartition(' ')[2]}"))
-        if width >= 100 and snapshot.session:
-            rest += [Part("   session ", "muted"), Part(plain(snapshot.session))]
-        crowded = sum(len(part.text) for part in (*left, *rest, *right)) + len(market) + 1 >= width
-        if width < 100 or (crowded and time):
-            market = market.partition(":")[0]
-        return [row_of([*left, Part(f" {market}"), *rest], right, width)]
+        room = width - row_cells(right)
+        tabs = first_fitting(
+            room, *(self._tabs(view, gap, named) for gap, named in ((" ", True), ("", True), ("", False)))
+        )
+        about = _fitting(_about(view, width), room - row_cells(tabs) - 1) if width >= WIDE_CELLS else ()
+        return [row_of(tabs, (*about, Part(" "), *right), width)]
+
+    def _tabs(self, view: View, gap: str, are_all_named: bool) -> Row:
+        parts: list[Part] = []
+        for number, screen in enumerate(SCREENS, 1):
+            if view.snapshot.program is not None and screen not in help_program.SCREENS:
+                continue
+            action = f"app.show('{screen}')"
+            key = self.mode.own_keys.get(action, str(number))
+            if screen == self.mode.screen:
+                parts.append(Part(f"[{key} {screen}]", "tab", action))
+            else:
+                parts += [Part(f" {key}", "accent", action), Part(f" {screen * are_all_named}", "muted", action)]
+                parts.append(Part(gap))
+        return tuple(parts)
 
     def _control(self, view: View, width: int) -> list[Part]:
         """Who is in control: named where it is somebody else."""
@@ -113,6 +109,8 @@ class StatusLine(Panel):
         parts += self._control(view, width)
         if self.mode.experimenting or view.is_experiment_elsewhere:
             parts.append(Part(" experiment… ", "caution", "app.show('compare')"))
+        if view.tour is not None and self.mode.screen != "monitor":
+            parts.append(Part(" tour… ", "caution", "app.show('monitor')"))
         if self.mode.profiling_s is not None:
             parts.append(Part(f" profiling {self.mode.profiling_s:g} s… ", "caution"))
         if self.mode.frozen_at_ns is not None:
@@ -123,15 +121,38 @@ class StatusLine(Panel):
         return tuple(parts)
 
 
-def _about(view: View, program: ProgramStatus, width: int) -> list[Part]:
-    parts = [Part(f" {shortened(plain(program.loop.name), width // 4).rstrip()}")]
-    if view.snapshot.cycles_total:
-        parts += [Part("   cycle ", "muted"), Part(f"{view.snapshot.cycles_total:,}")]
-    if width >= 100 and program.pid:
-        parts += [Part("   pid ", "muted"), Part(str(program.pid))]
-    if width >= 100 and view.snapshot.session:
-        parts += [Part("   session ", "muted"), Part(plain(view.snapshot.session))]
-    return parts
+def _about(view: View, width: int) -> list[Row]:
+    """Return the facts about the market or program and the session, the most important first."""
+    snapshot, program = view.snapshot, view.snapshot.program
+    latest, live = snapshot.cycles[-1] if snapshot.cycles else None, market_of(snapshot)
+    facts: list[Row]
+    if program is not None:
+        facts = [(Part(shortened(plain(program.loop.name), width // 4).rstrip()),)]
+        facts += [_fact("cycle", f"{snapshot.cycles_total:,}")] if snapshot.cycles_total else []
+        facts += [_fact("pid", str(program.pid))] if program.pid else []
+    else:
+        name, _, description = plain(snapshot.market).partition(":")
+        facts = _live(live, latest) if live is not None else []
+        facts.append((Part(name or "no swarm yet"),))
+        if latest is not None and live is None:
+            facts += [(Part(market_time(latest.market_ns)),)] if latest.market_ns else []
+            facts.append(_fact("step", f"{latest.step:,}"))
+            facts += [_fact("pass", str(latest.lap))] if latest.lap > 1 else []
+        facts += [(Part(description.strip(), "muted"),)] if description else []
+    return facts + ([_fact("session", plain(snapshot.session))] if snapshot.session else [])
+
+
+def _fact(name: str, value: str, style: str = "plain") -> Row:
+    return Part(f"{name} ", "muted"), Part(value, style)
+
+
+def _fitting(facts: Iterable[Row], width: int) -> Row:
+    """Join those of `facts` that fit whole in `width` cells."""
+    row: Row = ()
+    for fact in facts:
+        if row_cells(longer := (*row, Part("  "), *fact)) <= width:
+            row = longer
+    return row
 
 
 def _program_word(view: View, program: ProgramStatus) -> str:
@@ -142,18 +163,18 @@ def _program_word(view: View, program: ProgramStatus) -> str:
     return "no updates" if view.silent_s > STALE_AFTER_S else "running"
 
 
-def _live(market: MarketStatus, latest: CycleRecord | None, width: int) -> list[Part]:
-    """How old the last price is, and how much of a step's length the last cycle took."""
-    parts = [Part("   live ", "muted"), Part(age(market.age_ms / 1e3), "plain" if not market.problem else "warning")]
+def _live(market: MarketStatus, latest: CycleRecord | None) -> list[Row]:
+    """Return the age of the last price, the share of a step that the last cycle took, and any trouble."""
+    facts = [_fact("live", age(market.age_ms / 1e3), "warning" if market.problem else "plain")]
     if latest is not None:
         used = latest.wall_ms / market.step_ms
-        parts += [Part("  budget ", "muted"), Part(f"{used:.0%}", "plain" if used < 1.0 else "error")]
-    if width >= 100 and market.steps_missed:
-        parts += [Part("  missed ", "muted"), Part(f"{market.steps_missed:,}", "warning")]
-    if width >= 100 and market.clock_skew_ms:
+        facts.append(_fact("budget", f"{used:.0%}", "plain" if used < 1.0 else "error"))
+    if market.steps_missed:
+        facts.append(_fact("missed", f"{market.steps_missed:,}", "warning"))
+    if market.clock_skew_ms:
         skew = f"{market.clock_skew_ms / 1e3:+,.1f} s"
-        parts += [Part("  clock ", "muted"), Part(skew, "warning" if market.is_clock_skewed else "plain")]
-    return parts
+        facts.append(_fact("clock", skew, "warning" if market.is_clock_skewed else "plain"))
+    return facts
 
 
 def trading_word(view: View) -> str:
@@ -217,65 +238,66 @@ class Banner(Panel):
 
 
 class CaptionsLine(Panel):
-    """Settings without which no figure on the screen can be read."""
+    """The settings and injected faults that affect every figure, and the context if the first line has no room."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        captions = [plain(caption) for caption in view.snapshot.captions]
-        if not captions:
-            return [()]
-        # Faults on purpose come first: on a narrow screen the end is cut.
+        captions = [plain(PLAIN_CAPTIONS.get(caption, caption)) for caption in view.snapshot.captions]
+        # Injected faults come first, because a narrow screen cuts off the end.
         faults = [caption for caption in captions if caption.startswith("fault")]
         rest = " · ".join(caption for caption in captions if caption not in faults)
         marked = [Part(f" {caption} ", "caution") for caption in faults]
-        return [(Part(" with ", "muted"), *marked, Part(f" {rest}" if faults else rest))]
+        row = (Part(" Runs with " * bool(captions), "muted"), *marked, Part(f" {rest}" if faults else rest, "muted"))
+        if width >= WIDE_CELLS:
+            return [row]
+        # A live market's age and budget stay even beside long captions.
+        room = max(width - row_cells(row) - 1, 26 * (market_of(view.snapshot) is not None and not faults))
+        return [row_of(row, (*_fitting(_about(view, width), room), Part(" ")), width)]
 
 
 class KeyBar(Panel):
-    """The keys that are no toggle, each with what pressing it does now; without a word where there is no room."""
+    """The keys that are not toggles, with labels where they fit; for a few seconds, the last key's response."""
 
     mode = Mode()
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         mode = self.mode
+        if mode.note:
+            return [(Part(f" {plain(mode.note)}", "accent"),)]
         frozen = mode.frozen_at_ns is not None
         keys: list[tuple[str, str, str]] = []
         if mode.choosing:
             keys += [("enter", "details", "focused.open"), ("/", "filter", "screen.search")]
             keys += [("< >", "sort", "focused.sort_next(1)"), ("y", "copy", "focused.copy_row")]
             keys += [("Z", "zoom", "screen.zoom"), ("esc", "back", "focused.leave")]
-        else:
-            keys.append((self._screen_keys(view), "screens" if width >= 100 else "", "app.next_screen"))
+        elif view.tour is not None:
+            keys += [("esc", "stop the tour", "app.guide"), ("K", "kill switch", "app.twice('halted')")]
+        elif mode.started and not mode.read_only and view.snapshot.program is None:
+            keys.append(("T", "tour", "app.guide"))
         if mode.next_tab:
             keys.append(("tab", mode.next_tab, "app.next_tab"))
         if mode.started or frozen:
-            keys.append(("space", "go on" if frozen else "freeze", "app.freeze"))
+            keys.append(("space", "continue" if frozen else "freeze", "app.freeze"))
         if mode.replaying:
             keys.append(("← →", "seek", ""))
-        elif mode.started and not mode.read_only and not mode.choosing and view.snapshot.loop.keys:
-            keys.append(("a", "stop" if mode.experimenting else "A/B", "app.experiment"))
+        elif mode.started and not mode.read_only and not (mode.choosing or view.tour) and view.snapshot.loop.keys:
+            keys.append(
+                ("a", "stop" if mode.experimenting else "A/B test" if width >= 100 else "A/B", "app.experiment")
+            )
         keys.append(("?", "help", "app.help"))
         if mode.started and mode.may_export and mode.profiling_s is None and not mode.choosing:
             keys.append(("e", "profile", "app.export"))
         keys.append(("q", "quit" if mode.replaying else "quit…" if mode.owns_swarm else "leave…", "app.leave"))
-        if not mode.choosing:
+        if not mode.choosing and width >= 100:
             keys.append(("^p", "commands", "app.command_palette"))
         gap = "   " if width >= 100 else " "
-        for spared in ("^p", "?", "e", "q", "esc", "Z", "y"):
+        for spared in ("^p", "space", "q", "e", "?", "esc", "Z", "y"):
             if sum(len(key) + len(label) + 3 + len(gap) * bool(label) for key, label, _ in keys) <= width + len(gap):
                 break
             keys = [(key, "" if key == spared else label, action) for key, label, action in keys]
         parts: list[Part] = []
         for key, label, action in keys:
-            parts += [Part(f" {key} ", "key", action), Part(f" {label}{gap}" if label else " ", "muted", action)]
+            parts += [key_part(key, action), Part(f" {label}{gap}" if label else " ", "muted", action)]
         return [tuple(parts)]
-
-    def _screen_keys(self, view: View) -> str:
-        """`1-6`, or each by itself where a person has given one another key."""
-        modes = SCREENS if view.snapshot.program is None else help_program.SCREENS
-        usual = {f"app.show('{mode}')": str(number) for number, mode in enumerate(SCREENS, 1) if mode in modes}
-        if len(usual) == len(SCREENS) and not usual.keys() & self.mode.own_keys.keys():
-            return f"1-{len(usual)}"
-        return " ".join(self.mode.own_keys.get(action, key) for action, key in usual.items())
 
 
 class StartupPanel(Panel):

@@ -8,17 +8,18 @@ from core.client.alerts import accused, quorum, voters
 from core.model.records import NodeStatus, PeerLink, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from net.messages import Mode
-from tui.figures import milliseconds, plain, rate
+from tui.figures import milliseconds, plain
 from tui.view import View
-from tui.widgets.panel import Part, Row
+from tui.widgets.panel import Part, Row, first_fitting
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 HEARD_LATELY_S = 3.0
+_MODE_NAMES = {"bft": "Byzantine", "raft": "Raft"}
 
 
 class ConsensusPanel(TablePanel):
-    """Summary, one row a node, and the links to gateway and venue."""
+    """The rounds, one row per node, and the links to gateway and venue. A low panel has all nodes in one row."""
 
     TICKS_A_DRAW = 2
 
@@ -35,29 +36,28 @@ class ConsensusPanel(TablePanel):
         )
 
     def heading(self, view: View) -> str:
-        if self.size.width >= 40:
-            return "Consensus"
-        mode, epoch, term = _mode(view.snapshot)
-        if len(view.snapshot.gateways) > 1:  # a narrow panel has no row for them
-            active = next((each.name for each in view.snapshot.gateways if each.state == "active"), "no gateway")
-            return f"{mode} epoch {epoch}, {plain(active)} active"
-        return f"Consensus {mode} epoch {epoch} {_term_word(mode)} {term}"
+        mode = _mode(view.snapshot)
+        return f"Consensus: {_MODE_NAMES.get(mode, mode)}"
 
     def listed(self, view: View) -> int:
-        return len(view.snapshot.nodes) + (len(view.snapshot.gateways) > 1)
+        return len(view.snapshot.nodes)
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
-        """Where the stylesheet says `auto`: a row a node, two for the summary, one or two for what surrounds it."""
-        return self._listed + (4 if viewport.height >= 46 else 3)
+        """Return the height for `auto`: a row per node, and four for the rest."""
+        return self._listed + 4
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         snapshot = view.snapshot
-        nodes = list(snapshot.nodes)
-        out = [_summary(snapshot), _rounds(view, width)] if width >= 40 else [_rounds(view, width)]
-        spare = height - len(out) - len(nodes)
+        nodes, out = list(snapshot.nodes), [_rounds(view, width)]
+        if height < 5:
+            return [*out, _nodes_in_a_row(snapshot, width), _outside(snapshot)]
+        spare = height - 2 - len(nodes)
         if spare >= 2:
             out.append(_proof(snapshot))
-        if spare < 0:  # too many to show: those that need a person first, then the leader
+        out.append(
+            (Part("  node       behind   ping" if width < 40 else "  node        log entry  behind     ping", "muted"),)
+        )
+        if spare < 0:  # too many to show: those that need attention first, then the leader
             nodes.sort(key=lambda node: (node.reachable, node.node != snapshot.leader, node.node))
         shown = self.table.show(nodes, len(out), height - len(out) - (spare < 0))
         out += [_node_row(node, snapshot, width) for node in shown]
@@ -65,59 +65,44 @@ class ConsensusPanel(TablePanel):
             hidden = [node for node in nodes if node not in shown]
             reachable = ", reachable" if all(node.reachable for node in hidden) else ""
             out.append((Part(f"  and {len(hidden)} more{reachable}", "muted"),))
-        if spare >= 1:
-            out.append(_outside(snapshot))
-        return out
+        return [*out, _outside(snapshot)]
 
 
-def _term_word(mode: str) -> str:
-    return "view" if mode == "bft" else "term"
-
-
-def _mode(snapshot: SwarmSnapshot) -> tuple[str, int, int]:
-    """Protocol in force, epoch and term, as the leader (or else the most advanced node) says."""
+def _mode(snapshot: SwarmSnapshot) -> str:
+    """Return the protocol in force according to the leader, or else to the most advanced node."""
     said = [node.replica for node in snapshot.nodes if node.replica is not None and node.reachable]
     if not said:
-        return str(snapshot.toggles.consensus), 0, 0
+        return str(snapshot.toggles.consensus)
     best = max(said, key=lambda r: (r.node == snapshot.leader, r.epoch, r.term))
-    return best.mode.name.lower() if isinstance(best.mode, Mode) else str(best.mode), best.epoch, best.term
-
-
-def _summary(snapshot: SwarmSnapshot) -> Row:
-    mode, epoch, term = _mode(snapshot)
-    parts = [Part(mode, "strong"), Part("  epoch ", "muted"), Part(f"{epoch}")]
-    parts.append(Part(f"  {_term_word(mode)} ", "muted"))
-    parts.append(Part(f"{term}"))
-    if snapshot.leader is None:
-        parts.append(Part("  no leader", "error"))
-    else:
-        parts += [Part("  node ", "muted"), Part(f"{snapshot.leader}")]
-        parts.append(Part(" leads", "muted"))
-    return tuple(parts)
+    return best.mode.name.lower() if isinstance(best.mode, Mode) else str(best.mode)
 
 
 def _rounds(view: View, width: int) -> Row:
-    long = width >= 40
-    latency = milliseconds(view.round_p50_ms) if view.round_p50_ms else "–"
-    parts = [Part(rate(view.rounds_per_s)), Part(" rounds/s  ", "muted"), Part(latency)]
-    parts.append(Part(" ms/round" if long else " ms each", "muted"))
-    if long and view.round_p99_ms:
-        parts += [Part("  p99 ", "muted"), Part(milliseconds(view.round_p99_ms))]
-    return tuple(parts)
+    count = view.rounds_per_cycle
+    each, noun = Part("–" if count is None else f"{count:,}", "strong"), " round" if count == 1 else " rounds"
+    total = Part(f"{view.rounds_total:,}", "strong")
+    whole = (each, Part(f"{noun} per cycle, "), total, Part(" in total"))
+    latency = Part(f"; {milliseconds(view.round_p50_ms)} ms each" if view.round_p50_ms else "", "muted")
+    brief = (each, Part(f"{noun}/cycle, "), total)
+    return first_fitting(width, (*whole, latency), whole, (*brief, Part(" total")), (*brief, Part(" all")))
 
 
 def _proof(snapshot: SwarmSnapshot) -> Row:
-    """What a committed decision's certificate is worth: the two protocols do not promise the same."""
-    mode = _mode(snapshot)[0]
+    """Say what a committed decision's certificate proves: the protocols do not promise the same."""
     voting = len(voters(snapshot))
     needed = quorum(voting, Consensus.BFT) if voting else 0
-    if mode == "raft":
-        text = "proof: leader's signature (nodes trusted)"
-    elif mode == "auto":
-        text = f"proof: leader signs; critical: {needed} signatures"
-    else:
-        text = f"proof: {needed} signatures of {voting}"
-    return (Part(text, "muted"),)
+    texts = {
+        "raft": "The leader signs; all nodes are trusted.",
+        "auto": f"The leader signs; {needed} nodes if it is critical.",
+    }
+    return (Part(texts.get(_mode(snapshot), f"{needed} of {voting} nodes sign every decision."), "muted"),)
+
+
+def _nodes_in_a_row(snapshot: SwarmSnapshot, width: int) -> Row:
+    marks = [(node.node, *_state(node, snapshot)) for node in snapshot.nodes]
+    nodes = [Part(f"{mark}{node} ", style) for node, mark, _, style in marks]
+    leader = Part("no leader", "error") if snapshot.leader is None else Part(f"node {snapshot.leader} leads", "muted")
+    return first_fitting(width, (*nodes, leader), tuple(nodes))
 
 
 def _link_to(node: int, snapshot: SwarmSnapshot) -> PeerLink | None:
@@ -131,46 +116,37 @@ def _link_to(node: int, snapshot: SwarmSnapshot) -> PeerLink | None:
     return None
 
 
-def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
-    leads = node.node == snapshot.leader and node.reachable
-    replica = node.replica
+def _state(node: NodeStatus, snapshot: SwarmSnapshot) -> tuple[str, str, str]:
+    """Return a node's symbol, what it is doing, and the style for both."""
     link = None if node.node == snapshot.leader else _link_to(node.node, snapshot)
-    role = replica.role if replica is not None else "starting"
-    traitor = node.node in accused(snapshot)
     if not node.reachable:
-        mark, word, style = "×", "unreachable", "error"
-    elif traitor:
-        mark, word, style = "!", "equivocated", "error"
-    elif link is not None and not link.connected:
-        mark, word, style = "!", "no link", "warning"
-    elif leads:
-        mark, word, style = "●", node.activity or "leading", "accent"
-    else:
-        mark, word, style = "○", node.activity or "following", "plain"
+        return "×", "unreachable", "error"
+    if node.node in accused(snapshot):
+        return "!", "equivocated", "error"
+    if link is not None and not link.connected:
+        return "!", "no link", "warning"
+    if node.node == snapshot.leader:
+        return "●", node.activity or "leading", "accent"
+    return "○", node.activity or "following", "plain"
+
+
+def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
+    mark, word, style = _state(node, snapshot)
+    replica, weight = node.replica, "strong" if style == "accent" else "plain"
+    role = "starting" if replica is None else "follower" if replica.role == "replica" else replica.role
+    link = None if node.node == snapshot.leader else _link_to(node.node, snapshot)
     lag = f"{node.lag_entries:,}" if node.lag_entries is not None and node.reachable else "–"
     trip = f"{milliseconds(link.round_trip_ms)} ms" if link is not None and link.connected and node.reachable else "–"
-    if width < 40:
-        shown = role if node.reachable and style in ("accent", "plain") else word
-        return (
-            Part(f"{mark} ", style),
-            Part(f"{node.node} ", "strong" if leads else "plain"),
-            Part(f"{shown:<12.12}", style),
-            Part("lag ", "muted"),
-            Part(f"{lag:<3.3}"),
-            Part(f"{trip:>8}", "muted"),
-        )
     index = f"{replica.commit_index:,}" if replica is not None else "–"
-    head: Row = (
-        Part(f"{mark} ", style),
-        Part(f"{node.node} ", "strong" if leads else "plain"),
-    )
+    head = (Part(f"{mark} ", style), Part(f"{node.node} ", weight))
+    if width < 40:
+        shown = role if style in ("accent", "plain") else word
+        return (*head, Part(f"{shown:<12.12}", style), Part(f"{lag:>3.3}"), Part(f"{trip:>8}", "muted"))
     if not node.reachable:
-        heard = _heard_by(node.node, snapshot)
         before = f"was {role}, last at {index}" if replica is not None else plain(node.activity)
-        return (*head, Part("unreachable", style), Part(heard), Part(f"  {before}", "muted"))
-    head = (*head, Part(f"{role:<9.9} ", "strong" if leads else "plain"))
-    last = Part(f"{trip:>8}") if word in ("leading", "following") else Part(f" {plain(word)}", style)
-    return (*head, Part(f"{index:>9} "), Part("lag ", "muted"), Part(f"{lag:<4.4}"), last)
+        return (*head, Part(word, style), Part(_heard_by(node.node, snapshot)), Part(f"  {before}", "muted"))
+    last = Part(f"{trip:>9}") if word in ("leading", "following") else Part(f" {plain(word)}", style)
+    return (*head, Part(f"{role:<9.9}", weight), Part(f"{index:>10}{lag:>8.6}"), last)
 
 
 def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:

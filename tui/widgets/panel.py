@@ -24,12 +24,13 @@ from textual.geometry import Region, Size
 from textual.strip import Strip
 from textual.widget import Widget
 
+from core.analysis.stages import Group
 from tui.view import View
 
 STYLES = (
     "plain", "muted", "strong", "accent", "good", "warning", "error", "own", "largest", "inside", "tick",
     "flame-even", "flame-odd", "rate", "rate-below", "time", "time-below", "loss", "key", "chosen", "alarm", "caution",
-    "cursor",
+    "cursor", "tab", *(f"{group}{form}" for group in Group for form in ("", "-label", "-past", "-past-label")),
 )  # fmt: skip
 
 
@@ -95,6 +96,20 @@ def row_of(left: Iterable[Part], right: Iterable[Part], width: int) -> Row:
     tail = tuple(right)
     taken = sum(cell_len(part.text) for part in tail)
     return (*fit(left, max(0, width - taken)), *tail)
+
+
+def row_cells(row: Iterable[Part]) -> int:
+    return sum(cell_len(part.text) for part in row)
+
+
+def first_fitting(width: int, *rows: Row) -> Row:
+    """Return the first of `rows` that fits in `width` cells, or else the last."""
+    return next((row for row in rows if row_cells(row) <= width), rows[-1])
+
+
+def key_part(key: str, action: str) -> Part:
+    """Return a key cap. It shows the user's own key for `action` if there is one, and a click runs the action."""
+    return Part(f" {key} ", "key", action)
 
 
 class _Frame(NamedTuple):

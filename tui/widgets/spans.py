@@ -1,8 +1,7 @@
-"""Where the cycle's time goes: one bar per span on a common axis of milliseconds.
+"""Where the cycle's time goes: the stages by their plain names, or unfolded into all spans.
 
-A bar has three marks: solid, the time of the span itself (exclusive, mean per cycle); a thin line on to its p50 with
-everything nested in it (inclusive); an upright tick at its p99. The shares of all rows, `untimed` included, add up to
-the whole cycle. Where rows are short, groups are folded into one row that keeps the time of what it hides.
+A full bar is the whole cycle. Where rows are short, a span is folded into its parent, which keeps the time of what it
+hides.
 """
 
 from __future__ import annotations
@@ -11,12 +10,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
+from core.analysis.stages import STAGES, Group
 from core.analysis.statistics import SpanRow, SpanTable
 from core.analysis.what_if import family
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
-from tui.figures import EIGHTHS, milliseconds, percent
-from tui.view import WINDOW_CYCLES, View
-from tui.widgets.panel import Part, Row
+from core.runtime.plain_text import duration
+from tui.figures import EIGHTHS, milliseconds, percent, plain, shortened
+from tui.view import View
+from tui.widgets.panel import Part, Row, fit, key_part, row_cells, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
@@ -38,6 +39,8 @@ _ALWAYS = 2 + len(_CHILDREN[ROOT])
 _STRATEGY = frozenset(INDEX[name] for name in family("strategy_execution"))
 
 
+WIDE_CELLS = 80
+"""From this width on, the unfolded table also has plain names, p99 and own time."""
 HIDDEN_SHARE = 0.01
 """Spans whose own time is below this share of the cycle can be hidden."""
 
@@ -56,6 +59,13 @@ def all_spans(table: SpanTable) -> list[ShownSpan]:
     """A row for each, none folded into another."""
     idle = table.idle
     return [ShownSpan(row, row.exclusive_ms, row.exclusive_share, 0) for row in table.rows if row.name not in idle]
+
+
+def stage_spans(table: SpanTable) -> list[ShownSpan]:
+    """Return a row for each stage that runs, with all of its nested time."""
+    idle, wall_ms = table.idle, table.wall_ms or 1.0
+    stages = (row for row in table.rows if row.name in STAGES and row.name not in idle)
+    return [ShownSpan(row, row.inclusive_ms, row.inclusive_ms / wall_ms, 0) for row in stages]
 
 
 def shown_spans(table: SpanTable, rows: int) -> list[ShownSpan]:
@@ -134,28 +144,12 @@ def _marks(eighths: int, line: int, tick: int, width: int, largest: bool) -> tup
     return tuple(parts)
 
 
-@dataclass(frozen=True, slots=True)
-class _Columns:
-    name: int
-    p50: int
-    count: bool
-    p99: bool
-    bar: int
-
-
-def _columns(width: int) -> _Columns:
-    name = max(12, min(27, width - 12)) if width < 60 else 34
-    p50 = 6 if width < 60 else 7
-    left = width - name - p50 - 6
-    p99 = left >= 22
-    count = left >= 38
-    return _Columns(name, p50, count, p99, left - 7 * p99 - 8 * count)
-
-
 class SpansPanel(TablePanel):
-    """The timing table. Sorted or filtered it has a row for every span."""
+    """The timing table. Unfolded, sorted or filtered, it has a row for every span."""
 
     TICKS_A_DRAW = 2
+
+    is_unfolded = False
 
     def new_table(self) -> Table[ShownSpan]:
         return Table(
@@ -182,85 +176,86 @@ class SpansPanel(TablePanel):
     def heading(self, view: View) -> str:
         cycles = view.table.cycles
         if not cycles:
-            return "No cycle under these toggles yet"
-        few = f" of {WINDOW_CYCLES}" if cycles < WINDOW_CYCLES and self.size.width >= 60 else ""
-        return f"Time per cycle, last {cycles}{few} cycles"
+            return "No cycle with these switches yet"
+        key = self.own_keys.get("app.unfold", "U")
+        has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
+        hint = "" if has_header or not key else f" ({key} unfolds)"
+        return f"Time per stage, last {cycles} cycle{'s' * (cycles > 1)}{hint}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        columns = _columns(width)
-        legend = height >= len(NAMES) + 4
-        room = height - 1 - 2 * legend
-        spans = all_spans(view.table) if self.table.is_arranged else shown_spans(view.table, room)
-        largest = max(spans[1:], key=lambda span: span.exclusive_ms, default=None)
-        if largest is not None and largest.exclusive_ms <= 0.0:
-            largest = None
-        shown = self.table.show(spans, 1, room)
-        out = [_header(columns, view.scale_ms, self.table)]
-        out += [
-            _span_row(
-                span,
-                columns,
-                view.scale_ms,
-                self._cycles,
-                largest=span is largest,
-                nested=not self.table.sorted_by,
-            )
-            for span in shown
-        ]
-        if legend:
-            out += [(), _legend()]
-        return out
+        table = self.table
+        if self.is_unfolded or table.is_arranged:
+            has_all = table.is_arranged or table.cursor is not None
+            spans = all_spans(view.table) if has_all else shown_spans(view.table, height - 1)
+            name_cells = 39 if width >= WIDE_CELLS else min(34, width - 20)
+            rows = [
+                _span_row(each, view.table, name_cells, width, not table.sorted_by)
+                for each in table.show(spans, 1, height - 1)
+            ]
+            return [_span_header(table, name_cells, width), *rows]
+        stages = stage_spans(view.table)
+        has_header = height > len(stages)
+        largest = max(stages, key=lambda stage: stage.exclusive_ms)
+        shown = table.show(stages, has_header, height - has_header)
+        rows = [_stage_row(stage, width, is_largest=stage is largest and stage.exclusive_ms > 0.0) for stage in shown]
+        return [_stage_header(table, width), *rows] if has_header else rows
 
 
-def _header(columns: _Columns, scale_ms: float, table: Table[ShownSpan]) -> Row:
-    end = f"{scale_ms:g} ms"
-    axis = "0 " + "─" * max(0, columns.bar - len(end) - 3) + " " + end
+def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
+    """Draw `share` of `cells` on a track that stands for the whole cycle."""
+    length = min(cells, round(share * cells))
+    solid = "▇" * length if length else "▏" * (share > 0.0)
+    return [Part(solid, group), Part("·" * (cells - len(solid)), "other")]
+
+
+def _stage_header(table: Table[ShownSpan], width: int) -> Row:
+    heads = (table.head("span", "stage".ljust(17)), table.head("p50 ms", "  median"), table.head("own share", " share"))
+    return row_of(heads, (key_part("U", "app.unfold"), Part(" unfold", "muted", "app.unfold")), width)
+
+
+def _stage_row(shown: ShownSpan, width: int, *, is_largest: bool) -> Row:
+    row, stage = shown.span, STAGES[shown.span.name]
+    style, ran = "strong" if is_largest else "plain", row.inclusive_ms > 0.0
+    median = f"{milliseconds(row.p50_ms)} ms" if row.p50_ms < 1e4 else duration(row.p50_ms)
     return (
-        table.head("span", "span".ljust(columns.name)),
-        table.head("calls", "   calls" if columns.count else ""),
-        table.head("p50 ms", "p50 ms".rjust(columns.p50)),
-        table.head("p99 ms", " p99 ms" if columns.p99 else ""),
-        table.head("own share", "  own "),
-        Part(axis[: columns.bar].ljust(columns.bar), "muted"),
+        Part(f"{stage.name:<17}", style),
+        Part(f"{median if ran else '–':>8}", style),
+        Part(f"{percent(shown.exclusive_share) if ran else '':>6} ", style),
+        *_share_bar(shown.exclusive_share, width - 32, stage.group),
     )
 
 
-def _legend() -> Row:
-    return (
-        Part("█", "own"),
-        Part(" own time  ", "muted"),
-        Part("──", "inside"),
-        Part(" with nested spans, p50  ", "muted"),
-        Part("│", "tick"),
-        Part(" p99", "muted"),
-    )
+def _span_header(table: Table[ShownSpan], name_cells: int, width: int) -> Row:
+    heads = [table.head("span", "span".ljust(name_cells)), table.head("p50 ms", " p50 ms")]
+    if width >= WIDE_CELLS:
+        heads += [table.head("p99 ms", " p99 ms"), table.head("own share", "  self")]
+    fold = (key_part("U", "app.unfold"), Part(" fold" * (width >= 56), "muted", "app.unfold"))
+    return row_of((*heads, Part(" share", "muted")), fold, width)
 
 
-def _span_row(span: ShownSpan, columns: _Columns, scale_ms: float, cycles: int, *, largest: bool, nested: bool) -> Row:
-    """nested: the spans that contain it stand above it."""
-    row = span.span
-    fold = f" +{span.folded}" if span.folded else ""
-    name = row.name
-    if nested:  # a part of the user's own strategy stands below it
-        name = " " * (row.depth if columns.name > 27 else max(0, row.depth - 1)) + name.rpartition("/")[2]
-    room = columns.name - len(fold)
-    ran = row.count > 0 and row.inclusive_ms > 0.0
-    weight = "strong" if largest or row.depth == 0 else "plain" if row.depth == 1 else "muted"
-    parts = [
-        Part((name if len(name) <= room else name[: room - 1] + "…"), weight),
-        Part(fold.ljust(columns.name - min(len(name), room)), "muted"),
-    ]
-    if columns.count:
-        parts.append(Part(f"{row.count / cycles:>8,.0f}" if ran else "       –", "muted"))
-    parts.append(Part(f"{milliseconds(row.p50_ms) if ran else '–':>{columns.p50}}", weight if largest else "plain"))
-    if columns.p99:
-        parts.append(Part(f"{milliseconds(row.p99_ms) if ran else '–':>7}", "muted"))
-    share = percent(span.exclusive_share) if ran and row.depth else ""
-    parts.append(Part(f"{share:>5} ", "largest" if largest else "plain"))
-    if row.depth == 0:
-        return tuple(parts)
+def _span_row(shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool) -> Row:
+    """Draw one span. `is_nested` means that the rows are in the cycle's order, and are indented by depth."""
+    row, is_wide = shown.span, width >= WIDE_CELLS
+    ran, share = row.count > 0 and row.inclusive_ms > 0.0, row.inclusive_ms / (table.wall_ms or 1.0)
+    # A part of the user's own strategy is shown below that strategy.
+    name = plain(" " * row.depth + row.name.rpartition("/")[2] if is_nested else row.name)
+    after = f" +{shown.folded}" if shown.folded else ""
+    if is_wide and is_nested and row.name in STAGES:
+        name, after = f" {STAGES[row.name].name}", f" {row.name}{after}"
+    label = Part(shortened(name, name_cells - len(after)).rstrip(), "strong" if row.depth <= 1 else "plain")
+    parts = [*fit((label, Part(after, "muted")), name_cells), Part(f"{milliseconds(row.p50_ms) if ran else '–':>7}")]
+    if is_wide:
+        own = percent(shown.exclusive_share) if ran and row.depth else ""
+        parts.append(Part(f"{milliseconds(row.p99_ms) if ran else '–':>7}{own:>6}", "muted"))
+    parts.append(Part(f"{percent(share) if ran else '':>6} "))
     if row.background_ms > 0.0 and row.inclusive_ms == 0.0:
-        parts.append(Part(f"{milliseconds(row.background_ms / cycles)} ms async", "muted"))
-    else:
-        parts += bar(span.exclusive_ms / cycles, row.p50_ms, row.p99_ms, scale_ms, columns.bar, largest)
+        parts.append(Part(f"{milliseconds(row.background_ms / max(1, table.cycles))} ms async", "muted"))
+    elif row.depth:
+        parts += _share_bar(share, width - row_cells(parts), _group(row.name))
     return tuple(parts)
+
+
+def _group(name: str) -> Group:
+    while name in PARENT and name not in STAGES:
+        name = PARENT[name]
+    return STAGES[name].group if name in STAGES else Group.ANALYSIS

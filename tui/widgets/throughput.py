@@ -1,44 +1,36 @@
-"""Cycles per second and cycle time, now and over the last minutes."""
+"""Cycles per second over the last minutes, with marks for key presses and faults."""
 
 from __future__ import annotations
 
 from itertools import groupby
+from typing import Final
 
-from tui.figures import milliseconds, rate, sparkline
+from tui.figures import rate, sparkline
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row
 
+AXIS_CELLS: Final = 4
+
 
 class ThroughputPanel(Panel):
-    """Two figures with their history, one column a second."""
+    """One column per second, the latest at the right."""
 
     TICKS_A_DRAW = 2
 
     def heading(self, view: View) -> str:
-        return "Throughput"
+        return f"Throughput: {rate(view.cycles_per_s)} cycles/s"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        tall = max(1, min(8, (height - 2) // 2))
-        apart = height >= 2 * tall + 3
-        label = 18 if width >= 40 else 15
-        room = width - label
-        speeds = sparkline([float(second.cycles) for second in view.seconds], room, tall)
-        times = sparkline([second.cycle_ms for second in view.seconds], room, tall)
-        cycle = view.table.root
-        out: list[Row] = []
-        for figure, name, lines, style in (
-            (rate(view.cycles_per_s), " cycles/s", speeds, "rate"),
-            (milliseconds(cycle.p50_ms) if view.table.cycles else "–", " ms/cycle", times, "time"),
-        ):
-            for i, line in enumerate(lines):
-                last = i == len(lines) - 1
-                text = (Part(f"{figure:>5}", "strong"), Part(name, "muted")) if last else ()
-                used = 5 + len(name) if last else 0
-                above = lines[i - 1] if i else " " * room
-                out.append((*text, Part(" " * (label - used)), *shade(line, above, style)))
-            if apart:
-                out.append(())
-        return [*out, _totals(view, width), _counts(view)]
+        room, has_totals = width - AXIS_CELLS, height >= 7
+        chart_lines = max(1, height - 1 - has_totals)
+        counts = [float(second.cycles) for second in view.seconds][-room:]
+        lines = sparkline(counts, room, chart_lines)
+        labels = {chart_lines - 1: "0", 0: f"{max(counts, default=0.0):.0f}"}
+        out: list[Row] = [
+            (Part(f"{labels.get(at, ''):>{AXIS_CELLS - 1}} ", "muted"), *shade(line, above, "rate"))
+            for at, (line, above) in enumerate(zip(lines, [" " * room, *lines], strict=False))
+        ]
+        return [*out, (Part(" " * AXIS_CELLS), *_marks(view, room)), _totals(view)]
 
 
 def shade(line: str, above: str, style: str) -> list[Part]:
@@ -49,24 +41,28 @@ def shade(line: str, above: str, style: str) -> list[Part]:
     ]
 
 
-def _totals(view: View, width: int) -> Row:
-    cycle = view.table.root
-    parts = [
-        Part("  p95 ", "muted"),
-        Part(milliseconds(cycle.p95_ms) if view.table.cycles else "–"),
-        Part("   p99 ", "muted"),
-        Part(milliseconds(cycle.p99_ms) if view.table.cycles else "–"),
-        Part(" ms", "muted"),
-    ]
-    if width >= 44:
-        parts += [Part(f"   {view.snapshot.cycles_total:,}"), Part(" cycles", "muted")]
-    return tuple(parts)
+def _marks(view: View, width: int) -> list[Part]:
+    """Draw an arrow below each marked second. A label goes to its right, else to its left, else it is left out."""
+    cells = [Part(" ")] * width
+    running = view.snapshot.taken_ns // 1_000_000_000
+    marks = {at: mark for mark in view.marks if (at := min(width - 1, width - (running - mark.second))) >= 0}
+    for at, mark in marks.items():
+        cells[at] = Part("↑", "warning" if mark.is_fault else "strong")
+    for at, mark in sorted(marks.items(), key=lambda each: (each[1].is_fault, -each[0])):
+        for start in (at + 1, at - len(mark.label)):
+            wanted = cells[max(0, start) : start + len(mark.label)]
+            if len(wanted) == len(mark.label) and all(cell.text == " " for cell in wanted):
+                cells[start : start + len(wanted)] = [cells[at]._replace(text=letter) for letter in mark.label]
+                break
+    return [Part("".join(cell.text for cell in same), style) for style, same in groupby(cells, lambda cell: cell.style)]
 
 
-def _counts(view: View) -> Row:
+def _totals(view: View) -> Row:
     return (
-        Part(f"{view.decisions_per_cycle:>5.1f}"),
-        Part(" decisions/cycle  ", "muted"),
+        Part(f"{view.snapshot.cycles_total:,}"),
+        Part(" cycles so far; ", "muted"),
+        Part(f"{view.decisions_per_cycle:.0f}"),
+        Part(" decisions and ", "muted"),
         Part(f"{view.orders_per_cycle:.1f}"),
-        Part(" orders/cycle", "muted"),
+        Part(" orders per cycle", "muted"),
     )

@@ -9,15 +9,15 @@ from textual.geometry import Size
 from core.analysis.what_if import is_sequential
 from core.model.loop import SpanTree
 from core.model.records import SwarmSnapshot
-from core.model.toggles import OwnSwitch, word_of
+from core.model.toggles import OwnSwitch
 from core.model.tries import TryResult
 from tui.figures import plain
 from tui.view import View
-from tui.widgets.panel import Part, Row, row_of
+from tui.widgets.panel import Part, Row, key_part, row_of
 from tui.widgets.program.words import label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.toggles import effect_rows
+from tui.widgets.toggles import effect_rows, switch_parts
 
 SPEED_STYLES: Final = {"faster": "good", "slower": "error"}
 SHORT_ROWS: Final = 30
@@ -95,12 +95,10 @@ def _first_row(view: View, entry: Entry, width: int, is_brief: bool) -> Row:
     head: list[Part] = [Part("    ")]
     state: list[Part] = []
     if (switch := entry.switch) is not None:
-        action, now = f"app.press('{switch.key}')", word_of(view.snapshot.toggles, switch.key, (switch,))
-        head = [Part(f" {switch.key} ", "key", action), Part(" ")]
-        text = f"  {plain(now)} code runs" if entry.result else f"  {plain(now)}"
-        state = [Part(text, "muted" if now == switch.off else "accent", action)]
-        if switch.key in view.asked:
-            state.append(Part(" asked…", "warning"))
+        head = [key_part(switch.key, f"app.press('{switch.key}')"), Part(" ")]
+        state = [Part("  "), *switch_parts(view, switch.key, (switch,))]
+        if entry.result is not None and switch.key not in view.asked:
+            state[-1] = state[-1]._replace(text=f"{state[-1].text} code runs")
     tail: list[Part] = []
     if (result := entry.result) is not None:
         if is_brief and result.ratio is not None and result.speed != "unknown":

@@ -1,0 +1,64 @@
+"""Which toggle to try next, and the conditions under which a toggle cannot save time."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.toggles import Consensus, DtwKernel, Serialization, Toggles
+
+LOAD_CYCLES: Final = 30
+LARGE_LIBRARY_PATTERNS: Final = 10_000
+"""Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
+
+
+class Suggestion(NamedTuple):
+    key: str
+    purpose: str
+    """Completes the sentence "Press KEY to …"."""
+
+
+def suggestion(stage: Stage, toggles: Toggles) -> Suggestion | None:
+    """Return the toggle that is likely to save most time in `stage` and is not on yet."""
+    candidates = {
+        CONSENSUS: (
+            (not toggles.batching, "b", "batch the votes"),
+            (toggles.consensus is Consensus.BFT, "m", "vote with Raft"),
+            (not toggles.optimistic_execution, "o", "save a round trip"),
+            (toggles.serialization is Serialization.MSGPACK, "s", "send fewer bytes"),
+        ),
+        ORDERS: ((not toggles.async_confirmation, "c", "stop waiting for fills"),),
+        MATCHING: ((toggles.dtw_kernel not in (DtwKernel.TOPK, DtwKernel.AUTO), "d", "try another kernel"),),
+    }
+    return next((Suggestion(key, purpose) for is_off, key, purpose in candidates.get(stage, ()) if is_off), None)
+
+
+def waiting_share(cycles: Sequence[CycleRecord]) -> float | None:
+    """Return the share of the latest cycles' time that was spent waiting for a CPU; None if it is not known."""
+    measured = [(each.run_queue_ms, each.wall_ms) for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
+    wall_ms = sum(wall_ms for _, wall_ms in measured)
+    return min(1.0, sum(waited_ms for waited_ms, _ in measured) / wall_ms) if wall_ms else None
+
+
+def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:
+    """Say why the toggle of `key` cannot save time in this swarm, and when it would; empty if it may."""
+    toggles, recent = snapshot.toggles, snapshot.cycles[-LOAD_CYCLES:]
+    patterns = snapshot.settings.get("pattern_count")
+    if key == "z":
+        return "0-RTT pays only when a node reconnects; a steady cycle has no handshake to save."
+    if key == "x" and "loss" not in str(snapshot.settings.get("link", "")):
+        return "Multiplexing pays only if packets are lost. To inject loss, start with --link loss=2%."
+    if key == "p" and toggles.async_confirmation:
+        return "Parallel orders pay only while c is off; the cycle does not wait for the venue now."
+    if key in ("p", "c") and len(recent) > 1 and not any(record.orders_sent for record in recent):
+        return "This pays only in cycles that send orders; the latest cycles sent none."
+    if key == "b" and len(snapshot.instruments) == 1:
+        return "Batching pays only with several instruments; this swarm trades one."
+    if key == "o" and toggles.consensus is Consensus.BFT:
+        return "In Byzantine mode this saves little; with Raft or auto (m) it saves a round trip."
+    is_pruning = key == "d" and toggles.dtw_kernel in (DtwKernel.TOPK, DtwKernel.AUTO)
+    if is_pruning and isinstance(patterns, int) and patterns < LARGE_LIBRARY_PATTERNS:
+        return f"Pruning pays only with many patterns, such as 40,000; pattern_count is {patterns:,}."
+    return ""

@@ -1,0 +1,105 @@
+"""The swarm's cycle in plain words: its stages, the part of it that each toggle acts on, and typical figures."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from statistics import median, median_low
+from typing import Final, NamedTuple
+
+from core.model.loop import UNTIMED
+from core.model.records import CycleRecord
+from core.model.spans import INDEX, ROOT
+from core.model.toggles import Consensus, Toggles
+
+
+class Group(StrEnum):
+    """The kinds of work in a cycle, in the order in which they run."""
+
+    ANALYSIS = "analysis"
+    CONSENSUS = "consensus"
+    ORDERS = "orders"
+    OTHER = "other"
+
+
+class Stage(NamedTuple):
+    span: str
+    name: str
+    group: Group
+
+
+MATCHING: Final = Stage("pattern_matching_dtw", "pattern matching", Group.ANALYSIS)
+STRATEGY: Final = Stage("strategy_execution", "strategy", Group.ANALYSIS)
+CONSENSUS: Final = Stage("quic_coordination", "consensus", Group.CONSENSUS)
+ORDERS: Final = Stage("order_execution", "orders", Group.ORDERS)
+STAGES: Final = {
+    stage.span: stage
+    for stage in (
+        Stage("market_data_ingestion", "market data", Group.ANALYSIS),
+        MATCHING,
+        Stage("news_sentiment_analysis", "news", Group.ANALYSIS),
+        Stage("reasoningbank_query", "memory", Group.ANALYSIS),
+        Stage("risk_calculations", "risk", Group.ANALYSIS),
+        STRATEGY,
+        CONSENSUS,
+        ORDERS,
+        Stage(UNTIMED, "other", Group.OTHER),
+    )
+}
+"""The spans directly below the whole cycle, by name. Their times add up to the cycle's."""
+ENCODING: Final = Stage("quic_message_serialization", "encoding", Group.CONSENSUS)
+VOTING: Final = Stage("quic_consensus", "voting", Group.CONSENSUS)
+WHOLE: Final = Stage(ROOT, "whole cycle", Group.OTHER)
+
+_STAGE_OF_KEY: Final = {
+    "b": CONSENSUS, "s": ENCODING, "m": VOTING, "o": CONSENSUS, "x": VOTING, "z": CONSENSUS,
+    "p": ORDERS, "c": ORDERS, "d": MATCHING,
+}  # fmt: skip
+
+
+def stage_of_keys(keys: Sequence[str], toggles: Toggles, before: Sequence[CycleRecord]) -> Stage:
+    """Return the stage that `keys` act on under `toggles`; of several stages, the one that took longest `before`."""
+
+    def of(key: str) -> Stage:
+        if key == "o" and toggles.consensus is Consensus.BFT:  # here it only builds the orders during the vote
+            return ORDERS
+        return _STAGE_OF_KEY.get(key, STRATEGY)
+
+    return max(map(of, keys), key=lambda stage: sum(stage_times_ms(stage, before)))
+
+
+def stage_times_ms(stage: Stage, cycles: Sequence[CycleRecord]) -> list[float]:
+    """Return the time of `stage` in each cycle, including its nested spans."""
+    if stage is WHOLE:
+        return [record.wall_ms for record in cycles]
+    at = INDEX[stage.span]
+    return [record.inclusive_ms.item(at) for record in cycles]
+
+
+@dataclass(frozen=True, slots=True)
+class TypicalCycle:
+    """The medians of some cycles. Messages and bytes are those that the leader sent and received."""
+
+    cycles: int
+    wall_ms: float
+    rounds: int
+    messages: int
+    bytes_on_wire: int
+    shares: dict[Group, float]
+    """Each group's share of the total time."""
+
+
+def typical_cycle(cycles: Sequence[CycleRecord]) -> TypicalCycle:
+    """Summarise at least one cycle of a swarm."""
+    total_ms = sum(record.wall_ms for record in cycles) or 1.0
+    consensus, orders = (sum(stage_times_ms(stage, cycles)) / total_ms for stage in (CONSENSUS, ORDERS))
+    other = sum(record.untimed_ms for record in cycles) / total_ms
+    return TypicalCycle(
+        cycles=len(cycles),
+        wall_ms=median(record.wall_ms for record in cycles),
+        rounds=median_low(record.rounds for record in cycles),
+        messages=median_low(record.messages for record in cycles),
+        bytes_on_wire=median_low(record.bytes_on_wire for record in cycles),
+        shares=dict(zip(Group, (max(0.0, 1.0 - consensus - orders - other), consensus, orders, other), strict=True)),
+    )

@@ -1,0 +1,111 @@
+"""The top of the first screen: one sentence that names the bottleneck, and the cycle before and now as stacked bars."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from core.analysis.advice import suggestion
+from core.analysis.before_after import LOOKS
+from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
+from core.analysis.stages import STAGES, Group
+from core.model.loop import UNTIMED
+from core.runtime.plain_text import duration
+from tui.figures import percent, plain
+from tui.view import View
+from tui.widgets.chrome import Mode, trading_word
+from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
+from tui.widgets.program.words import label
+
+LABEL_CELLS: Final = 19
+
+
+class HeadlinePanel(Panel):
+    TICKS_A_DRAW = 2
+
+    mode = Mode()
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        sentence = _tour_line(view, width) or headline(view, self.mode, width)
+        return [sentence, *(_bars(view, width) if height > 1 else ()), _legend()]
+
+
+def _tour_line(view: View, width: int) -> Row:
+    if (tour := view.tour) is None:
+        return ()
+    step = Part(f" Tour {tour.number}/{tour.steps} ", "caution")
+    return first_fitting(width, *((step, Part(f" {text}", "strong")) for text in tour.explanations))
+
+
+def headline(view: View, mode: Mode, width: int) -> Row:
+    """Return the sentence that says what limits the cycle and what to do about it."""
+    table, program = view.table, view.snapshot.program
+    limits = SWARM_LIMITS if program is None else PROGRAM_LIMITS
+    if program is None and not view.cycles_per_s:
+        return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
+    if view.waiting_share is not None and view.waiting_share > limits.waiting_share_max:
+        waited = f"The machine is overloaded: cycles wait {percent(view.waiting_share)} of their time for a CPU."
+        advice = " Counts are exact, but times are inflated." if program is None else " Times are inflated."
+        return first_fitting(width, (Part(waited, "warning"), Part(advice, "muted")), (Part(waited, "warning"),))
+    if not table.cycles:
+        return (Part("Waiting for the first cycle with these switches…", "muted"),)
+    if program is None:
+        row = max((row for row in table.rows if row.name in STAGES), key=lambda row: row.inclusive_ms)
+        name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
+        step = suggestion(STAGES[row.name], view.snapshot.toggles)
+    else:
+        row = max(table.rows[1:], key=lambda row: row.exclusive_ms)
+        name = "code outside the timed stages" if row.name == UNTIMED else label(plain(row.name), width - 36)
+        share, step = row.exclusive_share, None
+    found = (Part("Slowest: ", "strong"), Part(name, "strong"), Part(f", {percent(share)} of the cycle.", "strong"))
+    if step is not None and not (mode.read_only or mode.experimenting or view.is_experiment_elsewhere):
+        key, purpose = key_part(step.key, f"app.press('{step.key}')"), step.purpose
+    elif step is None and mode.may_export and not mode.replaying:
+        key, purpose = key_part("e", "app.export"), "profile its code"
+    else:
+        return found
+    return first_fitting(width, (*found, Part(" Next: press "), key, Part(f" to {purpose}.")), found)
+
+
+def _bars(view: View, width: int) -> list[Row]:
+    table, change = view.table, view.change
+    figures = change.figures if change is not None and change.after == view.snapshot.toggles else None
+    bars: list[tuple[str, float, Mapping[Group, float]]] = []
+    key = change.keys[0] if change is not None and len(change.keys) == 1 else ""
+    if figures is not None:
+        bars.append((f"before {key}", figures.before.wall_ms, figures.before.shares))
+    if change is not None and figures is not None and not change.ended and change.measured_cycles < max(LOOKS):
+        # While the effect is being measured, the bars show the same figures as its panel.
+        bars.append((f"after {key}", figures.after.wall_ms, figures.after.shares))
+    elif table.cycles:
+        shares = dict.fromkeys(Group, 0.0)
+        for row in table.rows:
+            if row.name in STAGES:
+                shares[STAGES[row.name].group] += row.inclusive_ms / table.wall_ms
+        bars.append(("now" if bars else "one cycle", table.root.p50_ms, shares))
+    longest_ms = max((wall_ms for _, wall_ms, _ in bars), default=0.0) or 1.0
+    rows: list[Row] = []
+    for at, (name, wall_ms, parts) in enumerate(bars, 1):
+        cells = max(1, round((width - LABEL_CELLS) * wall_ms / longest_ms))
+        head = Part(f"{name:<9}", "muted"), Part(f"{duration(wall_ms):>8}  ", "strong")
+        rows.append((*head, *stacked_bar(parts, cells, is_past=at < len(bars))))
+    return rows
+
+
+def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = False) -> list[Part]:
+    """Divide `cells` among the groups. Each segment ends in a thin gap, and carries its name if it is long enough."""
+    parts, filled, total = [], 0, 0.0
+    for group, share in shares.items():
+        total += share
+        length = min(cells, round(total * cells)) - filled
+        filled += length
+        style = f"{group}-past" if is_past else str(group)
+        name = f" {group}" if length >= len(group) + 2 else ""
+        if length:
+            parts += [Part(name, f"{style}-label"), Part("█" * (length - len(name) - 1) + "▉", style)]
+    return parts
+
+
+def _legend() -> Row:
+    keys = (part for group in Group for part in (Part("■", group), Part(f" {group}   ", "muted")))
+    return (Part(" " * LABEL_CELLS), *keys)
