@@ -55,6 +55,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "async_confirmation"),
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."
+            " Plain Python stalls trading, so the monitor asks first; press `d` again to skip it."
             " Pruned top-k pays with a large pattern library. To measure it with 40,000 patterns:"
             " `tradetui bench toggles d`",
             "dtw_kernel"),
@@ -87,6 +88,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "earlier later much_earlier much_later start present"),
         Key("?", "help", "show the help for the current screen; / searches it", "help"),
         Key("^p", "all commands", "search all commands, including colour themes", ""),
+        Key("^z", "suspend",
+            "suspend the monitor and return to the shell; `fg` resumes it. The swarm keeps trading. Refused during an"
+            " experiment or a profile, which need the monitor to restore the toggles", "suspend"),
         Key("q", "quit", "quit the monitor; asks whether trading should continue", "leave"),
     ),
     "Act": (

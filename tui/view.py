@@ -272,10 +272,12 @@ class _Rates:
         self.strategies_silent = self.strategies_mended = False
 
     def update(self, snapshot: SwarmSnapshot) -> None:
-        elapsed_s = (snapshot.taken_ns - self._at_ns) / 1e9
+        # A replay's counters change only with each recorded state, which are about a second apart.
+        at_ns, interval_s = (snapshot.recorded_ns, 0.5) if snapshot.recorded_ns else (snapshot.taken_ns, 1.0)
+        elapsed_s = (at_ns - self._at_ns) / 1e9
         if elapsed_s < 0.0:  # the clock was set back: counted anew from here
-            self._at_ns = snapshot.taken_ns
-        if elapsed_s < 1.0:
+            self._at_ns = at_ns
+        if elapsed_s < interval_s:
             return
         counts = {
             node.node: node.replica.messages_sent + node.replica.messages_received
@@ -288,7 +290,7 @@ class _Rates:
             for node, count in counts.items()
             if count >= self._counts.get(node, count + 1)
         }
-        self._at_ns, self._counts = snapshot.taken_ns, counts
+        self._at_ns, self._counts = at_ns, counts
         if snapshot.cycles_total:
             self.equity = (*self.equity[1 - HISTORY_S :], snapshot.equity)
         self._seconds.append(

@@ -73,9 +73,9 @@ def test_the_toggle_panel_says_what_pressing_does():
     async def body(app, client, pilot):
         text = await settle(app, pilot)
         assert "off → on" in text
-        assert "bft → raft" in text
+        assert "Byzantine → Raft" in text
         await pilot.press("m")
-        assert "raft → auto" in await settle(app, pilot)
+        assert "Raft → auto" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 
@@ -444,7 +444,7 @@ def test_strangers_that_the_nodes_turned_away_are_counted_over_all_of_them():
         }
         await pilot.press("3")
         text = await settle(app, pilot)
-        assert "42 answered with Retry" in text
+        assert "42 routine address checks" in text
         assert "1 wrong certificate" in text
 
     drive(SIZES[0], body)
@@ -634,7 +634,7 @@ def test_a_refused_key_says_why_and_shows_no_change():
         await pilot.press("m")
         text = await settle(app, pilot)
         assert "refused: bft needs 4 nodes" in text
-        assert "bft → raft" in text
+        assert "Byzantine → Raft" in text
 
     drive(SIZES[1], body)
 
@@ -785,7 +785,7 @@ def test_only_panels_that_changed_are_painted(monkeypatch):
 
 
 @pytest.mark.slow
-def test_the_table_is_drawn_at_every_other_tick_and_at_once_when_a_key_is_pressed(monkeypatch):
+def test_the_table_is_drawn_at_every_tick_and_at_once_when_a_key_is_pressed(monkeypatch):
     drawn: list[int] = []
     rows = SpansPanel.rows
     monkeypatch.setattr(
@@ -796,9 +796,9 @@ def test_the_table_is_drawn_at_every_other_tick_and_at_once_when_a_key_is_presse
         drawn.clear()
         for _ in range(10):
             app.tick(at_once=False)
-        assert len(drawn) == 5
+        assert len(drawn) == 10
         await pilot.press("space")
-        assert len(drawn) == 6
+        assert len(drawn) == 11
 
     drive(SIZES[1], body)
 

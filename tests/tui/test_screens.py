@@ -77,10 +77,10 @@ def test_what_a_byzantine_leader_knows_of_its_peers_is_old_and_is_not_drawn_as_m
 
     rows = [line for line in asyncio.run(swarm(BASELINE)) if "(last heartbeat)" in line]
     assert len(rows) == 3
-    assert not any("█" in row or "·" in row for row in rows)
+    assert not any("─" in row or "·" in row for row in rows)
     rows = [line for line in asyncio.run(swarm(replace(BASELINE, consensus=Consensus.RAFT))) if " matched " in line]
     assert len(rows) == 3
-    assert all("█" in row for row in rows)
+    assert all("─" in row for row in rows)
     assert "·" in rows[2]
 
 
@@ -567,16 +567,13 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             assert "cannot run an experiment while" in await settle(app, pilot)
             assert client.pressed == []
             client.export_gate.set()
-            while "_transmit quic.py:260" not in await settle(app, pilot):
+            while "Flame view of the leader at" not in await settle(app, pilot):
                 await pilot.pause(0.02)
-            app.clear_notifications()
+            assert "▼_coordinate cycle.py:140 -57%" in await settle(app, pilot)
+            await pilot.press("2")
             text = await settle(app, pilot)
+            assert "_transmit quic.py:260" in text
             assert "-687.5" in text, "(180,000 - 620,000) µs over 640 decisions"
-            await pilot.press("5")
-            app.action_show_tab("flame")
-            text = await settle(app, pilot)
-            assert "Flame view of the leader at" in text
-            assert "│_coordinate cycle.py:140" in text
             assert (tmp_path / "20251115-143000" / "diff.csv").exists()
 
     asyncio.run(session())
@@ -592,7 +589,7 @@ def test_the_book_of_one_instrument_after_another(size):
             await pilot.press("4")
             if size == SIZES[0]:
                 assert "Book of" not in await settle(app, pilot)
-                await pilot.press("tab")
+                await pilot.press("tab", "tab")
             text = await settle(app, pilot)
             first, second = [row.instrument for row in client.snapshot().positions][:2]
             assert f"Book of {first}" in text

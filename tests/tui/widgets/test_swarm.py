@@ -34,3 +34,15 @@ def test_dropped_messages_are_a_warning_only_while_their_count_rises():
 def test_the_mode_is_called_byzantine_and_log_bars_leave_a_gap_between_rows():
     shown = text(NodesPanel().rows(view(), 76, 5))
     assert (shown.count("Byzantine"), "bft" in shown, "■" in shown, "█" in shown) == (4, False, True, False)
+
+
+def test_message_rates_of_a_replay_follow_the_recorded_states():
+    builder, rates = ViewBuilder(), set()
+    for tick in range(200):
+        state = int(tick / 10.7)  # a state every 1.07 s, a tick every 0.1 s
+        node = SNAPSHOT.nodes[0]
+        node = replace(node, replica=replace(node.replica, messages_sent=107 * state, messages_received=0))
+        taken_ns, recorded_ns = SNAPSHOT.taken_ns + tick * 10**8, SNAPSHOT.taken_ns + state * 107 * 10**7
+        snapshot = replace(SNAPSHOT, nodes=(node,), taken_ns=taken_ns, recorded_ns=recorded_ns)
+        rates |= {round(rate) for rate in builder.build(snapshot, taken_ns).message_rates.values()}
+    assert rates == {100}
