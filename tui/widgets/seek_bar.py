@@ -49,7 +49,7 @@ class SeekBar(Panel):
         track = [Part("─", "muted", f"app.seek_to({at_ns})") for at_ns in times_ns]
         for at_ns, key in self._toggles:
             cell = self._cell(at_ns, cells)
-            text = key if key and track[cell].style == "muted" else SEVERAL
+            text = key if key and track[cell].text in ("─", key) else SEVERAL
             track[cell] = Part(text, "strong", f"app.seek_to({at_ns})")
         for at_ns in self._faults:
             track[self._cell(at_ns, cells)] = Part(FAULT, "error", f"app.seek_to({at_ns})")
