@@ -166,7 +166,11 @@ class MonitorApp(
         if isinstance(event, events.Key) and not event.is_forwarded:
             if event.character == INVALID:
                 return
-            if self._pacer is not None and self._held_key.is_stale(event) and self.screen is self.front:
+            if (
+                self._pacer is not None
+                and self._held_key.is_stale(event, self._was_starved)
+                and self.screen is self.front
+            ):
                 return
         await super().on_event(event)
 
@@ -286,6 +290,11 @@ class MonitorApp(
         )
 
     # -- the view
+
+    def delay_update(self, delay: float = 0.05) -> None:
+        """Keep Textual's delay after a screen key only for a screen that has not been built yet."""
+        if any(mode not in self._screen_stacks for mode in modes_of(self.is_swarm)):
+            super().delay_update(delay)
 
     def action_show(self, mode: str) -> None:
         """Show a screen. With little CPU time it first gets the last view, because a new one would delay it."""

@@ -12,7 +12,7 @@ from typing import Final
 from textual import events
 
 REST_FACTOR: Final = 15
-"""The pause after a frame, as a multiple of the time that a frame takes, including its wait for a CPU."""
+"""The longest pause after a frame, as a multiple of the time that the frame waited for a CPU."""
 REST_MAX_S: Final = 3.0
 STARVED_S: Final = 1.5
 REQUEST_GAP_S: Final = 0.04
@@ -26,23 +26,26 @@ class HeldKey:
     """Recognises the repeats of a held arrow or page key that the monitor is too slow for."""
 
     def __init__(self) -> None:
-        self._key, self._presses = "", 0
+        self._key, self._presses, self._taken_s = "", 0, 0.0
 
-    def is_stale(self, event: events.Key) -> bool:
+    def is_stale(self, event: events.Key, is_starved: bool) -> bool:
         """Count the press, and return whether it is such a repeat. Dropping it ends the movement with the key."""
         self._key, self._presses = event.key, self._presses + 1 if event.key == self._key else 1
-        return self._presses > HELD_PRESSES and event.key in _MOVES and time.monotonic() - event.time > STALE_S
+        is_late = time.monotonic() - event.time > STALE_S or (is_starved and event.time - self._taken_s < STARVED_S)
+        if is_late and self._presses > HELD_PRESSES and event.key in _MOVES:
+            return True
+        self._taken_s = event.time
+        return False
 
 
 class FramePacer:
-    """Draws a frame every `interval_s` and on request; both less often while frames are slow."""
+    """Draws a frame every `interval_s` and on request; both less often while frames wait for a CPU."""
 
     def __init__(self, interval_s: float, draw: Callable[[bool], None]) -> None:
         """`draw` receives whether the frame was requested."""
         self._interval_s = interval_s
         self._draw = draw
-        self._took_s = deque([0.0], maxlen=3)
-        self._ended_s = 0.0
+        self._rests_s = deque([0.0], maxlen=3)
         self._requested = asyncio.Event()
         self.is_starved = False
         """True from the time that the pause reaches `STARVED_S` until it is back at the interval."""
@@ -50,7 +53,7 @@ class FramePacer:
     @property
     def rest_s(self) -> float:
         """The present pause between frames. One slow frame does not lengthen it."""
-        return max(self._interval_s, min(REST_MAX_S, REST_FACTOR * median(self._took_s)))
+        return max(self._interval_s, min(REST_MAX_S, median(self._rests_s)))
 
     def request(self) -> None:
         """Have a frame drawn soon. Any number of requests before it are served together."""
@@ -59,18 +62,22 @@ class FramePacer:
     async def run(self) -> None:
         """Draw until cancelled."""
         clock = asyncio.get_running_loop().time
+        free_s = 0.0
         while True:
             due_s = clock() + self.rest_s
             try:
                 async with asyncio.timeout_at(due_s):
                     await self._requested.wait()
-                await asyncio.sleep(self._ended_s + max(REQUEST_GAP_S, min(self._took_s)) - clock())
+                await asyncio.sleep(free_s - clock())
                 due_s = clock()
             except TimeoutError:
                 pass
             was_requested = self._requested.is_set()
             self._requested.clear()
+            began_s = time.process_time()
             self._draw(was_requested)
-            self._ended_s = clock()
-            self._took_s.append(self._ended_s - due_s)
+            took_s, cpu_s = clock() - due_s, max(1e-6, time.process_time() - began_s)
+            free_s = clock() + max(REQUEST_GAP_S, took_s)
+            # The smaller the monitor's share of a core, the larger the factor. A merely expensive frame has no wait.
+            self._rests_s.append((took_s - cpu_s) * min(REST_FACTOR, took_s / cpu_s))
             self.is_starved = self.rest_s > (self._interval_s if self.is_starved else max(STARVED_S, self._interval_s))

@@ -12,6 +12,7 @@ from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
 from tui.pacing import HELD_PRESSES, REST_MAX_S, FramePacer, HeldKey
+from tui.widgets.chrome import Banner
 from tui.widgets.panel import Panel
 
 
@@ -61,13 +62,25 @@ def test_slow_frames_are_drawn_less_often_but_a_request_does_not_wait_for_the_pa
     asyncio.run(session())
 
 
+def test_expensive_frames_that_get_their_cpu_time_are_not_starved(monkeypatch):
+    async def session():
+        frames = Frames()
+        monkeypatch.setattr(time, "process_time", frames.loop.time)
+        frames.cost_s = 0.3
+        await frames.run(5.0)
+        assert not frames.pacer.is_starved
+
+    asyncio.run(session())
+
+
 def test_only_old_repeats_of_a_held_arrow_are_dropped():
-    def dropped(key: str, age_s: float) -> int:
+    def dropped(key: str, age_s: float, is_starved: bool = False) -> int:
         held, event = HeldKey(), events.Key(key, None)
         event.time = time.monotonic() - age_s
-        return sum(held.is_stale(event) for _ in range(20))
+        return sum(held.is_stale(event, is_starved) for _ in range(20))
 
     assert [dropped("left", 60.0), dropped("left", -60.0), dropped("K", 60.0)] == [20 - HELD_PRESSES, 0, 0]
+    assert dropped("left", -60.0, is_starved=True) == 20 - HELD_PRESSES
 
 
 @pytest.mark.slow
@@ -79,7 +92,8 @@ def test_all_panels_of_a_screen_are_drawn_from_the_same_view():
             for _ in range(3):
                 client.session.advance(1)
                 app.tick(at_once=False)
-                assert all(panel._view is app.shown() for panel in app.screen.query(Panel)), key
+                panels = [panel for panel in app.screen.query(Panel) if not isinstance(panel, Banner)]
+                assert all(panel._view is panels[0]._view for panel in panels), key
                 assert app.shown().table.cycles == len(client.session.cycles)
 
     drive(SIZES[2], body, cycles=20)
