@@ -6,7 +6,7 @@ from core.client.quote_reading import QuoteReading
 from core.model.book_ladder import BookLadder, LadderLevel
 from tui.figures import decimal_places, plain, quantity
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, fold
+from tui.widgets.panel import Panel, Part, Row, first_fitting, fold
 
 
 class LadderPanel(Panel):
@@ -30,7 +30,7 @@ class LadderPanel(Panel):
         size_cells = max(10, len(quantity(largest)))
         rows = [_level("ask", level, largest, width, places, size_cells) for level in reversed(asks)]
         rows.append(_spread(ladder, places))
-        rows += [_pressure(view.quotes, places)] if view.quotes is not None else []
+        rows += [_pressure(view.quotes, places, width)] if view.quotes is not None else []
         rows += [_level("bid", level, largest, width, places, size_cells) for level in bids]
         return [keys, *rows]
 
@@ -38,7 +38,7 @@ class LadderPanel(Panel):
 def _level(side: str, level: LadderLevel, largest: float, width: int, places: int, size_cells: int) -> Row:
     own = f"● {quantity(level.own_quantity)}" if level.own_quantity else ""
     bar = max(0, width - 18 - size_cells - max(10, places))
-    cells = "█" * max(1, round(level.quantity / largest * bar)) if bar and largest and level.quantity else ""
+    cells = "■" * max(1, round(level.quantity / largest * bar)) if bar and largest and level.quantity else ""
     return (
         Part(f"{side} ", "error" if side == "ask" else "good"),
         Part(f"{level.price:>12,.{places}f}"),
@@ -59,9 +59,10 @@ def _spread(ladder: BookLadder, places: int) -> Row:
     )
 
 
-def _pressure(quotes: QuoteReading, places: int) -> Row:
+def _pressure(quotes: QuoteReading, places: int, width: int) -> Row:
     """A positive flow came to the bid or left the ask."""
     since = f" in {quotes.looks} look{'s' * (quotes.looks != 1)}" if quotes.looks else ""
     # one place more than the prices, its point under theirs
     price = f"{quotes.microprice:>13,.{places + 1}f}"
-    return (Part(f"    {price} microprice, order flow {quotes.flow:+,.0f}{since}", "muted"),)
+    text = f"{price} microprice, order flow {quotes.flow:+,.0f}"
+    return first_fitting(width, *((Part(each, "muted"),) for each in (f"    {text}{since}", text.lstrip())))

@@ -39,7 +39,7 @@ class LifeCyclePanel(Panel):
         largest = max(counts.values(), default=1)
         for state in _ORDER:
             if counts[state]:
-                bar = "█" * max(1, round(counts[state] / largest * max(1, width - 24)))
+                bar = "■" * max(1, round(counts[state] / largest * max(1, width - 24)))
                 word = "denied by gateway" if state is OrderState.DENIED else state
                 out.append((Part(f"{word:<17}"), Part(f"{counts[state]:>4} "), Part(bar, "own")))
         key = (Part(" D ", "key", "app.denied"), Part(" decisions that the nodes denied", "muted", "app.denied"))

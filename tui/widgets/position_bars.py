@@ -46,7 +46,10 @@ class PositionBarsPanel(PositionsPanel):
         hidden = len(self.table.rows) - len(shown)
         more = Part(f" {hidden:,} more" if hidden else "", "strong")
         short, long = (sum(max(0.0, side * position_value(row)) for row in positions) for side in (-1, 1))
-        return [*out, row_of((Part(f"short {short:,.0f} long {long:,.0f}", "muted"),), (more,), width)]
+        shares = (
+            f"short {short / snapshot.equity:.0%}, long {long / snapshot.equity:.0%}" if snapshot.equity > 0 else ""
+        )
+        return [*out, row_of((Part(shares + " of equity" * (width >= 42 and bool(shares)), "muted"),), (more,), width)]
 
 
 def position_bar(share: float, half: int) -> Row:

@@ -17,7 +17,7 @@ from tui.widgets.trading import profit, sign_style, stale_count
 from tui.widgets.trading_results import results_rows
 
 LABEL_CELLS: Final = 9
-BENCHMARK_REACH: Final = 3.0
+BENCHMARK_REACH: Final = 2.0
 """The axis follows buy-and-hold up to this multiple of the largest profit or loss; further would flatten the profit."""
 
 
@@ -85,7 +85,7 @@ def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], l
         ("─" * len(benchmark), "muted"),
         *((text, "loss") for text in braille_area(-profits / per_line, down, hangs=True)),
     ]
-    cells = [[Part(character, style) for character in text] for text, style in areas]
+    cells = [_cells(text, style) for text, style in areas]
     for column, level in enumerate((benchmark / per_line).tolist()):
         if not math.isnan(level):
             line = up - int(math.copysign(math.ceil(abs(level) - 0.125), level))
@@ -99,4 +99,8 @@ def drawdown_lines(drawdowns: NDArray[np.float64], lines: int) -> list[Row]:
     """Draw `drawdowns` [2 * columns] hanging from the top; the deepest fills all `lines`."""
     deepest = float(np.nanmax(drawdowns, initial=0.0)) or 1.0
     area = braille_area(drawdowns / deepest * lines, lines, hangs=True)
-    return [(Part(text, "inside"), Part("" if at else " drawdown", "muted")) for at, text in enumerate(area)]
+    return [(*_cells(text, "inside"), Part("" if at else " drawdown", "muted")) for at, text in enumerate(area)]
+
+
+def _cells(text: str, style: str) -> list[Part]:
+    return [Part(character, "plain" if character == " " else style) for character in text]

@@ -15,7 +15,7 @@ from core.model.records import EventRow, OrderRow, OrderState, PositionRow, Seve
 from core.model.trade_changes import CUT, DENIED, VETOED, totals_by_kind
 from tui.figures import clock, decimal_places, money, plain, quantity, shortened
 from tui.view import View
-from tui.widgets.panel import Part, Row, row_of
+from tui.widgets.panel import Part, Row, row_cells, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
@@ -350,7 +350,7 @@ def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
     row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))
     for count, word in (*ends, *(each for each in stopped if each[0])):
         more = (*row, Part(f"  {count:,}", "warning" if word == "refused" else "plain"), Part(f" {word}", "muted"))
-        if sum(len(part.text) for part in more) > width:
+        if row_cells(more) > width:
             break
         row = more
     return row

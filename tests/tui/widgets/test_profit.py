@@ -38,7 +38,7 @@ def results_with(points, held):
 def test_a_gain_is_above_the_zero_line_and_a_loss_below(size, sign, style):
     rows = profit_lines(sign * np.linspace(0.0, size, 40), np.full(20, np.nan), 8)
     zero = next(at for at, line in enumerate(lines(rows)) if line.endswith("─ 0"))
-    filled = {(np.sign(zero - at), row[0].style) for at, row in enumerate(rows) if at != zero and row[0].text.strip()}
+    filled = {(np.sign(zero - at), part.style) for at, row in enumerate(rows) for part in row if part.text >= "⠁"}
     assert filled == {(sign, style)}
 
 
@@ -114,3 +114,14 @@ def test_the_screen_waits_for_the_polled_prices_but_not_for_ever():
         assert f"]   {snapshot.positions[0].mark_price:,.2f}" in text
 
     drive(SIZES[1], body)
+
+
+@pytest.mark.slow
+def test_enter_on_a_position_turns_a_small_window_to_its_prices():
+    async def body(app, client, pilot):
+        await pilot.press("4")
+        await settle(app, pilot)
+        await pilot.press("down", "down", "enter")
+        assert f"Price of {client.snapshot().positions[1].instrument}" in await settle(app, pilot)
+
+    drive(SIZES[0], body)
