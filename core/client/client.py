@@ -199,7 +199,7 @@ class SwarmClient(SwarmLink):
         answers, or another monitor is in control.
         """
         before = self.snapshot()
-        files = {"trace.json": chrome_trace(await self.trace()).encode()}
+        files = {"trace.json": (await asyncio.to_thread(chrome_trace, await self.trace())).encode()}
         if not self.read_only:
             files |= (await self.profile(seconds))["files"]
         return await asyncio.to_thread(write_export, directory, before, self._known_settings(), svg, files)
