@@ -125,13 +125,13 @@ def add_experiment_command(commands: Commands) -> None:
 
 
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
-    from core.analysis.interleaved import ANALYSED_MIN
+    from core.analysis.bootstrap import REPLICATES_MIN
     from core.commands.experiment import experiment_keys, run_experiments
     from core.strategy.load import check_strategies
 
-    if arguments.replicates is not None and arguments.replicates < ANALYSED_MIN:
+    if arguments.replicates is not None and arguments.replicates < REPLICATES_MIN:
         raise ConfigError(
-            f"--replicates {arguments.replicates}: must be {ANALYSED_MIN} or more for a confidence interval"
+            f"--replicates {arguments.replicates}: must be {REPLICATES_MIN} or more for a confidence interval"
         )
     keys, directory = list(arguments.keys), arguments.session
     for word in arguments.keys:

@@ -90,7 +90,10 @@ class ExperimentPanel(Panel):
             if len(out) + len(rows) + 1 + len(foot) > height:
                 break
             out += rows
-        return out + _what_if(state.projection, width, height - len(out) - len(foot)) + foot
+        room = height - len(out) - len(foot)
+        if room < 0:  # warnings and keys matter more than the progress line
+            del out[len(fold(head, width))]
+        return out + (_what_if(state.projection, width, room) if room > 0 else []) + foot
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:

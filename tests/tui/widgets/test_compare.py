@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -10,6 +11,7 @@ from core.analysis.experiment_log import from_dict, to_dict
 from core.model.spans import NAMES, PARENT, ROOT
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
+from tui.widgets.compare import ExperimentPanel
 
 
 @pytest.mark.slow
@@ -36,5 +38,20 @@ def test_a_result_stored_by_an_earlier_release_says_byzantine():
         play(app, client, ("m",))
         (state,) = app._experiments.states()
         assert from_dict(to_dict(state) | {"label": "m consensus bft→raft"}).label == "m consensus Byzantine→raft"
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.slow
+def test_a_long_warning_and_the_keys_stay_in_a_small_terminal():
+    async def body(app, client, pilot):
+        await pilot.press(KEY_OF_SCREEN["compare"])
+        play(app, client, ("m",))
+        await settle(app, pilot)
+        panel = app.screen.query_one(ExperimentPanel)
+        state = replace(panel._view.experiment, captions=("fault: " + "long " * 20 + "end",))
+        rows = panel.rows(replace(panel._view, experiment=state), *panel.content_size)
+        text = "".join(part.text for row in rows[: panel.content_size.height] for part in row)
+        assert all(words in text for words in ("B Raft", "long end", "keep Raft"))
 
     drive(SIZES[0], body)
