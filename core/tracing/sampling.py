@@ -39,7 +39,8 @@ def sampled_thread() -> Iterator[None]:
     if not _profiles:
         yield
         return
-    profiler = Profiler(interval=INTERVAL_S, async_mode="disabled")
+    # A block shorter than the interval yields no sample, and many strategies take less than a millisecond.
+    profiler = Profiler(interval=INTERVAL_S / 5, async_mode="disabled")
     profiler.start()
     try:
         yield

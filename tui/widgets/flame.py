@@ -136,9 +136,10 @@ class FlamePanel(Panel):
     def _details(self, graph: FlameGraph, width: int) -> Row:
         box, busy_us, pair = self.cursor, graph.folded.total_us, graph.pair
         if box is None:
+            idle = f" busy of {graph.flame.total_us / 1e6:.1f} s" if busy_us < graph.flame.total_us else " sampled"
             legend = "per decision, A → B: ▼ less ▲ more ~ too few samples" if pair else "width is time"
-            return (Part(f"{busy_us / 1e6:.1f} s busy of {graph.flame.total_us / 1e6:.1f} s; {legend}", "muted"),)
-        figures = f"{box.total_us / 1e3:,.0f} ms, {graph.share(box.total_us)} of busy time"
+            return (Part(f"{busy_us / 1e6:.1f} s{idle}; {legend}", "muted"),)
+        figures = f"{box.total_us / 1e3:,.0f} ms, {graph.share(box.total_us)} of all"
         if pair is not None:
             first, second = box.first_us / pair.first_decisions, box.total_us / pair.second_decisions
             figures = f"{first:,.1f} → {second:,.1f} µs per decision, {_change_words(graph.change(box))}"
