@@ -8,7 +8,7 @@ from math import isfinite
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
 from core.analysis.what_if import ACTS_ON, amdahl, family
-from core.model.toggles import Toggles, pressed, word_of
+from core.model.toggles import FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed, word_of
 from tui.figures import milliseconds, percent, shortened
 from tui.view import View
 from tui.widgets.panel import Part, Row
@@ -49,12 +49,8 @@ def _tail(row: SpanRow, ranks: Percentiles | None, cycle: Percentiles | None) ->
 def remedy(name: str, toggles: Toggles) -> str:
     """A key that changes a toggle which acts on the span and is not on yet, such as `b → on`; empty for none."""
     for key in WORTH_TRYING:
-        if any(name in family(span) for span in ACTS_ON[key]) and word_of(toggles, key) in (
-            "off",
-            "msgpack",
-            "bft",
-            "python",
-        ):
+        is_slow = getattr(toggles, FIELD_OF_KEY[key]) in (False, Serialization.MSGPACK, Consensus.BFT, DtwKernel.PYTHON)
+        if is_slow and any(name in family(span) for span in ACTS_ON[key]):
             return f"{key} → {word_of(pressed(toggles, key), key)}"
     return ""
 

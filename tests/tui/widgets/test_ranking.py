@@ -6,7 +6,7 @@ import pytest
 
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
-from core.model.toggles import BASELINE, OPTIMISED
+from core.model.toggles import BASELINE, OPTIMISED, pressed
 from tui.widgets.ranking import _tail, remedy, verdict
 
 CYCLE = Percentiles(100.0, 150.0, 400.0, 900.0, 900.0)
@@ -30,4 +30,5 @@ def test_only_the_span_that_makes_cycles_slow_stalls(share, p99_ms, own, word):
 
 def test_only_a_toggle_that_is_off_is_suggested():
     assert remedy("quic_consensus", BASELINE) == "b → on"
+    assert remedy("quic_consensus", pressed(BASELINE, "b")) == "m → Raft"
     assert remedy("quic_consensus", OPTIMISED) == ""
