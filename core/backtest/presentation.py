@@ -90,7 +90,7 @@ def to_dict(outcome: Outcome, search: Search | None) -> dict[str, Any]:
 
 def document_of(outcome: Outcome, search: Search | None) -> Document:
     """Return the content of the HTML report."""
-    found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+.2%}"
+    found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+,.2%}"
     plotted = (
         "Equity in the quote currency, drawdown from its peak, and the value of all positions. Buy and hold spends"
         " the starting equity on equal amounts of all instruments at the first close, without fees or limits."

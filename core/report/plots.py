@@ -155,6 +155,9 @@ def _earned(
     if held is not None:
         equity.plot(x, values[0] * (1.0 + held[rows]), ":", color=INK, linewidth=0.9, label="buy and hold")
         equity.legend(frameon=False)
+        if 0 < 10 * values.min() < values[0] * (1.0 + held.max()):  # a linear axis would flatten the strategy
+            equity.set_yscale("log")
+            equity.yaxis.set_minor_formatter("")
     equity.axhline(values[0], color=FAINT, linewidth=0.8)
     equity.yaxis.set_major_formatter("{x:,.0f}")
     equity.set_ylabel("equity")

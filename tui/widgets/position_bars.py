@@ -24,8 +24,9 @@ class PositionBarsPanel(PositionsPanel):
         states = {each.symbol: f" {plain(each.state)}" for each in instruments_out(snapshot)}
         longest = max(len(row.instrument + states.get(row.instrument, "")) for row in positions)
         name_cells = min(width // 3, longest)
-        values = figure_column("value", 9, (_amount(position_value(row)) for row in shown))
-        profits = figure_column("profit", 9, (_amount(row.realised + row.unrealised) for row in shown))
+        form = "+z,.0f" if snapshot.equity >= 100_000 else "+z,.2f"
+        values = figure_column("value", 9, (format(position_value(row), form) for row in shown))
+        profits = figure_column("profit", 9, (format(row.realised + row.unrealised, form) for row in shown))
         room = width - name_cells - 3 - len(profits[0])
         values = values if room - len(values[0]) >= 12 else [""] * len(values)
         half = max(1, (room - len(values[0])) // 2)
@@ -57,7 +58,3 @@ def position_bar(share: float, half: int) -> Row:
     full, rest = divmod(max(1, round(abs(share) * 2 * half)) if share else 0, 2)
     short, long = ("▪" * rest + "■" * full, "") if share < 0 else ("", "■" * full + "▪" * rest)
     return Part(short.rjust(half), "inside"), Part("│", "muted"), Part(long.ljust(half), "own")
-
-
-def _amount(value: float) -> str:
-    return "0" if not value else f"{value:+,.0f}" if abs(value) >= 100.0 else f"{value:+,.2f}"

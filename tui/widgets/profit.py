@@ -38,7 +38,7 @@ class ProfitPanel(Panel):
         head = (
             Part(f"{money(total)}  {total / start:+.2%}", sign_style(total)),
             *stale_count(snapshot),
-            Part(f"   • buy and hold {'unknown' if held is None else f'{held:+.2%}'}", "own"),
+            Part(f"   • buy and hold {'unknown' if held is None else f'{held:+,.2%}'}", "own"),
             Part(" (equal weights)" if held is not None else "", "muted"),
         )
         above, below = fold(head, width, 0), results_rows(snapshot, width)
@@ -58,7 +58,7 @@ def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArr
         first, last = market_time(history.first_ns), market_time(history.last_ns)
         last = (last.removeprefix(first[:10]) or last).strip()  # the time alone on the same day
         last = f"pass {history.lap + 1}, {last}" if history.lap else last
-        gaps = "  blank: steps missed" if np.isnan(points[:, 0]).any() else ""
+        gaps = "  blank: no data" if np.isnan(points[:, 0]).any() else ""
         axis = [row_of((Part(first + gaps, "muted"),), (Part(last, "muted"),), columns)]
     else:
         equity = view.chart.equity[~np.isnan(view.chart.equity)] if view.chart is not None else np.empty(0)

@@ -50,7 +50,7 @@ def test_a_far_better_benchmark_goes_off_scale_and_leaves_the_loss_visible():
 
 def test_buy_and_hold_laps_and_missed_steps_are_stated():
     text = "\n".join(drawn(ProfitPanel(), results=results_with([[0, 0, 0], [np.nan] * 3, [0.1, 0.2, 0]], 0.2)))
-    assert all(words in text for words in ("buy and hold +20.00%", "pass 2, 1970-01-02", "steps missed"))
+    assert all(words in text for words in ("buy and hold +20.00%", "pass 2, 1970-01-02", "blank: no data"))
 
 
 @pytest.mark.parametrize("results", [None, replace(SNAPSHOT.results, history=None)])
