@@ -6,6 +6,7 @@ import asyncio
 import gc
 import time
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar
@@ -15,6 +16,7 @@ from textual.app import SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
 from textual.screen import Screen
+from textual.worker import Worker
 
 from core.client.link import SwarmLink
 from core.client.source import CycleSource
@@ -33,6 +35,7 @@ from tui.dialogs.quit import Answer, QuitDialog
 from tui.dialogs.settings import SettingsScreen
 from tui.dialogs.tour import TourScreen
 from tui.experiments import Experiments
+from tui.guide import Guide
 from tui.help_texts import KEY_GROUPS
 from tui.history import ViewHistory
 from tui.keys import BINDINGS, UNBOUND, KeyHints, explained, parse_keys, remembered_keys, shown, shown_keys
@@ -132,6 +135,7 @@ class MonitorApp(
         self._builder = ViewBuilder()
         self._history = ViewHistory()
         self._page_filter = PageFilter()
+        self.guide = Guide(self, export_directory, self._not_back)
 
     def on_mount(self) -> None:
         if self._theme_file is not None and self._may_export:
@@ -172,6 +176,8 @@ class MonitorApp(
                 and self.screen is self.front
             ):
                 return
+            if event.key == "escape" and self.guide.is_running and self.screen is self.front:
+                self.guide.stop()
         await super().on_event(event)
 
     @property
@@ -214,6 +220,11 @@ class MonitorApp(
             with_percentiles=isinstance(screen, ProfileScreen),
             heat_of=self._heat_of,
         )
+        if self.guide.is_running:
+            live = replace(live, tour=self.guide.line)
+        elif self.guide.is_wanted and live.cycles_per_s and screen is self.screen:
+            self.guide.is_wanted = False
+            self.call_later(self.action_guide)
         if screen is not None and screen.is_mounted:
             explain = self._tour and live.table.cycles > 0
             is_covered = screen is not self.screen
@@ -289,7 +300,51 @@ class MonitorApp(
             own_keys=self.own_keys,
         )
 
+    # -- the guided tour
+
+    def action_guide(self) -> None:
+        if self.guide.is_running:
+            self.guide.stop()
+        else:
+            self.guide.request(self._tour_obstacle)
+
+    def _tour_obstacle(self) -> str:
+        if not self._live.cycles_per_s:
+            return "no cycle is running"
+        if self.unsettled or self._live.is_experiment_elsewhere:
+            return "an experiment or a profile is running"
+        return self._toggles_unknown()
+
+    def _is_touring(self) -> bool:
+        """Return whether a tour is running, and if so, say that the key is ignored."""
+        if self.guide.is_running:
+            self._say("ignored: the tour is running; escape stops it")
+        return self.guide.is_running
+
+    def action_press(self, key: str) -> None:
+        if not self._is_touring():
+            super().action_press(key)
+
+    def action_experiment(self, key: str = "") -> None:
+        if not self._is_touring():
+            super().action_experiment(key)
+
+    def action_export(self) -> None:
+        if not self._is_touring():
+            super().action_export()
+
+    @property
+    def unsettled(self) -> list[Worker[None]]:
+        return [*super().unsettled, *([self.guide.work] if self.guide.work and self.guide.is_running else [])]
+
     # -- the view
+
+    def action_unfold(self) -> None:
+        if self.monitor is None:
+            self._say("the stages are on the first screen")
+        else:
+            self.monitor.toggle_folding()
+            self.tick()
 
     def delay_update(self, delay: float = 0.05) -> None:
         """Keep Textual's delay after a screen key only for a screen that has not been built yet."""
@@ -433,7 +488,7 @@ class MonitorApp(
         if self._driver is None or not self._driver.can_suspend:
             self._say("cannot suspend: this monitor has no terminal")
         elif self.unsettled:
-            self._say("cannot suspend during an experiment or a profile")
+            self._say("cannot suspend during an experiment, a profile or the tour")
         elif any(each.group in ("keys", "trading", "faults") and not each.is_finished for each in self.workers):
             self._say("cannot suspend before the last key is answered")
         else:
@@ -495,6 +550,8 @@ class MonitorApp(
             yield SystemCommand(f"Screen {mode}", key, lambda mode=mode: self.action_show(mode))
         for title, action, key, text in (
             ("Interleaved experiment", "experiment", "a", "compare toggles"),
+            ("Guided tour", "guide", "T", "a minute through the optimisations and the loss of the leader"),
+            ("Unfold or fold the stages", "unfold", "U", "show every span of the cycle"),
             ("Control", "control", "C", "take or release control of the swarm"),
             ("Inject a fault", "fault", "f", "kill, pause, isolate or slow a node, or make it lie"),
             ("Denied decisions", "denied", "D", "the reasons, and which nodes voted no"),
@@ -520,5 +577,5 @@ class MonitorApp(
         if loop.is_swarm and not self.is_web:
             alert = "the setting `on_alert`: where to report halts, lost nodes and refused orders"
             yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
-        yield SystemCommand("Tour", "the screen in one page", self.action_tour)
+        yield SystemCommand("Introduction", "the screen in one page", self.action_tour)
         yield SystemCommand("Theme: dark, light or 16 colours", "your choice is saved", self.action_change_theme)

@@ -38,6 +38,8 @@ BINDINGS: Final = (
         for mode, key in KEY_OF_SCREEN.items()
     ),
     Binding("a", "experiment", "interleaved experiment", show=False, id="experiment"),
+    Binding("T", "guide", "guided tour", show=False, id="tour"),
+    Binding("U", "unfold", "unfold the stages", show=False, id="unfold"),
     Binding("C", "control", "take or release control", show=False, id="control"),
     Binding("D", "denied", "denied decisions", show=False, id="denied"),
     Binding("S", "settings", "settings", show=False, id="settings"),
@@ -211,7 +213,9 @@ def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) ->
     return {title: tuple(map(own, keys)) for title, keys in groups.items()}
 
 
-SWARM_ACTIONS: Final = frozenset(("twice", "trading", "control", "denied", "settings", "fault", "zoom_chart"))
+SWARM_ACTIONS: Final = frozenset(
+    ("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault", "zoom_chart")
+)
 """The actions that need nodes, orders or a swarm's settings."""
 
 FORMER: Final = {"k": ("fault", "k moves the cursor up now: f injects a fault")}

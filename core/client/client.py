@@ -234,7 +234,8 @@ class SwarmClient(SwarmLink):
         request = {"seconds": seconds, "raw": True}
         reply = obeyed(await self.ask_leader(Control.PROFILE, request, timeout_s=seconds + 60))
         # A node of an earlier release sends rendered files, which hide our own code. Its session is among them.
-        samples = reply.get("samples") or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
+        samples: bytes = reply.get("samples", b"")
+        samples = samples or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
         try:
             return {"files": await render_in_child(samples), "decisions": reply["decisions"]}
         except ValueError as error:

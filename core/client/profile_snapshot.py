@@ -180,6 +180,14 @@ def write_index(folder: Path, about: str) -> None:
 FILE_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
 
 
+def new_export_folder(directory: Path, suffix: str) -> Path:
+    """Create a folder below `directory` that is named after the present time and ignored by git. Raises OSError."""
+    folder = directory / f"{time.strftime('%Y%m%d-%H%M%S')}-{suffix}"
+    folder.mkdir(parents=True)
+    (folder / ".gitignore").write_text("# Written by tradetui. Delete this file to commit the folder.\n*\n", "utf-8")
+    return folder
+
+
 def write_export(
     directory: Path, snapshot: SwarmSnapshot, settings: Settings | None, svg: str, files: dict[str, bytes]
 ) -> Path:
@@ -191,9 +199,7 @@ def write_export(
     for name in files:
         if not FILE_NAME.fullmatch(name):
             raise ValueError(f"the node sent a file named {name!r}, which is not a valid name for a profile file")
-    folder = directory / f"{time.strftime('%Y%m%d-%H%M%S')}-cycle-{snapshot.cycles_total}"
-    folder.mkdir(parents=True)
-    (folder / ".gitignore").write_text("# Written by tradetui. Delete this file to commit the profile.\n*\n", "utf-8")
+    folder = new_export_folder(directory, f"cycle-{snapshot.cycles_total}")
     for name, data in files.items():
         (folder / name).write_bytes(data)
     (folder / "screen.svg").write_text(svg, encoding="utf-8")

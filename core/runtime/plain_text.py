@@ -66,6 +66,14 @@ def duration(value_ms: float) -> str:
 _UNITS: Final = (("ns", 1e-6, 999.5), ("µs", 1e-3, 999.5), ("ms", 1.0, 999.5), ("s", 1e3, 119.5), ("min", 6e4, 119.5))
 
 
+def byte_count(count: int) -> str:
+    """Format a number of bytes: `850 B`, `9.4 kB`, `161 kB`, `1.2 MB`."""
+    if count < 1_000:
+        return f"{count} B"
+    value, unit = (count / 1e3, "kB") if count < 999_500 else (count / 1e6, "MB")
+    return f"{value:,.{1 if value < 9.95 else 0}f} {unit}"
+
+
 def is_plain_ms(*values_ms: float) -> bool:
     """Return whether these times read well as milliseconds with two decimals."""
     return 0.1 <= max(values_ms) < 10_000.0

@@ -47,6 +47,7 @@ from tui.cli.swarm import add_limits_command, add_members_command, add_run_comma
 DESCRIPTION = "A terminal monitor for a swarm of trading nodes that agree on every order."
 COMMON: Final = {
     "monitor": "watch the running swarm, or start one (the default)",
+    "tour": "see in a minute what each optimisation does",
     "run": "trade without the monitor",
     "stop": "stop the running swarm",
     "experiment": "measure what a toggle gains, such as `batching`",
@@ -61,8 +62,8 @@ COMMON: Final = {
 """The commands and flags that `tradetui --help` explains. Each text fits one line of 80 columns."""
 GROUPS: Final = {
     "trade and watch": (
-        *("monitor", "run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp", "replay"),
-        *("export", "kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
+        *("monitor", "tour", "run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp"),
+        *("replay", "export", "kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
         *("profile", "backtest", "experiment", "report", "compare", "sweep"),
@@ -96,7 +97,7 @@ def build_parser() -> argparse.ArgumentParser:
     )
     add_monitor_arguments(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
-    _add_monitor_command(commands)
+    _add_monitor_commands(commands)
     add_run_command(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
     add_status_command(commands)
@@ -136,11 +137,15 @@ def build_parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _add_monitor_command(commands: Commands) -> None:
-    monitor = commands.add_parser("monitor", help="open the monitor on the running swarm, or start one; the default")
-    add_monitor_arguments(monitor)
-    for action in monitor._actions:
-        action.default = argparse.SUPPRESS  # a default would undo the same flag given before the command
+def _add_monitor_commands(commands: Commands) -> None:
+    for name, text in (
+        ("monitor", "open the monitor on the running swarm, or start one; the default"),
+        ("tour", "start a new swarm, or take that of --session, and guide through its optimisations in a minute"),
+    ):
+        command = commands.add_parser(name, help=text)
+        add_monitor_arguments(command)
+        for action in command._actions:
+            action.default = argparse.SUPPRESS  # a default would undo the same flag given before the command
 
 
 def main() -> None:
@@ -150,7 +155,7 @@ def main() -> None:
     try:
         arguments = build_parser().parse_args()
         try:
-            if arguments.command in (None, "monitor", "attach") or (
+            if arguments.command in (None, "monitor", "tour", "attach") or (
                 arguments.command == "replay" and arguments.csv is None
             ):
                 must_have_terminal()

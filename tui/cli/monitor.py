@@ -84,6 +84,8 @@ def open_monitor(arguments: argparse.Namespace, console: Console) -> int:
     """The monitor of the swarm that runs, or of one that is started for it; returns the exit code."""
     watched = _watched(arguments)
     if (program := profiled_program(arguments.session, by_default=arguments.command == "attach")) is not None:
+        if arguments.command == "tour":
+            raise ConfigError("the tour needs a swarm, but this session is a profiled program; leave out --session")
         return attach_to_program(program, getattr(arguments, "read_only", False), remarks(console))
     code = _open_monitor(arguments, console, watched)
     while watched is not None and watched.has_changed:
@@ -156,9 +158,8 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
-    from core.runtime.session import active_sessions, sessions_root, stop_session
+    from core.runtime.session import active_sessions, stop_session
     from core.strategy.load import check_strategies
-    from tui.dialogs.tour import is_first_start
     from tui.keys import own_keys, parse_keys
 
     console = remarks(console)  # the result is what the monitor shows
@@ -167,9 +168,14 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     )
     read_only = getattr(arguments, "read_only", False)
     notice = ""
-    running = None if arguments.session or watched is not None else next(filter(_goes_on, active_sessions()), None)
-    if attaching or running is not None:
+    is_tour = arguments.command == "tour"
+    wants_running = not (arguments.session or watched is not None or is_tour)
+    running = next(filter(_goes_on, active_sessions()), None) if wants_running else None
+    is_new = not attaching and running is None
+    if not is_new:
         session = running or running_session(arguments.session)
+        if is_tour:
+            _must_have_own_venue(session.settings())
         if read_only:  # whoever only looks on, from a served page too, does not start trading
             session.must_run()
         keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
@@ -184,6 +190,8 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         notice = _unused_settings(arguments, session)
     else:
         settings = settings_of(arguments)
+        if is_tour:
+            _must_have_own_venue(settings)
         keymap = parse_keys(settings.keys) or own_keys()
         check_strategies(settings)
 
@@ -198,7 +206,6 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         started = True
     if notice:
         console.print(notice, style="yellow", highlight=False)
-    first = not attaching and is_first_start(sessions_root().parent / "tour-seen")
     config = arguments.config if not attaching else None
     shown = _show(
         session,
@@ -206,7 +213,8 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         read_only=read_only,
         config=config,
         keymap=keymap,
-        tour=first,
+        tour=is_tour,
+        is_new=is_new,
         notice=notice,
         watched=watched,
     )
@@ -220,6 +228,14 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         return 0
     console.print(way_back(session), highlight=False)
     return 0
+
+
+def _must_have_own_venue(settings: Settings) -> None:
+    if settings.venue_address:
+        raise ConfigError(
+            "the tour switches optimisations and kills the leader, so it does not run on a swarm that trades at an "
+            "outside venue; run `tradetui tour` without a session and without the setting venue_address"
+        )
 
 
 def way_back(session: Session) -> str:
@@ -263,6 +279,7 @@ async def _show(
     config: Path | None = None,
     keymap: Mapping[str, str],
     tour: bool = False,
+    is_new: bool = False,
     notice: str = "",
     leaving: Callable[[SwarmSnapshot], None] = lambda last: None,
     watched: WatchedStrategy | None = None,
@@ -304,13 +321,13 @@ async def _show(
         config_file=config or Path("tradetui.toml"),
         keymap=keymap,
         keys_file=keys_file(),
-        tour=tour,
         experiments=kept,
         session_file=session.settings_file if isinstance(session, Session) else None,
         read_experiments=client.kept_experiments,
         theme_file=sessions_root().parent / "theme",
         table_directory=session.directory / "tables" if isinstance(session, Session) else None,
     )
+    app.guide.is_wanted, app.guide.is_new_session = tour, is_new
     tune_garbage_collection(SCREENS)
     loop = asyncio.get_running_loop()
 
@@ -332,7 +349,7 @@ async def _show(
                 task.cancel()
         console = PlainConsole(stderr=True)
         if app.unsettled:
-            console.print("waiting until the experiment has restored the toggles", style="dim")
+            console.print("waiting until the toggles are restored", style="dim")
         for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
             print_error(sentence, console)
         for sentence in strategy_warnings(client.snapshot().nodes):

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
+from math import inf
 from typing import ClassVar
 
 from rich.console import Group, RenderableType
@@ -12,9 +13,12 @@ from rich.text import Text
 from textual import on
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical, VerticalScroll
+from textual.containers import Vertical
+from textual.geometry import Size
 from textual.screen import ModalScreen
-from textual.widgets import Input, Static
+from textual.scroll_view import ScrollView
+from textual.strip import Strip
+from textual.widgets import Input
 
 from core.model.loop import Loop
 from core.model.spans import DEPTH, MEANING, NAMES
@@ -122,6 +126,49 @@ def _columns(groups: Groups) -> Table:
     return table
 
 
+class LazyPage(ScrollView, can_focus=True):
+    """Lays out a page only as far as it has been scrolled: the whole manual takes half a second."""
+
+    def __init__(self, page: Group) -> None:
+        super().__init__()
+        self._page = page
+        self._waiting: Iterator[RenderableType] = iter(())
+        self._lines: list[Strip] = []
+        self._width = 0
+
+    def show(self, page: Group) -> None:
+        self._page, self._width = page, 0
+        self.scroll_home(animate=False, immediate=True)
+        self.on_resize()
+
+    def on_resize(self) -> None:
+        width = max(20, self.size.width - 1)  # the scroll bar takes one cell
+        if width != self._width:
+            self._width, self._lines, self._waiting = width, [], iter(self._page.renderables)
+        self._lay_out(self.scroll_y + 2 * self.size.height)
+
+    def watch_scroll_y(self, old_value: float, new_value: float) -> None:
+        super().watch_scroll_y(old_value, new_value)
+        self._lay_out(new_value + 3 * self.size.height)
+
+    def action_scroll_end(self) -> None:
+        self._lay_out(inf)
+        self.scroll_end(animate=False)
+
+    def _lay_out(self, lines: float) -> None:
+        console = self.app.console
+        options = console.options.update(width=self._width, height=None, highlight=False)
+        while len(self._lines) < lines and (part := next(self._waiting, None)) is not None:
+            self._lines += map(Strip, console.render_lines(part, options))
+        self.virtual_size = Size(self._width, len(self._lines))
+        self.refresh()
+
+    def render_line(self, y: int) -> Strip:
+        at = y + self.scroll_offset.y
+        line = self._lines[at] if at < len(self._lines) else Strip([])
+        return line.adjust_cell_length(self.size.width).apply_style(self.rich_style)
+
+
 @former_arguments(
     "mode",
     "name id classes",
@@ -160,12 +207,11 @@ class HelpScreen(ModalScreen[None]):
             box.border_title = "Help"
             box.border_subtitle = "/ search · ↑ ↓ scroll · escape closes"
             yield Input(placeholder="search keys, panels, spans and words")
-            with VerticalScroll():
-                yield Static(help_page(self._mode, self._groups, self._described))
+            yield LazyPage(help_page(self._mode, self._groups, self._described))
 
     def on_mount(self) -> None:
         self.query_one(Input).display = False
-        self.query_one(VerticalScroll).focus()
+        self.query_one(LazyPage).focus()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """In words that are being typed, `/` is a letter."""
@@ -177,22 +223,21 @@ class HelpScreen(ModalScreen[None]):
         self.set_focus(typed)  # at once, unlike `focus`
 
     def action_scroll(self, lines: int) -> None:
-        self.query_one(VerticalScroll).scroll_relative(y=lines, animate=False)
+        self.query_one(LazyPage).scroll_relative(y=lines, animate=False)
 
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:
         words = event.value.strip()
-        self.query_one(Static).update(
+        self.query_one(LazyPage).show(
             found_page(self._mode, words, self._groups, self._described)
             if words
             else help_page(self._mode, self._groups, self._described)
         )
-        self.query_one(VerticalScroll).scroll_home(animate=False)
 
     @on(Input.Submitted)
     def _read(self) -> None:
         """What was found can be scrolled."""
-        self.query_one(VerticalScroll).focus()
+        self.query_one(LazyPage).focus()
 
     def action_back(self) -> None:
         """Out of the search, or out of the help."""
@@ -201,4 +246,4 @@ class HelpScreen(ModalScreen[None]):
             self.dismiss()
             return
         typed.value, typed.display = "", False
-        self.query_one(VerticalScroll).focus()
+        self.query_one(LazyPage).focus()

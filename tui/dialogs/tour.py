@@ -1,4 +1,4 @@
-"""The one-page tour shown on the first start. Any key closes it."""
+"""A one-page introduction, opened from the palette and at the first start of `tradetui profile`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from textual.widgets import Static
 from tui import help_program
 
 PAGE = (
-    ("Left", "where a cycle's time goes; the largest span is highlighted"),
-    ("Right", "consensus, and each toggle's current and next value"),
-    ("Above", "what needs your attention, and who is in control"),
-    ("Below", "settings and faults that affect the figures"),
+    ("Top", "the slowest stage, and the key to try next"),
+    ("Middle", "the time of each stage, the optimisations, and what the last key did"),
+    ("Bottom", "settings and faults that affect the figures"),
     ("", ""),
-    ("b … d", "switch one optimisation while the swarm trades"),
+    ("T", "a guided minute through the optimisations"),
+    ("b s m …", "switch one optimisation while the swarm trades"),
     ("9 0", "all optimisations on, all off"),
     ("a", "run an experiment: measure whether a toggle helps"),
     ("1-6", "screens: monitor, compare, swarm, orders, profile, cycle"),
@@ -44,7 +44,7 @@ class TourScreen(ModalScreen[None]):
     def compose(self) -> ComposeResult:
         with Vertical() as box:
             box.border_title = "tradetui, in one screen"
-            box.border_subtitle = "any key closes this, ? opens the help; it is shown once"
+            box.border_subtitle = "any key closes this, ? opens the help"
             yield Static(_page(self._is_swarm))
 
     def on_key(self, event: events.Key) -> None:

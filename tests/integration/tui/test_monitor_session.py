@@ -82,10 +82,7 @@ def test_a_whole_sitting(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(REPOSITORY))
     terminal = Terminal([*MONITOR, "--pace", "10/s"], columns=120, rows=40)
     try:
-        wait(terminal, lambda: "in one screen" in terminal.text(), 60, "the tour of a first start")
-        terminal.send(b" ")
-        wait(terminal, lambda: "in one screen" not in terminal.text(), 60, "any key closes it")
-        wait(terminal, lambda: "cycles/s" in terminal.text() and "leads" in terminal.text(), 120, "the first cycles")
+        wait(terminal, lambda: "cycles/s" in terminal.text() and "leader" in terminal.text(), 120, "the first cycles")
         (session,) = running_sessions()
         assert gives_way(terminal.pid), "the monitor interrupts nobody"
         wait(terminal, lambda: gives_way(process_ids(session)["recorder"]), 30, "so does the recorder, once it runs")

@@ -42,6 +42,7 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {
         "tradetui",
         "tradetui monitor",
+        "tradetui tour",
         "tradetui run",
         "tradetui init",
         "tradetui backtest",

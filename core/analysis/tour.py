@@ -1,0 +1,163 @@
+"""The guided tour: takes a swarm through its optimisations and the loss of its leader, and measures each step."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import Final, NamedTuple, Protocol
+
+from core.analysis.advice import waiting_share
+from core.analysis.before_after import CYCLES_KEPT, EARLY_CYCLES, WARM_UP_CYCLES, Timing, timing
+from core.analysis.experiment_run import SILENCE_MAX_S, Swarm, put_back
+from core.analysis.overload import SWARM_LIMITS
+from core.analysis.stages import TypicalCycle, typical_cycle
+from core.analysis.statistics import newer_than
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, Toggles, with_preset
+
+STEP_S: Final = 10.0
+POLL_S: Final = 0.1
+
+
+class Step(NamedTuple):
+    name: str
+    toggles: Toggles
+    explanation: str
+    brief: str
+    """The explanation for a window of 80 columns."""
+    kills_leader: bool = False
+
+
+_BATCHED: Final = replace(BASELINE, batching=True)
+_COMPACT: Final = replace(_BATCHED, serialization=Serialization.CAPNP)
+_ALL: Final = replace(OPTIMISED, consensus=Consensus.RAFT)
+STEPS: Final = (
+    Step("all off", BASELINE,
+         "Everything is off: the nodes vote on each instrument's decision separately, one round after another.",
+         "Everything is off: the nodes vote on each decision separately."),
+    Step("b batching", _BATCHED,
+         "b turns batching on: all decisions of a cycle share one vote. Watch the rounds.",
+         "b: all decisions of a cycle share one vote. Watch the rounds."),
+    Step("s Cap'n Proto", _COMPACT,
+         "s replaces MessagePack with Cap'n Proto: the same messages, packed more tightly. Watch the bytes.",
+         "s: Cap'n Proto packs messages more tightly. Watch the bytes."),
+    Step("m Raft", replace(_COMPACT, consensus=Consensus.RAFT),
+         "m switches from Byzantine consensus to Raft, which needs fewer votes because it trusts every node.",
+         "m: Raft needs fewer votes than Byzantine, but trusts every node."),
+    Step("the rest on", _ALL,
+         "The remaining optimisations overlap the waits: the next cycle starts while the orders are on their way.",
+         "The rest overlap the waits: orders leave while the next cycle runs."),
+    Step("leader killed", _ALL,
+         "The leader's process is killed. The other nodes elect a new leader, and trading continues.",
+         "The leader is killed. The others elect a new one, and trade on.", kills_leader=True),
+)  # fmt: skip
+
+
+class TouredSwarm(Swarm, Protocol):
+    async def kill_node(self, node: int) -> str: ...
+
+
+class TourError(Exception):
+    """The tour cannot continue; the message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class StepResult:
+    step: Step
+    cycle: TypicalCycle
+    change: Timing | None
+    """The cycle time compared with the previous step's; None for the first step."""
+
+
+def refusal(snapshot: SwarmSnapshot) -> str:
+    """Return why this swarm must not be toured now; empty if it may be."""
+    if snapshot.settings.get("venue_address"):
+        return "this swarm trades at an outside venue"
+    if snapshot.hosts:  # only a gateway's host knows the venue
+        return "this swarm runs on several hosts, and may trade at an outside venue"
+    if snapshot.trading != "active":
+        return f"trading is {snapshot.trading}"
+    return ""
+
+
+class Tour:
+    """One run through `STEPS`. Its fields can be read while it runs."""
+
+    def __init__(self, swarm: TouredSwarm, step_s: float = STEP_S) -> None:
+        self._swarm = swarm
+        self._step_s = step_s
+        self._previous_ms: list[float] = []
+        self.number = 1
+        """The current step, counted from 1."""
+        self.is_restoring = False
+        self.results: list[StepResult] = []
+        self.pause_s: float | None = None
+        """The longest time without a cycle after the leader was killed."""
+        self.captions: dict[str, None] = {}
+        """The settings and faults in force at any time, in order of appearance."""
+        self.caveats: dict[str, None] = {}
+
+    async def run(self, tell: Callable[[str], None]) -> None:
+        """Run all steps, then restore the toggles, even if cancelled; `tell` gets a sentence if that fails.
+
+        Raises TourError, or what the swarm raises, if a step cannot be completed.
+        """
+        original = self._swarm.snapshot().toggles
+        try:
+            for number, step in enumerate(STEPS, 1):
+                self.number = number
+                await self._take(step, with_preset(original, step.toggles))
+        finally:
+            self.is_restoring = True
+            await put_back(self._swarm, original, tell)
+
+    async def _take(self, step: Step, toggles: Toggles) -> None:
+        snapshot = self._swarm.snapshot()
+        if not step.kills_leader:
+            response = await self._swarm.set_toggles(toggles)
+        elif snapshot.leader is None or not all(node.reachable for node in snapshot.nodes):
+            self.caveats["The leader was not killed, because the swarm already lacked a node."] = None
+            return
+        else:
+            response = await self._swarm.kill_node(snapshot.leader)
+        last = self._swarm.cycles[-1]
+        cycles = await self._watch(toggles, last, response, snapshot.leader if step.kills_leader else None)
+        if step.kills_leader:
+            gaps_ms = [(b.started_ns - a.started_ns) / 1e6 - a.wall_ms for a, b in pairwise((last, *cycles))]
+            self.pause_s = max(gaps_ms) / 1e3
+        timed = cycles[WARM_UP_CYCLES:][-CYCLES_KEPT:]
+        if any(record.numpy_kernels for record in timed):
+            self.caveats["Kernels were still being compiled (first start only), so the times are rough."] = None
+        if (waiting_share(timed) or 0.0) > SWARM_LIMITS.waiting_share_max:
+            self.caveats["The machine was overloaded: the counts are exact, but the times are inflated."] = None
+        times_ms = [record.wall_ms for record in timed]
+        change = timing(self._previous_ms, times_ms, seed=self.number) if self._previous_ms else None
+        self._previous_ms = times_ms
+        self.results.append(StepResult(step, typical_cycle(timed), change))
+
+    async def _watch(self, toggles: Toggles, last: CycleRecord, response: str, killed: int | None) -> list[CycleRecord]:
+        """Return the cycles under `toggles` after `last`, once the step has had enough time and cycles."""
+        cycles: list[CycleRecord] = []
+        began_s = heard_s = time.monotonic()
+        elected_in = last.term
+        while True:
+            await asyncio.sleep(POLL_S)
+            snapshot, now_s = self._swarm.snapshot(), time.monotonic()
+            if reason := refusal(snapshot):
+                raise TourError(reason)
+            self.captions |= dict.fromkeys(snapshot.captions)
+            for record in newer_than(self._swarm.cycles, last.cycle):
+                last = record
+                if record.toggles == toggles:
+                    cycles.append(record)
+                    heard_s = now_s
+                elif cycles:
+                    raise TourError("somebody else changed the toggles")
+            has_leader = killed is None or last.leader != killed or last.term != elected_in
+            if has_leader and now_s - began_s >= self._step_s and len(cycles) >= WARM_UP_CYCLES + EARLY_CYCLES:
+                return cycles
+            if now_s - heard_s > SILENCE_MAX_S:
+                raise TourError(f"no cycle of this step ran for {SILENCE_MAX_S:g} s; the last response was: {response}")

@@ -1,0 +1,142 @@
+"""The guided tour on the invented session: its steps, its result, how it stops, and where it is refused."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from xml.etree import ElementTree
+
+import pytest
+
+from core.analysis import tour
+from core.model.toggles import parse_toggles
+from tests.support.tui.pilot import SIZES, drive, screen_text, settle
+from tui.dialogs.guide import StaircaseScreen, TourQuestion
+
+pytestmark = pytest.mark.slow
+OWN = parse_toggles("p,d=topk")
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch, tmp_path):
+    monkeypatch.setattr(tour, "POLL_S", 0.001)
+    monkeypatch.chdir(tmp_path)
+
+
+def prepare(app, client):
+    session = client.session
+    session.toggles, app.guide.step_s = OWN, 0.0
+
+    async def kill_node(node):
+        client.faults.append((node, "kill"))
+        session.leader, session.now_ns = node + 1, session.now_ns + 1_500_000_000
+        return "killed"
+
+    client.kill_node = kill_node
+
+
+async def trade_until(app, client, is_done):
+    while not is_done():
+        client.session.advance(2)
+        await asyncio.sleep(0.005)
+        app.tick()
+
+
+@pytest.mark.parametrize("size", SIZES[:2])
+def test_a_whole_tour_ends_with_a_staircase_that_can_be_saved(size, tmp_path):
+    async def body(app, client, pilot):
+        prepare(app, client)
+        client.session.captions = ("strategy <b>|mine.py",)
+        await pilot.press("3", "T")
+        assert isinstance(app.screen, TourQuestion)
+        await pilot.press("y")
+        assert "Tour 1/6  Everything is off" in await settle(app, pilot)
+        await trade_until(app, client, lambda: not app.guide.is_running)
+        text = await settle(app, pilot)
+        assert isinstance(app.screen, StaircaseScreen)
+        assert all(step.name in text for step in tour.STEPS)
+        assert "Killing the leader paused trading for 1.5 s" in text
+        assert client.faults == [(2, "kill")]
+        assert client.session.toggles == OWN
+        assert {each.toggles.dtw_kernel for each in list(client.session.cycles)[120:]} == {OWN.dtw_kernel}
+        await pilot.press("s")
+        assert "Saved tour.svg and tour.md in profiles/" in await settle(app, pilot)
+        assert client.pressed == []
+
+    drive(size, body)
+    (folder,) = (tmp_path / "profiles").iterdir()
+    rows = [line.split(" | ") for line in (folder / "tour.md").read_text("utf-8").splitlines() if line.startswith("| ")]
+    assert [row[2] for row in rows] == ["rounds", "20", "1", "1", "1", "1", "1"]
+    assert "strategy <b>|mine.py" in "".join(ElementTree.parse(folder / "tour.svg").getroot().itertext())
+
+
+def test_the_explanations_fit_their_windows():
+    assert all(len(step.brief) <= 80 - 11 and len(step.explanation) <= 118 - 11 for step in tour.STEPS)
+
+
+@pytest.mark.parametrize(
+    ("keys", "said"), [(("escape",), "tour stopped"), (("T",), "tour stopped"), (("K", "K"), "trading is halted")]
+)
+def test_escape_and_the_kill_switch_end_the_tour_and_restore_the_toggles(keys, said):
+    async def body(app, client, pilot):
+        prepare(app, client)
+        app.guide.is_new_session = True
+        await pilot.press("T")
+        await trade_until(app, client, lambda: client.session.toggles.batching)
+        for key in "sae":
+            await pilot.press(key)
+            assert "the tour is running" in await settle(app, pilot)
+        await pilot.press(*keys)
+        while app.guide.is_running:
+            await pilot.pause(0.01)
+        assert said in await settle(app, pilot)
+        assert (client.session.toggles, client.faults, client.pressed, client.exports) == (OWN, [], [], [])
+        assert not isinstance(app.screen, StaircaseScreen)
+
+    drive(SIZES[0], body)
+
+
+def test_leaving_during_a_tour_restores_the_toggles():
+    async def body(app, client, pilot):
+        prepare(app, client)
+        await pilot.press("T", "y")
+        await trade_until(app, client, lambda: client.session.toggles.batching)
+        assert app.unsettled
+        assert await app.settle() == []
+        assert client.session.toggles == OWN
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.parametrize(
+    ("changes", "attributes", "reason"),
+    [
+        ({"settings": {"venue_address": "ws://127.0.0.1:1"}}, {}, "outside venue"),
+        ({"hosts": {"node-0": "a:1"}}, {}, "several hosts"),
+        ({"trading": "reducing"}, {}, "Trading is reducing"),
+        ({}, {"may_stop": False}, "another machine"),
+        ({}, {"read_only": True}, "read-only"),
+    ],
+)
+def test_a_swarm_that_may_trade_for_real_is_not_toured(changes, attributes, reason):
+    async def body(app, client, pilot):
+        client.fixed = replace(client.snapshot(), **changes)
+        vars(client).update(attributes)
+        app.guide.is_new_session = True
+        await pilot.press("T")
+        await settle(app, pilot)
+        assert reason in " ".join(each.message for each in app._notifications)
+        assert app.guide.work is None
+        assert "Tour 1" not in screen_text(app)
+
+    drive(SIZES[1], body)
+
+
+def test_only_y_confirms_the_tour_of_an_existing_session():
+    async def body(app, client, pilot):
+        await pilot.press("T", "T", "enter")
+        await settle(app, pilot)
+        assert not isinstance(app.screen, TourQuestion)
+        assert app.guide.work is None
+
+    drive(SIZES[0], body)
