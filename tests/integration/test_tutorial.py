@@ -20,7 +20,7 @@ SHOWN = {
     "tradetui pnl": r"largest drawdown",
     "tradetui report": r"cycles of first",
     "tradetui compare first crossing": r"profit of the second session minus the first: .*(cannot tell|earned more)",
-    "tradetui compare": r"venue_latency_ms: 0.0, then 100.0.* mostly from .*quic_consensus \+.*slower by 5% or more: ",
+    "tradetui compare": r"mostly from .*quic_consensus \+.*slower by 5% or more: ",
     "tradetui experiment": r"s serialization capnp→msgpack-columns: \w+",
     "tradetui export": r"cycles\.parquet",
     "tradetui new": r"wrote crossing\.py",

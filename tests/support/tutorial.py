@@ -45,7 +45,7 @@ def run_all(page: str, folder: Path) -> list[Ran]:
     done = []
     for command in commands(page):
         ran = subprocess.run(
-            ["bash", "-c", command],
+            ["bash", "-o", "pipefail", "-c", command],
             cwd=folder,
             env=environment,
             stdout=subprocess.PIPE,

@@ -1,7 +1,6 @@
-"""A recording of a real swarm, for screenshots; `python -m tests.support.recorded.sitting` records it again.
+"""A recording of a real swarm, for tests; `python -m tests.support.recorded.sitting` records it again.
 
-Every figure in the pictures was measured: the baseline for a while, then the optimised preset, on the machine that the
-recording names. Replaying it is deterministic.
+It holds the baseline for a while, then the optimised preset.
 """
 
 from __future__ import annotations
@@ -9,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import zlib
-from collections.abc import Sequence
 from dataclasses import astuple, replace
 from pathlib import Path
 from typing import Any
@@ -19,11 +17,8 @@ import msgpack
 from core.client.recording import pack_snapshot, snapshot_from_dict
 from core.model.book_ladder import BookLadder
 from core.model.messages import cycle_from_dict, cycle_to_dict
-from core.model.order_history import DeniedDecision, OrderHistory
-from core.model.price_chart import ChartFill, PriceChart
-from core.model.records import CycleRecord, Fault, ProcessUse, SwarmSnapshot
-from core.model.toggles import Toggles
-from core.tracing.cycle_trace import SwarmTrace
+from core.model.price_chart import PriceChart
+from core.model.records import SwarmSnapshot
 from tests.support.processes.swarm import running_swarm
 
 RECORDING = Path(__file__).with_name("sitting.msgpack.z")
@@ -48,98 +43,6 @@ def load(path: Path = RECORDING) -> tuple[SwarmSnapshot, BookLadder | None, byte
     cycles = tuple(cycle_from_dict(row) for row in values["cycles"])
     ladder = None if book is None else BookLadder.from_dict(book)
     return replace(snapshot_from_dict(values), cycles=cycles), ladder, folded
-
-
-def load_chart(path: Path = RECORDING) -> PriceChart:
-    """The prices that `save` wrote. Raises KeyError where there are none."""
-    values = msgpack.unpackb(zlib.decompress(path.read_bytes()))["chart"]
-    return PriceChart.from_dict(values, [ChartFill(*fill) for fill in values["fills"]])
-
-
-class RecordedClient:
-    """Plays the recording to the monitor: `show(n)` makes the snapshot as of its first n cycles the present one."""
-
-    owns_swarm = True
-    may_stop = True
-    seekable = False
-    read_only = False
-
-    operator: int | None = None
-
-    def __init__(self, recording: SwarmSnapshot, ladder: BookLadder | None = None) -> None:
-        self._recording = recording
-        self._ladder = ladder
-        self._snapshot = recording
-        self.length = len(recording.cycles)
-
-    def show(self, cycles: int) -> None:
-        seen = self._recording.cycles[:cycles]
-        last = seen[-1]
-        self._snapshot = replace(
-            self._recording,
-            taken_ns=last.started_ns + round(last.wall_ms * 1e6),
-            cycles=seen,
-            cycles_total=last.cycle,
-            toggles=last.toggles,
-        )
-
-    @property
-    def now_ns(self) -> int:
-        return self._snapshot.taken_ns
-
-    def snapshot(self) -> SwarmSnapshot:
-        return self._snapshot
-
-    @property
-    def cycles(self) -> Sequence[CycleRecord]:
-        return self._snapshot.cycles
-
-    async def set_toggles(self, toggles: Toggles) -> str:
-        raise RuntimeError("this is a recording")
-
-    async def ladder(self, instrument: str, levels: int) -> BookLadder:
-        if self._ladder is None or self._ladder.instrument != instrument:
-            raise RuntimeError("this is a recording")
-        return self._ladder
-
-    async def chart(self, instrument: str, steps: int) -> PriceChart:
-        chart = load_chart()
-        if chart.instrument != instrument:
-            raise RuntimeError("this is a recording")
-        return chart
-
-    async def order_history(self, order: str) -> OrderHistory:
-        raise RuntimeError("this is a recording")
-
-    async def denied_decisions(self) -> list[DeniedDecision]:
-        raise RuntimeError("this is a recording")
-
-    async def process_use(self, node: int) -> ProcessUse:
-        raise RuntimeError("this is a recording")
-
-    async def trace(self) -> SwarmTrace:
-        raise RuntimeError("this is a recording")
-
-    async def kill_node(self, node: int) -> str:
-        raise RuntimeError("this is a recording")
-
-    async def set_fault(self, node: int, fault: Fault) -> str:
-        raise RuntimeError("this is a recording")
-
-    def keep_experiment(self, values: dict[str, object]) -> None:
-        raise RuntimeError("this is a recording")
-
-    async def press(self, key: str) -> str:
-        return f"{key}: this is a recording"
-
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        raise RuntimeError("this is a recording")
-
-    async def stop_swarm(self) -> None:
-        return
-
-    async def close(self) -> None:
-        return
 
 
 async def record() -> None:

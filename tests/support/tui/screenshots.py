@@ -1,15 +1,13 @@
-"""Pictures of every screen, the same every time: `python -m tests.support.tui.screenshots [folder]`.
+"""Pictures of real sessions: `python -m tests.support.tui.screenshots [folder]`, about five minutes on an idle machine.
 
-Writes `{screen}-{80x24,120x40,200x50}.svg` by Textual's export and the same as PNG by resvg with Fira Code. Where that
-font is not installed it says so and takes the machine's own monospace. Most show a recorded sitting, which
-`tests.support.recorded.sitting` regenerates; experiment and traced cycle are of the invented session, and their
-caption says so.
-The picture of a live market is taken of a swarm that trades for a minute.
+Writes `tour.gif`, and `{screen}-{80x24,120x40,200x50}.svg` by Textual's export with the same as PNG by resvg in Fira
+Code. Without that font it says so and takes the machine's own monospace.
 """
 
 from __future__ import annotations
 
 import asyncio
+import io
 import os
 import re
 import shutil
@@ -17,103 +15,100 @@ import subprocess
 import sys
 import tempfile
 import time
-from itertools import product
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, chdir
 from pathlib import Path
 
 import resvg_py
+from PIL import Image
 from textual.pilot import Pilot
 
-from core.tracing.stacks import flame
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import running_swarm
-from tests.support.recorded.sitting import RecordedClient, load
-from tests.support.tui.fixtures import FakeClient, FakeSession
-from tests.support.tui.pilot import play
 from tests.support.venue.exchange_session import running_exchange
 from tui.app import MonitorApp
+from tui.dialogs.guide import StaircaseScreen
 from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
-from tui.view import ProfileShown
 
-SIZES = ((80, 24), (120, 40), (200, 50))
-
-
-CYCLES_A_TICK = 5
-INVENTED = ("compare", "cycle")
-LIVE_SYMBOLS, LIVE_SECONDS = "AAPL,AMD,BAC,CVX,GE,HD,JNJ,KO,MSFT,XOM", 60
+SIZE = (120, 40)
+SIZES = ((80, 24), (200, 50), SIZE)
+FRAME_S, SPEED, CARD_S = 1.0, 2, 8
+GIF_BYTES_MAX = 3_000_000
 
 
-async def rehearse(app: MonitorApp, client: RecordedClient, pilot: Pilot[bool]) -> None:
-    """Play the recorded sitting, a tick now and then, so that history fills and the effect is measured."""
-    for cycles in range(CYCLES_A_TICK, client.length + 1, CYCLES_A_TICK):
-        client.show(cycles)
-        app.tick()
-        if cycles == CYCLES_A_TICK:
-            await pilot.pause()  # the first nodes change the layout
-    client.show(client.length)
-    app.tick(at_once=True)
+@asynccontextmanager
+async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorApp, Pilot[bool]]]:
+    async with running_swarm(Path(name).absolute(), **flags) as swarm:
+        app = MonitorApp(swarm.client)
+        async with app.run_test(size=SIZE) as pilot:
+            yield app, pilot
 
 
-async def take_invented(mode: str, columns: int, rows: int) -> str:
-    """SVG of a screen that the recorded sitting has nothing for."""
-    session = FakeSession(seed=11, cycles=120)
-    session.captions = ("an invented session: no figure here was measured",)
-    client = FakeClient(session)
-    app = MonitorApp(client, clock_ns=lambda: session.now_ns, tick_s=0.0)
-    async with app.run_test(size=(columns, rows)) as pilot:
-        await pilot.pause()
-        app.tick()
-        for keys in (("b", "p"), ("s",), ("b",)):
-            play(app, client, keys)
-        session.advance(220)
+def picture(app: MonitorApp) -> str:
+    return app.export_screenshot(title="tradetui", simplify=True)
+
+
+async def take_tour() -> list[str]:
+    """Return one picture per `FRAME_S` of a whole tour; the last one shows its result."""
+    async with monitored("tour") as (app, pilot):
+        app.guide.is_new_session = True
+        await pilot.press("T")
+        frames = []
+        while app.guide.is_running:
+            await asyncio.sleep(FRAME_S)
+            frames.append(picture(app))
+        await asyncio.sleep(FRAME_S)
+        assert isinstance(app.screen, StaircaseScreen), "the tour ended early"
+        return [*frames, picture(app)]
+
+
+async def take_screens() -> dict[str, str]:
+    """Press b, s and m, run an experiment and take a profile, as the tutorial does; return the pictures by name."""
+    pictures = {}
+
+    async def take(mode: str) -> None:
         await pilot.press(KEY_OF_SCREEN[mode])
-        for _ in range(3):
-            app.tick()
-            await pilot.pause()
-        return app.export_screenshot(title="tradetui", simplify=True)
+        for columns, rows in SIZES:
+            await pilot.resize_terminal(columns, rows)
+            await asyncio.sleep(2.5 if mode == "cycle" else 1.0)
+            pictures[f"{mode}-{columns}x{rows}"] = picture(app)
+
+    async def until(is_done) -> None:
+        while not is_done():
+            await asyncio.sleep(0.5)
+        await asyncio.sleep(6)  # the response to the key leaves the last line
+
+    async with monitored("screens") as (app, pilot):
+        for key in "bsm":
+            await asyncio.sleep(14)
+            await pilot.press(key)
+        await asyncio.sleep(8)
+        for mode in ("monitor", "swarm", "orders", "cycle"):
+            await take(mode)
+        open_details(app, "span", "quic_coordination")
+        await asyncio.sleep(1.0)
+        pictures["span-120x40"] = picture(app)
+        await pilot.press("escape", "e")
+        await until(lambda: app.shown().profile is not None)
+        await take("profile")
+        app.action_experiment("c")
+        await pilot.press("enter")
+        await until(lambda: app.shown().results)
+        await take("compare")
+    return pictures
 
 
-async def take(mode: str, columns: int, rows: int) -> str:
-    """SVG of a screen at this size."""
-    if mode in INVENTED:
-        return await take_invented(mode, columns, rows)
-    recording, ladder, folded = load()
-    client = RecordedClient(recording, ladder)
-    client.show(1)
-    app = MonitorApp(client, clock_ns=lambda: client.now_ns, tick_s=0.0)
-    if folded is not None:
-        app._profile = ProfileShown("the leader, two seconds later", flame(folded))
-    async with app.run_test(size=(columns, rows)) as pilot:
-        await pilot.pause()
-        await rehearse(app, client, pilot)
-        if mode == "span":
-            open_details(app, "span", "quic_coordination")
-        else:
-            await pilot.press(KEY_OF_SCREEN[mode])
-        await pilot.pause()
-        app.tick(at_once=True)
-        await pilot.pause()
-        return app.export_screenshot(title="tradetui", simplify=True)
-
-
-async def take_live(columns: int, rows: int) -> str:
-    """SVG of the monitor after a minute of a live market, which an exchange on this machine plays from a recording."""
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        os.environ["TRADETUI_HOME"] = str(folder / "home")
-        async with (
-            running_exchange(folder / "exchange", "--bar", "1s") as (_, address),
-            running_swarm(
-                folder, market=f"binance:{LIVE_SYMBOLS}", market_address=f"http://{address}", toggles="optimised"
-            ) as swarm,
-        ):
-            app = MonitorApp(swarm.client, tick_s=0.0)
-            async with app.run_test(size=(columns, rows)) as pilot:
-                for _ in range(LIVE_SECONDS):
-                    await asyncio.sleep(1.0)
-                    app.tick()
-                await pilot.pause()
-                return app.export_screenshot(title="tradetui", simplify=True)
+async def take_live() -> str:
+    """Return the monitor after a minute of a live market, which a local exchange plays from recorded trades."""
+    async with (
+        running_exchange(Path("exchange").absolute(), "--data", "futures-ticks") as (_, address),
+        monitored("live", market="binance:ES", market_address=f"http://{address}") as (app, pilot),
+    ):
+        await asyncio.sleep(25)
+        await pilot.press("9")
+        await asyncio.sleep(35)
+        return picture(app)
 
 
 def font_files(family: str = "Fira Code") -> list[str]:
@@ -126,7 +121,7 @@ def font_files(family: str = "Fira Code") -> list[str]:
     return sorted(line.rstrip(": ") for line in listed.stdout.splitlines() if line.strip())
 
 
-def to_png(svg: str, fonts: list[str]) -> bytes:
+def to_png(svg: str, fonts: list[str], zoom: float = 1.0) -> bytes:
     """Render without the network: web fonts are cut out, the family is the installed one."""
     svg = re.sub(r"@font-face\s*\{.*?\}", "", svg, flags=re.DOTALL)
     return resvg_py.svg_to_bytes(
@@ -134,8 +129,22 @@ def to_png(svg: str, fonts: list[str]) -> bytes:
         font_files=fonts or None,
         monospace_family="Fira Code" if fonts else None,
         font_family="Fira Code" if fonts else None,
-        zoom=1.0,
+        zoom=zoom,
     )
+
+
+def write_gif(frames: list[str], fonts: list[str], file: Path) -> None:
+    """Write the frames with one palette, so that pixels which do not change cost nothing."""
+    images = [Image.open(io.BytesIO(bytes(to_png(svg, fonts, 0.8)))).convert("RGB") for svg in frames]
+    samples = images[len(images) // 6 :: len(images) // 3] + images[-1:]
+    sheet = Image.new("RGB", (images[0].width, images[0].height * len(samples)))
+    for at, image in enumerate(samples):
+        sheet.paste(image, (0, at * image.height))
+    palette = sheet.quantize(96, Image.Quantize.FASTOCTREE)
+    first, *rest = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image in images)
+    durations_ms = [1e3 * FRAME_S / SPEED] * len(rest) + [1e3 * CARD_S]
+    first.save(file, save_all=True, append_images=rest, duration=durations_ms, loop=0, optimize=True)
+    assert file.stat().st_size < GIF_BYTES_MAX, f"{file} has {file.stat().st_size:,} bytes"
 
 
 def main(folder: Path) -> None:
@@ -145,12 +154,15 @@ def main(folder: Path) -> None:
     if not fonts:
         print("Fira Code is not installed (Debian: fonts-firacode); PNGs use the machine's monospace", file=sys.stderr)
     folder.mkdir(parents=True, exist_ok=True)
-    for mode, (columns, rows) in (*product(KEY_OF_SCREEN, SIZES), ("span", (120, 40)), ("live", (120, 40))):
-        svg = asyncio.run(take_live(columns, rows) if mode == "live" else take(mode, columns, rows))
-        stem = folder / f"{mode}-{columns}x{rows}"
-        stem.with_suffix(".svg").write_text(svg, encoding="utf-8")
-        stem.with_suffix(".png").write_bytes(bytes(to_png(svg, fonts)))
-        print(stem.with_suffix(".svg"), stem.with_suffix(".png"))
+    with tempfile.TemporaryDirectory() as name, chdir(name):
+        os.environ["TRADETUI_HOME"] = str(Path("home").absolute())
+        frames = asyncio.run(take_tour())
+        pictures = asyncio.run(take_screens()) | {"live-120x40": asyncio.run(take_live())}
+    for stem, svg in pictures.items():
+        (folder / f"{stem}.svg").write_text(svg, encoding="utf-8")
+        (folder / f"{stem}.png").write_bytes(bytes(to_png(svg, fonts)))
+    write_gif(frames, fonts, folder / "tour.gif")
+    print(f"{len(pictures)} pictures and tour.gif in {folder}")
 
 
 if __name__ == "__main__":
