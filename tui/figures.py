@@ -29,14 +29,6 @@ def time_change(first_ms: float, second_ms: float) -> str:
     return f"{duration(first_ms)} → {duration(second_ms)}"
 
 
-def byte_count(count: int) -> str:
-    """Format a number of bytes: `850 B`, `9.4 kB`, `161 kB`, `1.2 MB`."""
-    if count < 1_000:
-        return f"{count} B"
-    value, unit = (count / 1e3, "kB") if count < 999_500 else (count / 1e6, "MB")
-    return f"{value:,.{1 if value < 9.95 else 0}f} {unit}"
-
-
 def rate(per_second: float) -> str:
     """`0`, `0.82`, `58.2`, `412`."""
     if per_second == 0.0:

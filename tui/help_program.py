@@ -1,4 +1,4 @@
-"""The help and the tour for a profiled program. Keys that work as for a swarm are described in `tui.help_texts`."""
+"""The help and the introduction for a profiled program. `tui.help_texts` describes the keys that a swarm has too."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "stage's own time were halved (Amdahl's law). That law does not hold for a stage that runs concurrently with "
          "others, so such a stage is marked “overlaps” instead."),
         ("Per cycle", "This curve shows one stage's time in each cycle; [ and ] choose the stage."),
-        ("Flame view", "The flame graph shows the last profile (press e to take one): one row per call depth, each "
-         "function as wide as its share of the samples."),
+        ("Flame view", help_texts.FLAME_VIEW),
+        help_texts.HOTTEST,
     ),
     "cycle": (
         ("Timelines", "The slowest cycle and the latest one are each shown on a time axis, with a row for each "
@@ -50,9 +50,9 @@ SCREENS: Final[dict[str, Rows]] = {
 }  # fmt: skip
 
 EVERYWHERE: Final[Rows] = (
-    ("first line", "The program, its process id and its number of cycles; on the right, whether it is running."),
+    ("first line", "The tab bar names the screens. On the right is whether the program is running."),
     ("red and yellow lines", "Alerts that need your attention; they are shown above dialogs too."),
-    ("with", "The line that begins with “with” lists what affects every figure, such as sampling of a fast loop."),
+    ("Runs with", "This line lists what affects every figure, such as sampling of a fast loop."),
 )
 
 DETAILS: Final[Rows] = (

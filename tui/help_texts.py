@@ -25,9 +25,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " batches. To measure it with 500 instruments: `tradetui bench toggles s`",
             "serialization"),
         Key("m", "consensus",
-            "consensus: Byzantine (bft), Raft, or auto, where critical decisions need a Byzantine certificate. Raft"
-            " and auto pay even on loopback, because they need fewer rounds of votes. To measure auto over slow"
-            " links: `tradetui bench toggles m`",
+            "consensus: Byzantine (`bft` in settings), Raft, or auto, where critical decisions need a Byzantine"
+            " certificate. Raft and auto pay even on loopback, because they need fewer rounds of votes. To measure auto"
+            " over slow links: `tradetui bench toggles m`",
             "consensus"),
         Key("o", "optimistic",
             "optimistic execution: in Raft and auto mode, vote on an entry while the nodes judge it; in Byzantine mode,"
@@ -68,7 +68,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
     "Look": (
         Key("1–6", "screens", "screens: monitor, compare, swarm, orders, profile, cycle",
             "screen_monitor screen_compare screen_swarm screen_orders screen_profile screen_cycle"),
-        Key("tab", "next pane", "show the next pane, where several share one area of a small window", "next_pane"),
+        Key("U", "unfold the stages", "first screen: show every span of the cycle, or only the stages again", "unfold"),
+        Key("tab", "next pane", "show the panels that do not fit in the window", "next_pane"),
         Key("h l", "other panel",
             "focus the previous or next panel; table keys act on the panel whose title is highlighted",
             "panel_before next_panel"),
@@ -100,6 +101,11 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("R R", "resume trading",
             "resume trading (press twice), like `tradetui resume`. Any operator can use it, even while another is in"
             " control", "resume"),
+        Key("T", "guided tour",
+            "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about a minute,"
+            " like `tradetui tour`. Escape stops the tour, and the toggles are restored either way. It asks first on a"
+            " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. Its"
+            " result can be saved as SVG and Markdown under `profiles`", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
         Key("enter", "accept",
@@ -118,7 +124,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " control is notified", "control"),
         Key("S", "settings",
             "edit the configuration file; it is saved only if every changed value is valid. Use the setting `keys` to"
-            " rebind keys", "settings"),
+            " rebind keys; your binding wins over a default key that a later release adds", "settings"),
     ),
     "Tables": (
         Key("↑ ↓ k j", "rows",
@@ -143,27 +149,43 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
 
 Rows = tuple[tuple[str, str], ...]
 
+FLAME_VIEW: Final = (
+    "Press e to take a profile; tab switches between this view and the ranking. Each row is a call depth, and each box "
+    "is as wide as its share of the samples. › marks folded wrapper functions (. unfolds them), and · a box too narrow "
+    "to name. ↓ or a click selects a box, the arrow keys move, enter zooms in, escape zooms out, and / searches."
+)
+HOTTEST: Final = (
+    "Hottest functions",
+    "This table ranks functions by own time. The selected function, or the matches of a search, are marked ● in the "
+    "graph; enter goes there.",
+)
+
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
-        ("Time per cycle", "In this panel, each row is a span (a timed stage) of the trading cycle, indented below "
-         "its parent. The solid bar is the span's own time; the thin line extends it to the p50 including nested "
-         "spans; the vertical tick is the p99. The column “own” is the span's share of the cycle: all rows add up to "
-         "100 %, with “untimed” for time that no span covers. The largest share is highlighted. “+3” means that three "
-         "nested spans are folded into the row. “Async” marks work that continued after the cycle ended. The figures "
-         "cover the last 200 cycles under the current toggles and never mix two settings."),
-        ("Throughput", "This panel shows cycles per second and the median cycle time, now and for each past second."),
-        ("Consensus", "This panel shows the active consensus protocol, its epoch and term (view, in Byzantine mode), "
-         "and the duration of a voting round; concurrent rounds count as one. Each node has its role, commit index, "
-         "lag (entries behind the leader at its last report) and round-trip time from the leader. ● leader, ○ "
-         "follower, ! no link, × unreachable."),
-        ("Toggles", "This panel lists each optimisation's key with its current value and, after the arrow, the value "
-         "that pressing the key selects. A change takes effect on every node at the next cycle. The cycles after the "
-         "change are compared with those just before it; “3 → 12 cycles” gives the two sample sizes. The ratio is the "
-         "time before divided by the time after, so above 1 means faster now. With 30 cycles on each side it becomes "
-         "a ratio of medians with a confidence interval (block bootstrap). The interval is recomputed after 60, 120 "
-         "and 240 cycles, with 95 % coverage across all four. A ratio stays grey while a change in the machine's own "
-         "speed could explain it; run an experiment (a) to find out. Another toggle change, a new leader, a fault or "
-         "a profile ends the comparison."),
+        ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
+         "likely to shorten it. If the latest 30 cycles spent more than 45 % of their time waiting for a CPU, it says "
+         "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
+         "divided into analysis (from market data to strategy), consensus, orders and other time."),
+        ("Time per stage", "Each stage has its median time and its share of all time; a full bar is the whole cycle. "
+         "“Other” is time that no span covers. U unfolds the stages into spans, each indented below its parent: “self” "
+         "is a span's share without its nested spans, “+3” means that three spans are folded into the row, and “async” "
+         "marks work that continued after the cycle. The figures cover the last 200 cycles under the current toggles, "
+         "and never mix two settings."),
+        ("Optimisations", "Each toggle is a switch in its present position; ○ is the position at start-up. A change "
+         "takes effect on every node at the next cycle."),
+        ("Last key", "This panel compares the cycles after the last change with those just before it. Rounds, messages "
+         "and bytes are medians per cycle, counted at the leader; they hardly depend on the machine's speed. Below are "
+         "the times of the stage that the key acts on, and of the whole cycle. With 30 cycles on each side, a time has "
+         "a ratio of medians with a confidence interval (block bootstrap), recomputed after 60, 120 and 240 cycles "
+         "with 95 % coverage across all four. “≈” marks a rough ratio from fewer cycles. “?” means that a change in "
+         "the machine's own speed could explain the ratio; an experiment (a) decides that. A new leader, a fault or a "
+         "profile ends the comparison. If the toggle cannot pay under the present conditions, the panel says why."),
+        ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started, and "
+         "concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "
+         "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link, × "
+         "unreachable."),
+        ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
+         "that became unreachable, or a new leader."),
     ),
     "compare": (
         ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
@@ -172,7 +194,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "effect is always reported from off to on, even if the toggle was on at the start. The experiment stops when "
          "the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. If the interval is "
          "still wider after 300 replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's "
-         "law gives before the run."),
+         "law gives before the run. Bars A and B show the cycle time under each setting. Beside the ratio, ● is the "
+         "estimate, ├─┤ its 95 % interval and ┊ no change."),
         ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
          "replicate (four blocks of cycles). It is wider than the final interval so that it stays valid however often "
          "you look. Once it excludes 1, one setting is significantly faster: press enter to end the experiment and "
@@ -183,45 +206,55 @@ SCREENS: Final[dict[str, Rows]] = {
          "interactions cannot be told apart: they are joined by “=” and share one estimate."),
         ("Spans", ("This table shows an experiment's effect on each span of the cycle. “Alone” is the speed-up of the "
         "whole cycle if only that span's own time had changed (Amdahl's law). Of 30 confidence intervals, "
-        "expect one or two to miss the true value by chance.")),
+        "expect one or two to miss the true value by chance. If not all spans fit, those that changed least are hidden "
+        "and the title counts them; sort or filter the table to reach them.")),
     ),
     "swarm": (
         ("Nodes", "Each node has a bar that shows where its log ends, and a symbol: ● leader, ○ follower, × "
-         "unreachable, ! caught lying. On several hosts, the panel also shows each node's and gateway's address."),
+         "unreachable, ! caught lying. In the bar, ■ is committed, □ pending and · missing; the thin line shows how "
+         "much of that log the leader has confirmed. On several hosts, the panel also shows each node's and gateway's "
+         "address."),
         ("Recent history", "If the window has room, this panel shows each node's messages per second and its lag "
          "behind the leader, one column per second. A gap means that the node was unreachable."),
         ("Links", ("This table shows the round-trip times between nodes in ms, as measured by the node in each row; z "
         "marks a connection resumed with 0-RTT. The times come from the connection itself, so they exclude "
-        "delays from injected faults. Below are the messages dropped under load and the refused connections, "
-        "with the reason.")),
+        "delays from injected faults. Below are dropped messages and refused connections. Every swarm drops a few "
+        "messages while it starts, and checks the address of new connections; neither is a fault.")),
         ("Faults", "This panel lists misbehaviour that nodes report about each other, either proven or suspected."),
     ),
     "orders": (
+        ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
+         "is buy-and-hold: equal amounts of every instrument, bought at the first close without fees, and again with "
+         "each pass through recorded prices; ↑ and ↓ mean that it is off the scale. The strip below is the drawdown, "
+         "the fall from an earlier high. ≈ marks a drawdown from a node that missed steps, or from an earlier release; "
+         "`tradetui pnl` gives the exact figure."),
+        ("Positions", "Each bar is a position's value: short to the left, long to the right. Its profit includes "
+         "closed trades. › marks the instrument of the price chart and the book; enter selects it."),
         ("Price", ("The chart shows the closing prices of one instrument, one column per market step, updated every "
-        "second. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Below is the "
-        "equity of the whole account, scaled from the lowest to the highest value shown. Recorded prices are traded in "
-        "a loop, and the prices start again with each pass.")),
+        "second. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Recorded prices "
+        "are traded in a loop, and the prices start again with each pass.")),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Orders denied by the gateway were "
          "never sent. Below, it counts the trades of the whole session that were cut, vetoed, denied or left "
          "unfilled; → names the setting that controls each reason. Press D on any screen for all reasons, and "
          "for the latest denied decisions with each node's opinion."),
         ("Orders", ("This table lists the latest 200 orders, plus the selected one; the price chart and the order book "
         "follow the selection. Totals cover the whole session. “Unfilled” counts orders that the venue rejected "
-        "or that ended before they were filled.")),
-        ("Profit", "Profit is measured from the start of the session. Drawdown is the largest fall from an earlier "
-         "high, at the closes of the steps. ≈ marks a drawdown from a node that missed steps, or from an earlier "
-         "release; `tradetui pnl` gives the exact figure."),
+        "or that ended before they were filled. “Refused” counts trades that were vetoed or denied, and “made smaller” "
+        "those that a limit or the lot size reduced.")),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
         ("Ranking", "This table ranks the cycle's spans by own time, which excludes nested spans. Percentiles come "
          "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
          "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
-         "(Amdahl's law). A span is marked “stalls” if its p99.9 is more than five times its p50."),
+         "(Amdahl's law). “Worth it” marks 10 % of the cycle or more. A span “stalls” if its p99 is over five times "
+         "its p50 and it accounts for most of the delay of slow cycles."),
         ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "
          "each row a latency range; the darker a cell, the more trading cycles had that latency."),
-        ("Flame view", "The flame graph shows the last profile of the leader (press e to take one): one row per call "
-         "depth, each function as wide as its share of the samples. The leader's idle time is excluded."),
+        ("Flame view", f"{FLAME_VIEW} The leader's idle time is excluded. After an A/B profile the graph shows B: ▼ is "
+         "less time per decision than in A, ▲ more, and ~ too few samples to tell; changes in the machine's load are "
+         "not allowed for."),
+        HOTTEST,
     ),
     "cycle": (
         ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work, then the gateway's "
@@ -234,9 +267,11 @@ SCREENS: Final[dict[str, Rows]] = {
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
-    ("first line", "The screen's first line shows the market, the step, the lap (pass through the recorded prices) "
-     "and the market time (the timestamp of the step's bar, in UTC) "
-     "on the left. On the right it shows who is in control and whether the swarm is trading. A live market also shows "
+    ("first line", "The tab bar names the screens; press a number or click. On the right are who is in control and "
+     "whether the swarm is trading."),
+    ("market", "The first line, or in a narrower window the second last, shows as much as fits of the market, its "
+     "time (the timestamp of the step's bar, in UTC), the step, the pass through the recorded prices, and the "
+     "session. A live market also shows "
      "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
      "denied as too old once its prices are a whole step old. That age includes time spent waiting for prices "
      "and for the gateway, so orders can be too old even with a budget far below 100 %. “clock” appears if "
@@ -244,8 +279,11 @@ EVERYWHERE: Final[Rows] = (
     ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
      "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
-    ("with", ("The line that begins with “with” lists the settings that affect every figure on the screen, and any "
-    "injected faults.")),
+    ("Runs with", "This line lists the settings that affect every figure on the screen, and any injected faults. "
+     "“Simulated order books” is called “modelled liquidity” in results: the recorded prices have no order books."),
+    ("seek bar", "In a replay, the line above the keys shows the speed, position and length. A letter marks the key "
+     "that changed a toggle, * several changes, and × an injected fault or an error. Click to go there."),
+    ("last line", "The most useful keys, or for a few seconds the response to the last key."),
 )  # fmt: skip
 
 DETAILS: Final[Rows] = (

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from typing import ClassVar, Protocol, cast
 
 from textual import events
-from textual.app import ComposeResult, active_app
+from textual._context import active_app
+from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Container
 from textual.screen import Screen

@@ -124,7 +124,7 @@ def _replace_invalid_bytes() -> None:
     from textual.drivers import linux_driver
 
     lenient = partial(codecs.getincrementaldecoder("utf-8"), errors="replace")
-    linux_driver.getincrementaldecoder = lambda encoding: lenient  # type: ignore[attr-defined,assignment]
+    linux_driver.getincrementaldecoder = lambda encoding: lenient  # type: ignore[attr-defined]
 
 
 def mend_textual() -> None:

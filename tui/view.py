@@ -334,7 +334,8 @@ class ViewBuilder:
         self._table = span_table(())
         self._round_ms = (0.0, 0.0)
         self._rounds_per_cycle: int | None = None
-        self._rounds_of: dict[int, int] = {}
+        self._rounds_of: dict[int, tuple[int, int]] = {}
+        """By node: its process id, and the rounds of that process that are in the total."""
         self._rounds_total = 0
         self._waiting_share: float | None = None
         self._marks = MarkTracker()
@@ -452,9 +453,10 @@ class ViewBuilder:
     def _count_rounds(self, snapshot: SwarmSnapshot) -> int:
         for node in snapshot.nodes:
             if node.replica is not None:
-                led, before = node.replica.rounds, self._rounds_of.get(node.node, 0)
-                self._rounds_total += led - before if led >= before else led  # a restarted node counts from 0
-                self._rounds_of[node.node] = led
+                pid, counted = self._rounds_of.get(node.node, (0, 0))
+                counted *= pid == node.pid  # a restarted node counts from 0 again
+                self._rounds_total += max(0, node.replica.rounds - counted)
+                self._rounds_of[node.node] = node.pid, max(counted, node.replica.rounds)
         return self._rounds_total
 
     def _change(self, snapshot: SwarmSnapshot, faults: tuple[str, ...], is_experiment: bool) -> Change | None:

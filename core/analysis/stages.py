@@ -8,9 +8,10 @@ from enum import StrEnum
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
+from core.analysis.what_if import ACTS_ON
 from core.model.loop import UNTIMED
 from core.model.records import CycleRecord
-from core.model.spans import INDEX, ROOT
+from core.model.spans import INDEX, PARENT, ROOT
 from core.model.toggles import Consensus, Toggles
 
 
@@ -52,19 +53,22 @@ ENCODING: Final = Stage("quic_message_serialization", "encoding", Group.CONSENSU
 VOTING: Final = Stage("quic_consensus", "voting", Group.CONSENSUS)
 WHOLE: Final = Stage(ROOT, "whole cycle", Group.OTHER)
 
-_STAGE_OF_KEY: Final = {
-    "b": CONSENSUS, "s": ENCODING, "m": VOTING, "o": CONSENSUS, "x": VOTING, "z": CONSENSUS,
-    "p": ORDERS, "c": ORDERS, "d": MATCHING,
-}  # fmt: skip
+
+def stage_of_span(name: str) -> Stage:
+    """Return the stage that contains a span. A span that the swarm does not define is part of the user's strategy."""
+    while name in PARENT and name not in STAGES:
+        name = PARENT[name]
+    return STAGES.get(name, STRATEGY)
 
 
 def stage_of_keys(keys: Sequence[str], toggles: Toggles, before: Sequence[CycleRecord]) -> Stage:
     """Return the stage that `keys` act on under `toggles`; of several stages, the one that took longest `before`."""
 
     def of(key: str) -> Stage:
-        if key == "o" and toggles.consensus is Consensus.BFT:  # here it only builds the orders during the vote
-            return ORDERS
-        return _STAGE_OF_KEY.get(key, STRATEGY)
+        if key == "z" or (key == "o" and toggles.consensus is not Consensus.BFT):  # these save round trips
+            return CONSENSUS
+        span = ACTS_ON.get(key, (STRATEGY.span,))[0]  # the user's own switches act on the strategy
+        return {ENCODING.span: ENCODING, VOTING.span: VOTING}.get(span) or stage_of_span(span)
 
     return max(map(of, keys), key=lambda stage: sum(stage_times_ms(stage, before)))
 

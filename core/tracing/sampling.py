@@ -107,7 +107,8 @@ def _without_wrappers(session: ProfileSession) -> ProfileSession:
 
     records = [(trimmed(stack), seconds) for stack, seconds in session.frame_records]
     changed = {"frame_records": records, "start_call_stack": trimmed(session.start_call_stack)}
-    return ProfileSession.from_json(session.to_json() | changed)
+    result: ProfileSession = ProfileSession.from_json(session.to_json() | changed)
+    return result
 
 
 def _library_files(session: ProfileSession) -> list[str]:

@@ -56,7 +56,7 @@ def test_keys_of_ones_own_act_and_stand_on_the_screen():
             text = await settle(app, pilot)
             assert " B  batching" in text
             assert " ^a  A/B" in text
-            assert " 1 2 3 O 5 6 " in text.split("\n")[-1]
+            assert " 3 swarm  O orders  5 profile" in text.split("\n")[0]
             shown = {command.title: command.help for command in app.get_system_commands(app.screen)}
             assert shown["Screen orders"] == "key O"
             await pilot.press("b")
@@ -64,7 +64,7 @@ def test_keys_of_ones_own_act_and_stand_on_the_screen():
             await pilot.press("B", "n", "n")
             await settle(app, pilot)
             assert client.pressed == ["b"]
-            assert app.screen.query_one(SpansPanel).table.cursor.name == "market_data_ingestion"
+            assert app.screen.query_one(SpansPanel).table.cursor.name == "pattern_matching_dtw"
             await pilot.press("Y")
             assert "Y does nothing here" in await settle(app, pilot)
             await pilot.press("K", "K")
@@ -99,8 +99,8 @@ def test_a_key_of_tables_leads_to_a_row_where_none_is_chosen():
         await pilot.press("enter")
         assert "a row is now selected: press the key again" in await settle(app, pilot)
         panel = app.screen.focused
-        assert panel.table.cursor.name == "trading_cycle_total"
-        await pilot.press("escape", "l", "l", "l")
+        assert panel.table.cursor.name == "market_data_ingestion"
+        await pilot.press("escape", "l")
         assert not isinstance(app.screen.focused, TablePanel)
         await pilot.press("Y")
         assert "a row is now selected: press the key again" in await settle(app, pilot)

@@ -44,7 +44,7 @@ def test_every_toggle_key_reaches_the_swarm_and_shows_its_new_value(size):
             assert client.pressed[-1] == key
             assert client.session.toggles == expected
             assert "from the next cycle on" in text
-            assert "asked…" not in text
+            assert "switching…" not in text
             client.session.advance(3)
         assert client.pressed == list(KEYS)
         assert client.session.toggles == replace(OPTIMISED, dtw_kernel=DtwKernel.TOPK)
@@ -56,26 +56,31 @@ def test_every_toggle_key_reaches_the_swarm_and_shows_its_new_value(size):
 def test_the_main_screen_shows_what_it_must(size):
     async def body(app, client, pilot):
         text = await settle(app, pilot)
-        for word in ("trading_cycle_total", "untimed", "quic_coordination", "order_execution", "cycles/s", "rounds/s"):
+        for word in ("market data", "pattern matching", "orders", "other", "cycles/s", "20 rounds", "2,400"):
             assert word in text
-        for word in ("Consensus", "bft", "view 4", "leader", "lag", "Toggles", "batching", "DTW kernel", "baseline"):
+        for word in ("Consensus: Byzantine", "lead", "Optimisations", "batching", "DTW kernel", "all off ✓"):
             assert word in text
-        for word in ("modelled liquidity", "venue latency 0 ms", "step 3,445", "lap 1", "us-stocks", "trading"):
+        for word in ("simulated order books", "venue latency 0 ms", "trading", "2 compare", "6 cycle"):
             assert word in text
-        assert "press a key" in text
-        if size != SIZES[0]:
-            assert all(name in text for name in NAMES)
+        assert re.search(r"Slowest: consensus, \d\d% of the cycle. Next: press  b  to batch", text)
+        assert all(word not in text for word in ("bft", "epoch", " lap "))
+        assert ("us-stocks" in text and "step 3,445" in text) or size == SIZES[0]
+        assert ("quic_coordination" in text) == (size == SIZES[2]), "only a large window starts unfolded"
+        if size == SIZES[1]:
+            await pilot.press("U")
+            text = await settle(app, pilot)
+        assert size == SIZES[0] or all(name in text for name in NAMES)
 
     drive(size, body)
 
 
-def test_the_toggle_panel_says_what_pressing_does():
+def test_toggles_are_drawn_as_switches_in_their_present_position():
     async def body(app, client, pilot):
         text = await settle(app, pilot)
-        assert "off → on" in text
-        assert "Byzantine → Raft" in text
+        assert "batching        ○── off" in text
+        assert "consensus       ○── Byzantine" in text
         await pilot.press("m")
-        assert "Raft → auto" in await settle(app, pilot)
+        assert "consensus       ━●─ Raft" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 
@@ -87,13 +92,17 @@ def test_a_change_is_counted_and_then_measured(size):
         await settle(app, pilot)
         client.session.advance(15)
         text = await settle(app, pilot)
-        assert re.search(r"b +batching.* ≈ [23]\.?\d?×", text)
-        assert "× so far" in text
-        assert re.search(r"b batching off→on +117 ?→ ?12 cycles", text)
+        assert "Last key: b, batching off → on" in text
+        assert re.search(r"rounds +20 → 1 +95% fewer", text)
+        assert re.search(r"bytes +26 kB → 8.9 kB", text)
+        assert re.search(r"consensus +[\d.]+ → [\d.]+ ms +≈[\d.]+× faster", text)
+        assert "medians of 117 → 12 cycles" in text
+        assert re.search(r"before b +[\d.]+ ms .* consensus█", text)
         client.session.advance(60)
         text = await settle(app, pilot)
-        assert "× faster (" in text
-        assert re.search(r"117 ?→ ?\d\d cycles", text)
+        assert re.search(r"whole cycle +[\d.]+ → [\d.]+ ms +[23]\.\d× faster \([\d.]+–[\d.]+\)", text)
+        assert "medians of 117 → 72 cycles" in text
+        assert "↑b" in text or "b↑" in text
 
     drive(size, body)
 
@@ -104,7 +113,7 @@ def test_no_figure_mixes_two_settings():
         await pilot.press("b")
         assert "No cycle under these toggles yet" in await settle(app, pilot)
         client.session.advance(7)
-        assert "last 7 of 200 cycles" in await settle(app, pilot)
+        assert "last 7 cycles" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 
@@ -116,7 +125,7 @@ def test_space_freezes_the_view_while_data_flows_on(size):
         await pilot.press("space")
         before = await settle(app, pilot)
         assert "FROZEN at " in before
-        assert "go on" in before
+        assert "continue" in before
         client.session.advance(200)
         after = await settle(app, pilot)
         assert ("FROZEN at " if size == SIZES[0] else ", 11 s ago") in after
@@ -125,6 +134,7 @@ def test_space_freezes_the_view_while_data_flows_on(size):
         await pilot.press("b")
         assert "batching" in await settle(app, pilot)
         await pilot.press("space")
+        client.session.advance(400)  # the response to b leaves the last line
         text = await settle(app, pilot)
         assert "FROZEN" not in text
         assert "freeze" in text
@@ -148,13 +158,17 @@ def test_history_has_no_hole_after_a_freeze():
 @pytest.mark.parametrize("size", SIZES[:2])
 def test_tab_and_the_mouse_switch_the_pane(size):
     async def body(app, client, pilot):
+        if size == SIZES[0]:
+            await pilot.press("tab")  # the effect of the last key has the pane's place at first
         assert "filled" in await settle(app, pilot)
         await pilot.press("tab")
         assert "equity" in await settle(app, pilot)
         await pilot.press("tab")
         text = await settle(app, pilot)
         assert "supervisor" in text
-        assert " orders" in text.split("\n")[-1], "the key bar names what tab shows next"
+        assert (" effect" if size == SIZES[0] else " orders") in text.split("\n")[-1], (
+            "the key bar names what tab shows next"
+        )
         row = next(y for y, line in enumerate(text.split("\n")) if " positions  events" in line)
         column = text.split("\n")[row].index("positions")
         await pilot.click(offset=(column + 2, row))
@@ -167,6 +181,8 @@ def test_tab_and_the_mouse_switch_the_pane(size):
 @pytest.mark.parametrize("size", [(100, 24), (120, 32), (200, 24), (200, 36)])
 def test_a_low_window_has_orders_positions_and_events_too(size):
     async def body(app, client, pilot):
+        if size[1] < 30:
+            await pilot.press("tab")
         assert (await settle(app, pilot)).count("filled") >= 3
         await pilot.press("tab")
         text = await settle(app, pilot)
@@ -359,7 +375,10 @@ def test_trouble_is_unmissable_and_vanishes(size):
         session.venue = VenueState.RECONCILING
         assert "comparing orders" in await settle(app, pilot)
         session.venue = VenueState.CONNECTED
-        assert await settle(app, pilot) == calm
+        after = await settle(app, pilot)
+        marked = [line for line, before in zip(after.split("\n"), calm.split("\n"), strict=True) if line != before]
+        assert len(marked) == 1, marked
+        assert "node 3 down↑" in marked[0], "only the mark on the throughput chart stays"
 
     drive(size, body)
 
@@ -500,7 +519,7 @@ def test_with_sixteen_colours_words_can_be_read_and_warnings_be_told_from_remark
             ink, ground = (c.downgrade(ColorSystem.STANDARD).number for c in (style.color, style.bgcolor))
             # terminals show bold text in the brighter of two colours
             pairs[name] = (ink + 8 if style.bold and ink < 8 else ink, ground)
-            if not name.endswith("-below"):  # parts of a chart
+            if not name.endswith(("-below", "-past")):  # parts of a chart
                 light, dark = sorted((_luminance(colours[each]) for each in pairs[name]), reverse=True)
                 assert (light + 0.05) / (dark + 0.05) >= 3.0, name
         assert len({pairs[name] for name in ("plain", "muted", "warning", "error", "caution", "alarm")}) == 6
@@ -542,7 +561,7 @@ def test_nothing_to_show_yet(size):
             client.fixed = FakeSession(seed=1, cycles=1).snapshot()
             text = await settle(app, pilot)
             if size in SIZES:
-                assert "quic_coordination" in text
+                assert "pattern matching" in text
 
     asyncio.run(session())
 
@@ -612,7 +631,7 @@ def test_profile_snapshot(size):
         assert "profiling 2 s" not in text
         assert "profiles/20251115-143000" in text
         assert client.svg.startswith("<svg")
-        assert "quic_coordination" in client.svg
+        assert "consensus" in client.svg
 
     drive(size, body)
 
@@ -634,7 +653,7 @@ def test_a_refused_key_says_why_and_shows_no_change():
         await pilot.press("m")
         text = await settle(app, pilot)
         assert "refused: bft needs 4 nodes" in text
-        assert "Byzantine → Raft" in text
+        assert "○── Byzantine" in text
 
     drive(SIZES[1], body)
 
@@ -700,8 +719,9 @@ def test_resizing_through_every_layout_leaves_whole_lines():
             client.session.advance(2)
             text = await settle(app, pilot)
             if columns >= 79 and rows >= 20:
-                assert "untimed" in text
-                assert "order_execution" in text
+                assert "Slowest: consensus" in text
+                assert "guided minute" in text
+                assert "pattern matching" in text
 
     drive(SIZES[0], body)
 
@@ -810,7 +830,10 @@ def test_seven_nodes_fit_and_trouble_comes_first():
         seven = tuple(replace(snapshot.nodes[n % 4], node=n, reachable=n != 6) for n in range(7))
         client.fixed = replace(snapshot, nodes=seven)
         text = await settle(app, pilot)
-        assert "6 unreachable" in text
+        assert "○○●○○○× 6 unreachable" in text
+        await pilot.resize_terminal(90, 32)
+        text = await settle(app, pilot)
+        assert "× 6 unreachable" in text
         assert "more, reachable" in text
 
     drive(SIZES[0], body)
@@ -831,12 +854,12 @@ def test_the_users_own_strategy_has_its_switches_among_the_toggles_and_its_fault
         client.snapshot = snapshot
         text = await settle(app, pilot)
         assert "mine.py, line 7: ValueError: odd" in text
-        assert re.search(r"t +vectorised +loop ?→ ?numpy", text)
+        assert re.search(r"t +vectorised +○── loop", text)
         await pilot.press("t")
         await settle(app, pilot)
         client.session.advance(3)
         assert client.pressed == ["t"]
         assert client.session.toggles.switch_t
-        assert re.search(r"t +vectorised +numpy ?→ ?loop", await settle(app, pilot))
+        assert re.search(r"t +vectorised +━━● numpy", await settle(app, pilot))
 
     drive(size, body)

@@ -45,6 +45,8 @@ def test_rows_leave_what_textual_would_have_drawn(size, monkeypatch):
         terminal.updates.clear()
         for _ in range(4):
             client.session.advance(2)
+            client.session.now_ns += 400_000_000  # the orders screen changes once per second
+            client.session.captions = (f"cycle {client.session.cycle}",)  # a row that changes on every screen
             app.tick(at_once=False)
             await pilot.pause()
             assert terminal.shows_what_is_drawn_from_scratch(app)

@@ -272,8 +272,10 @@ def test_a_switch_with_too_few_cycles_before_it_leads_to_an_experiment():
             await pilot.press("9")
             client.session.advance(100)
             text = await settle(app, pilot)
-            assert re.search(r"optimised preset +7 → 97 cycles", text)
-            assert re.search(r"≈ [\d.]+× so far   a  measures it", text)
+            assert "Last key: 9, all on" in text
+            assert "medians of 7 → 97 cycles" in text
+            assert re.search(r"whole cycle .* ≈[\d.]+× faster \(", text)
+            assert "Few cycles ran before the key.  a  tests it" in text
             await pilot.press("a", "enter")
             assert app._experiments.running.experiment.design.cells == (pressed(BASELINE, "9"), BASELINE)
 
@@ -370,17 +372,14 @@ def test_a_stops_an_experiment_and_puts_the_toggles_back():
 
 
 @pytest.mark.slow
-def test_a_click_on_the_key_bar_goes_through_the_screens():
+def test_a_click_on_a_tab_shows_its_screen():
     async def session():
         app, _ = monitor()
         async with app.run_test(size=SIZES[0]) as pilot:
-            await settle(app, pilot)
-            seen = [app.current_mode]
-            for _ in KEY_OF_SCREEN:
-                await pilot.click(offset=(2, SIZES[0][1] - 1))
-                await settle(app, pilot)
-                seen.append(app.current_mode)
-            assert seen == [*KEY_OF_SCREEN, "monitor"]
+            for mode in reversed(KEY_OF_SCREEN):
+                await pilot.click(offset=((await settle(app, pilot)).index(mode), 0))
+                assert f"[{KEY_OF_SCREEN[mode]} {mode}]" in await settle(app, pilot)
+                assert app.current_mode == mode
 
     asyncio.run(session())
 
@@ -495,7 +494,7 @@ def test_a_fault_from_the_keyboard_is_named_while_it_is_on():
             await pilot.press("c")
             text = await settle(app, pilot)
             assert client.faults == [(3, "cut off")]
-            assert "node 3 is cut off" in text.split("\n")[0]
+            assert "node 3 is cut off" in text.split("\n")[-1]
             assert "fault: node 3 is cut off" in text.split("\n")[-2]
             await pilot.press("f", "1", "k")
             await settle(app, pilot)
@@ -664,7 +663,7 @@ def test_somebody_elses_experiment_is_told_and_measured_by_nobody_else():
             text = await settle(app, pilot)
             assert "sets the toggles" in text
             assert "experiment…" in text.split("\n")[0]
-            assert "so far" not in text
+            assert "Last key" not in text
             await pilot.press("a")
             assert "another operator's experiment is running" in await settle(app, pilot)
             client.session.advance(60)

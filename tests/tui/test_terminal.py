@@ -36,14 +36,14 @@ def demo(report: Path, columns: int, rows: int, **env: str) -> Terminal:
 def test_a_short_sitting(tmp_path):
     with demo(tmp_path / "report", 120, 40) as terminal:
         wait_for(terminal, showing("cycles/s"))
-        wait_for(terminal, showing("quic_consensus"))
+        wait_for(terminal, showing("Slowest: consensus"))
         terminal.send(b"b")
-        wait_for(terminal, showing("batching        on → off"))
+        wait_for(terminal, showing("batching        ━━● on"))
         terminal.send(b" ")
         wait_for(terminal, showing("FROZEN"))
         terminal.resize(80, 24)
-        wait_for(terminal, lambda text: "→off" in text and "untimed" in text)
-        terminal.send(b" \t")
+        wait_for(terminal, lambda text: "b batching   ━━● on" in text and "other" in text)
+        terminal.send(b" \t\t")
         wait_for(terminal, showing("equity"))
         terminal.send(b"q")
         wait_for(terminal, showing("keep trading"))
@@ -69,8 +69,8 @@ def lost(terminal: Terminal, word: str) -> list[str]:
 )
 def test_legible_without_many_colours(tmp_path, env, few):
     with demo(tmp_path / "report", 80, 24, **env) as terminal:
-        wait_for(terminal, showing("untimed"))
-        terminal.pump(2, showing("rounds/s"))
+        wait_for(terminal, showing("market data"))
+        terminal.pump(2, showing("rounds/cycle"))
         assert hidden(terminal) == []
         steps = ((b"4", "drawdown"), (b"\t", "filled"), (b"\t", "spread"))
         steps += ((b"5", "over time"), (b"S", "nodes"), (b"\x1b", "own ms"))
@@ -82,7 +82,7 @@ def test_legible_without_many_colours(tmp_path, env, few):
             terminal.pump(10, lambda _, word=word: not lost(terminal, word))
             assert lost(terminal, word) == [], word
         terminal.send(b"1")
-        wait_for(terminal, showing("rounds/s"))
+        wait_for(terminal, showing("rounds/cycle"))
         colours = terminal.colours()
         if few:
             assert not any(len(colour) == 6 and all(c in "0123456789abcdef" for c in colour) for colour in colours)

@@ -67,7 +67,7 @@ class ToggleActions(TradingActions):
         """Press `d`, but ask before plain Python, and offer to skip it. Return the outcome in a sentence."""
         before = self._client.snapshot().toggles
         is_slow = pressed(before, "d").dtw_kernel is DtwKernel.PYTHON
-        takes_next = await self.push_screen_wait(PlainPythonDialog(may_skip=True)) if is_slow else True
+        takes_next: bool | None = await self.push_screen_wait(PlainPythonDialog(may_skip=True)) if is_slow else True
         if takes_next is None:
             return "d cancelled: the DTW kernel is unchanged"
         if takes_next:

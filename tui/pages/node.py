@@ -90,7 +90,8 @@ def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
     replica = status.replica
     assert replica is not None
     term = "view" if replica.mode.name == "BFT" else "term"
-    text = f"{plain(replica.role)} in epoch {replica.epoch}, {replica.mode.name.lower()} {term} {replica.term}"
+    mode = {"BFT": "Byzantine", "RAFT": "Raft"}.get(replica.mode.name, "auto")
+    text = f"{plain(replica.role)} in epoch {replica.epoch}, {mode} {term} {replica.term}"
     elections = f", elections so far: {replica.elections:,}" if replica.elections else ""
     yield (Part(text), Part(elections, "muted"))
     behind = f", {status.lag_entries:,} behind the leader" if status.lag_entries else ""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from textual import events
 from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
@@ -57,9 +56,12 @@ class MonitorScreen(PanelScreen):
             id="columns",
         )
 
-    def on_resize(self, event: events.Resize) -> None:
+    def on_mount(self) -> None:
+        self.on_resize()
+
+    def on_resize(self) -> None:
         if self.is_swarm:
-            self.set_class(event.size.width < 100 or event.size.height < 40, "-compact")
+            self.set_class(self.app.size.width < 100 or self.app.size.height < 40, "-compact")
             self._apply_folding()
 
     def toggle_folding(self) -> None:
@@ -76,7 +78,8 @@ class MonitorScreen(PanelScreen):
             panel.draw_again()
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
-        for panel in (self._headline, *self._effects):
+        self._headline.mode = mode
+        for panel in self._effects:
             panel.mode = mode
         if self._toggles != live.snapshot.toggles and not (mode.experimenting or live.is_experiment_elsewhere):
             self._toggles = live.snapshot.toggles

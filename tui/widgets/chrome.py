@@ -284,7 +284,7 @@ class KeyBar(Panel):
                 ("a", "stop" if mode.experimenting else "A/B test" if width >= 100 else "A/B", "app.experiment")
             )
         keys.append(("?", "help", "app.help"))
-        if mode.started and mode.may_export and mode.profiling_s is None and not mode.choosing:
+        if mode.started and mode.may_export and mode.profiling_s is None and not (mode.choosing or view.tour):
             keys.append(("e", "profile", "app.export"))
         keys.append(("q", "quit" if mode.replaying else "quit…" if mode.owns_swarm else "leave…", "app.leave"))
         if not mode.choosing and width >= 100:

@@ -21,8 +21,6 @@ _MODE_NAMES = {"bft": "Byzantine", "raft": "Raft"}
 class ConsensusPanel(TablePanel):
     """The rounds, one row per node, and the links to gateway and venue. A low panel has all nodes in one row."""
 
-    TICKS_A_DRAW = 2
-
     def new_table(self) -> Table[NodeStatus]:
         return Table(
             lambda node: RowKey("node", str(node.node)),
@@ -99,10 +97,18 @@ def _proof(snapshot: SwarmSnapshot) -> Row:
 
 
 def _nodes_in_a_row(snapshot: SwarmSnapshot, width: int) -> Row:
+    """Draw a symbol per node, followed by the first trouble, or else the active gateway or the leader."""
     marks = [(node.node, *_state(node, snapshot)) for node in snapshot.nodes]
     nodes = [Part(f"{mark}{node} ", style) for node, mark, _, style in marks]
-    leader = Part("no leader", "error") if snapshot.leader is None else Part(f"node {snapshot.leader} leads", "muted")
-    return first_fitting(width, (*nodes, leader), tuple(nodes))
+    facts = [Part(f"{node} {word}", style) for node, _, word, style in marks if style in ("error", "warning")]
+    if snapshot.leader is None:
+        facts.append(Part("no leader", "error"))
+    if len(snapshot.gateways) > 1:
+        active = next((each.name for each in snapshot.gateways if each.state == "active"), "no gateway")
+        facts.append(Part(f"{plain(active)} active", "muted"))
+    fact = facts[0] if facts else Part(f"node {snapshot.leader} leads", "muted")
+    symbols = [Part(mark, style) for _, mark, _, style in marks]
+    return first_fitting(width, (*nodes, fact), (*symbols, Part(" "), fact))
 
 
 def _link_to(node: int, snapshot: SwarmSnapshot) -> PeerLink | None:

@@ -35,7 +35,6 @@ _CURSOR_KEYS = (
 class FlamePanel(Panel):
     """One row per call depth, the outermost on top. A box is as wide as its share of the samples."""
 
-    TICKS_A_DRAW = 5
     COMPONENT_CLASSES: ClassVar[set[str]] = {f"line--flame-{name}" for name in ("cursor", "less", "more", "same")}
     # The ids are those of the table and history keys, so that a user's own keys apply here too.
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -246,8 +245,6 @@ def _label(box: Box, figure: str, width: int) -> str:
 class HottestPanel(TablePanel):
     """The functions of a flame graph by self time. A filter's matches, or else the selected row, are marked there."""
 
-    TICKS_A_DRAW = 5
-
     def __init__(self, flame: FlamePanel) -> None:
         super().__init__()
         self._flame = flame
@@ -300,8 +297,6 @@ class HottestPanel(TablePanel):
 
 class FunctionsPanel(TablePanel):
     """What each function costs a decision in A and in B, by how much it changed; shown once a pair was taken."""
-
-    TICKS_A_DRAW = 5
 
     def new_table(self) -> Table[FunctionCost]:
         return Table(

@@ -18,8 +18,6 @@ LABEL_CELLS = 9
 class HeatPanel(Panel):
     """`[` and `]` go to the span before and after."""
 
-    TICKS_A_DRAW = 5
-
     def heading(self, view: View) -> str:
         heat = view.heat
         name = heat.span if heat is not None else "latency"

@@ -12,8 +12,6 @@ from tui.widgets.panel import Panel, Part, Row, first_fitting, fold
 class LadderPanel(Panel):
     """One instrument at a time; `[` and `]` go to the one before and after."""
 
-    TICKS_A_DRAW = 5
-
     def heading(self, view: View) -> str:
         return f"Book of {plain(view.instrument)}, ● own" if view.instrument else "Book"
 

@@ -27,7 +27,6 @@ class LifeCyclePanel(Panel):
     """Shows how many of the latest orders are in each state, and why trades were changed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("enter", "app.denied", "denied decisions", show=False)]
-    TICKS_A_DRAW = 5
 
     def heading(self, view: View) -> str:
         return f"Life cycle of the last {len(view.snapshot.orders)} orders"

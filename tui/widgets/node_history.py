@@ -16,8 +16,6 @@ FIGURE_CELLS = 7
 class NodeHistoryPanel(Panel):
     """A column a second, the present at the right of each half; blank where a node could not be reached."""
 
-    TICKS_A_DRAW = 5
-
     def heading(self, view: View) -> str:
         return "Recent history: consensus messages per second, and entries behind the leader"
 

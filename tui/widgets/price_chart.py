@@ -27,7 +27,6 @@ Labels = dict[int, Part]
 class ChartPanel(Panel):
     """A column a step, or more; `[` and `]` go to the instrument before and after."""
 
-    TICKS_A_DRAW = 5
     _body: tuple[tuple[object, ...], list[Row]] = ((), [])
     """The lines under the head, and what they were drawn of: a chart stands for a second."""
 

@@ -22,8 +22,6 @@ BENCHMARK_REACH: Final = 2.0
 
 
 class ProfitPanel(Panel):
-    TICKS_A_DRAW = 5
-
     def heading(self, view: View) -> str:
         return "Profit since the start"
 

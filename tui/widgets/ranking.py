@@ -58,8 +58,6 @@ def remedy(name: str, toggles: Toggles) -> str:
 class RankingPanel(TablePanel):
     """Spans by exclusive time, the largest first."""
 
-    TICKS_A_DRAW = 5
-
     def new_table(self) -> Table[SpanRow]:
         def ranked(value: Callable[[Percentiles], float]) -> Callable[[SpanRow], float | None]:
             def of(row: SpanRow) -> float | None:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
-from core.analysis.stages import STAGES, Group
+from core.analysis.stages import STAGES, Group, stage_of_span
 from core.analysis.statistics import SpanRow, SpanTable
 from core.analysis.what_if import family
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
@@ -147,8 +147,6 @@ def _marks(eighths: int, line: int, tick: int, width: int, largest: bool) -> tup
 class SpansPanel(TablePanel):
     """The timing table. Unfolded, sorted or filtered, it has a row for every span."""
 
-    TICKS_A_DRAW = 2
-
     is_unfolded = False
 
     def new_table(self) -> Table[ShownSpan]:
@@ -176,7 +174,7 @@ class SpansPanel(TablePanel):
     def heading(self, view: View) -> str:
         cycles = view.table.cycles
         if not cycles:
-            return "No cycle with these switches yet"
+            return "No cycle under these toggles yet"
         key = self.own_keys.get("app.unfold", "U")
         has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
         hint = "" if has_header or not key else f" ({key} unfolds)"
@@ -205,7 +203,7 @@ def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
     """Draw `share` of `cells` on a track that stands for the whole cycle."""
     length = min(cells, round(share * cells))
     solid = "▇" * length if length else "▏" * (share > 0.0)
-    return [Part(solid, group), Part("·" * (cells - len(solid)), "other")]
+    return [Part(solid, group), Part("·" * (cells - len(solid)), "time-below")]
 
 
 def _stage_header(table: Table[ShownSpan], width: int) -> Row:
@@ -251,11 +249,5 @@ def _span_row(shown: ShownSpan, table: SpanTable, name_cells: int, width: int, i
     if row.background_ms > 0.0 and row.inclusive_ms == 0.0:
         parts.append(Part(f"{milliseconds(row.background_ms / max(1, table.cycles))} ms async", "muted"))
     elif row.depth:
-        parts += _share_bar(share, width - row_cells(parts), _group(row.name))
+        parts += _share_bar(share, width - row_cells(parts), stage_of_span(row.name).group)
     return tuple(parts)
-
-
-def _group(name: str) -> Group:
-    while name in PARENT and name not in STAGES:
-        name = PARENT[name]
-    return STAGES[name].group if name in STAGES else Group.ANALYSIS

@@ -51,8 +51,6 @@ def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
 class NodesPanel(TablePanel):
     """A row a node, or two where there is room for the leader's match index."""
 
-    TICKS_A_DRAW = 2
-
     def new_table(self) -> Table[NodeStatus]:
         def told(value: Callable[[ReplicaStatus], Value]) -> Callable[[NodeStatus], Value]:
             return lambda node: None if node.replica is None else value(node.replica)
@@ -192,7 +190,6 @@ class LinksPanel(TablePanel):
     Below them are the counts of dropped messages and refused connections.
     """
 
-    TICKS_A_DRAW = 5
     _dropped: int | None = None
     _dropped_ns = 0
     """When the count of dropped messages last rose."""
@@ -258,8 +255,6 @@ def _link_cell(node: NodeStatus, link: PeerLink | None, peer: int) -> Part:
 
 class FaultsPanel(TablePanel):
     """What is held against whom, with how sure that is; faults that a person asked for stand in the captions."""
-
-    TICKS_A_DRAW = 5
 
     def new_table(self) -> Table[Part]:
         return Table(lambda fault: RowKey("fault", fault.text), (Column("fault", lambda fault: fault.text),))

@@ -15,8 +15,6 @@ AXIS_CELLS: Final = 4
 class ThroughputPanel(Panel):
     """One column per second, the latest at the right."""
 
-    TICKS_A_DRAW = 2
-
     def heading(self, view: View) -> str:
         return f"Throughput: {rate(view.cycles_per_s)} cycles/s"
 
@@ -42,17 +40,18 @@ def shade(line: str, above: str, style: str) -> list[Part]:
 
 
 def _marks(view: View, width: int) -> list[Part]:
-    """Draw an arrow below each marked second. A label goes to its right, else to its left, else it is left out."""
+    """Draw an arrow below each marked second. Its label goes to the right or left, wherever it fits."""
     cells = [Part(" ")] * width
     running = view.snapshot.taken_ns // 1_000_000_000
     marks = {at: mark for mark in view.marks if (at := min(width - 1, width - (running - mark.second))) >= 0}
     for at, mark in marks.items():
         cells[at] = Part("↑", "warning" if mark.is_fault else "strong")
     for at, mark in sorted(marks.items(), key=lambda each: (each[1].is_fault, -each[0])):
-        for start in (at + 1, at - len(mark.label)):
-            wanted = cells[max(0, start) : start + len(mark.label)]
-            if len(wanted) == len(mark.label) and all(cell.text == " " for cell in wanted):
-                cells[start : start + len(wanted)] = [cells[at]._replace(text=letter) for letter in mark.label]
+        labels = (mark.label, mark.label.rpartition(" ")[2])
+        for label, start in [(text, side) for text in labels for side in (at + 1, at - len(text))]:
+            wanted = cells[max(0, start) : start + len(label)]
+            if start >= 0 and len(wanted) == len(label) and all(cell.text == " " for cell in wanted):
+                cells[start : start + len(label)] = [cells[at]._replace(text=letter) for letter in label]
                 break
     return [Part("".join(cell.text for cell in same), style) for style, same in groupby(cells, lambda cell: cell.style)]
 

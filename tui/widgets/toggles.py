@@ -76,8 +76,6 @@ def preset_of(toggles: Toggles) -> str | None:
 class TogglesPanel(Panel):
     """Nine toggles, the switches of the user's own strategy, and two presets."""
 
-    TICKS_A_DRAW = 2
-
     def listed(self, view: View) -> int:
         return len(own_switches(view.snapshot.nodes))
 
@@ -85,7 +83,7 @@ class TogglesPanel(Panel):
         return len(FIELD_OF_KEY) + self._listed + (viewport.height >= 30 or not self._listed)
 
     def heading(self, view: View) -> str:
-        return "Switches"
+        return "Optimisations"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         own = own_switches(view.snapshot.nodes)

@@ -340,9 +340,6 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
     return textwrap.wrap(text, width, max_lines=lines, placeholder="…")
 
 
-_LIST_TICKS = 5
-
-
 def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
     """Return the counts of orders that fit in `width`, the most important first. `ends` follow the orders sent."""
     kinds = totals_by_kind(snapshot.changes)
@@ -357,8 +354,6 @@ def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
 
 
 class OrdersPanel(TablePanel):
-    TICKS_A_DRAW = _LIST_TICKS
-
     def new_table(self) -> Table[OrderRow]:
         return order_table()
 
@@ -373,8 +368,6 @@ class OrdersPanel(TablePanel):
 
 
 class PositionsPanel(TablePanel):
-    TICKS_A_DRAW = _LIST_TICKS
-
     def new_table(self) -> Table[PositionRow]:
         return position_table()
 
@@ -402,7 +395,6 @@ TABS = ("orders", "positions", "events")
 class PanePanel(TablePanel):
     """Orders, positions or events, one at a time; the tabs are its first row."""
 
-    TICKS_A_DRAW = _LIST_TICKS
     tab = TABS[0]
 
     def new_table(self) -> Table[Any]:

@@ -118,6 +118,7 @@ def test_sorting_shows_the_largest_whatever_row_was_chosen():
 @pytest.mark.slow
 def test_a_click_chooses_the_wheel_moves_and_a_second_click_opens():
     async def body(app, client, pilot):
+        await pilot.press("U")
         lines = (await settle(app, pilot)).split("\n")
         row = next(y for y, line in enumerate(lines) if "risk_var_calculation" in line)
         opened = []
@@ -137,6 +138,7 @@ def test_a_click_chooses_the_wheel_moves_and_a_second_click_opens():
 @pytest.mark.slow
 def test_spans_are_sorted_by_a_header_filtered_and_the_small_ones_hidden():
     async def body(app, client, pilot):
+        await pilot.press("U")
         lines = (await settle(app, pilot)).split("\n")
         row = next(y for y, line in enumerate(lines) if "p50 ms" in line)
         await pilot.click(offset=(lines[row].index("p50 ms") + 2, row))
@@ -345,6 +347,7 @@ def test_a_click_on_a_key_of_tables_in_the_last_line_acts():
 
 def test_in_a_narrow_window_the_names_of_spans_give_way_to_their_times():
     async def body(app, client, pilot):
+        await pilot.press("U", "down", "end")
         row = next(line for line in (await settle(app, pilot)).split("\n") if "quic_" in line)
         assert "%" in row[:28]
 

@@ -200,7 +200,7 @@ def test_a_node_shows_its_place_its_links_and_what_was_said_of_it(size):
 @pytest.mark.slow
 def test_enter_opens_the_row_that_the_cursor_is_on():
     async def body(app, client, pilot):
-        await pilot.press("down", "down", "enter")
+        await pilot.press("down", "enter")
         await pilot.pause()
         assert isinstance(app.screen, DetailsScreen)
         assert "market_data_ingestion" in screen_text(app)

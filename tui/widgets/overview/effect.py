@@ -7,8 +7,8 @@ from typing import Final
 from core.analysis.advice import unmet_condition
 from core.analysis.before_after import Change, KeyFigures, Timing
 from core.analysis.stages import WHOLE
-from core.runtime.plain_text import duration
-from tui.figures import byte_count, percent, time_change
+from core.runtime.plain_text import byte_count, duration
+from tui.figures import percent, time_change
 from tui.view import View
 from tui.widgets.chrome import Mode
 from tui.widgets.panel import Panel, Part, Row, first_fitting, fold, key_part
@@ -22,8 +22,6 @@ COUNT_NOISE: Final = 0.05
 
 
 class EffectPanel(Panel):
-    TICKS_A_DRAW = 2
-
     mode = Mode()
 
     def heading(self, view: View) -> str:
@@ -37,11 +35,11 @@ class EffectPanel(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         change = view.change
         if view.is_experiment_elsewhere:
-            return fold((Part("Another operator's experiment sets the switches.", "muted"),), width, 0)
+            return fold((Part("Another operator's experiment sets the toggles.", "muted"),), width, 0)
         if view.experiment is not None and view.experiment.running:
             show = key_part("2", "app.show('compare')")
             return fold(
-                (Part("An experiment sets the switches. ", "muted"), show, Part(" shows it.", "muted")), width, 0
+                (Part("An experiment sets the toggles. ", "muted"), show, Part(" shows it.", "muted")), width, 0
             )
         if change is None:
             return _invitation(self.mode, width)
@@ -56,7 +54,7 @@ class EffectPanel(Panel):
 
 
 def _invitation(mode: Mode, width: int) -> list[Row]:
-    rows: list[Row] = [(Part("No switch has been changed yet.", "muted"),)]
+    rows: list[Row] = [(Part("No optimisation has been switched yet.", "muted"),)]
     if mode.read_only:
         return rows
     b, s, m = (key_part(key, f"app.press('{key}')") for key in "bsm")
@@ -95,6 +93,8 @@ def _count_change(before: int, after: int) -> Part:
     if before == after or not before:
         return Part("same" if before == after else "", "muted")
     change = after / before - 1.0
+    if change >= 1.0:
+        return Part(f"{after / before:.{0 if change >= 9.0 else 1}f}× as many", "loss")
     if abs(change) < COUNT_NOISE:
         return Part("about the same", "muted")
     return Part(f"{percent(abs(change))} {'fewer' if change < 0.0 else 'more'}", "good" if change < 0.0 else "loss")
@@ -119,10 +119,12 @@ def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
         text = f"{figures.stage.name.capitalize()} is only {percent(share)} of the cycle."
         notes.append((Part(text, "muted"),))
     is_doubtful = any(each.interval and each.interval.excludes_one and not each.is_sure for each in (stage, cycle))
+    measure = (
+        () if mode.read_only or view.tour else (Part(" "), key_part("a", "app.experiment"), Part(" tests it.", "muted"))
+    )
     if is_doubtful:
-        measure = (
-            () if mode.read_only else (Part(" ", "muted"), key_part("a", "app.experiment"), Part(" tests it.", "muted"))
-        )
         notes.append((Part("? may be machine noise.", "muted"), *measure))
+    elif cycle.is_rough and not (change.is_measuring or change.ended):
+        notes.append((Part("≈ Few cycles ran before the key.", "muted"), *measure))
     sizes = f"Per cycle; medians of {figures.before.cycles} → {figures.after.cycles} cycles."
     return [*notes, (Part(sizes, "muted"),)]

@@ -21,13 +21,11 @@ LABEL_CELLS: Final = 19
 
 
 class HeadlinePanel(Panel):
-    TICKS_A_DRAW = 2
-
     mode = Mode()
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or headline(view, self.mode, width)
-        return [sentence, *(_bars(view, width) if height > 1 else ()), _legend()]
+        return [sentence, *(_bars(view, width) if height > 1 else ()), legend(LABEL_CELLS)]
 
 
 def _tour_line(view: View, width: int) -> Row:
@@ -48,7 +46,7 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         advice = " Counts are exact, but times are inflated." if program is None else " Times are inflated."
         return first_fitting(width, (Part(waited, "warning"), Part(advice, "muted")), (Part(waited, "warning"),))
     if not table.cycles:
-        return (Part("Waiting for the first cycle with these switches…", "muted"),)
+        return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     if program is None:
         row = max((row for row in table.rows if row.name in STAGES), key=lambda row: row.inclusive_ms)
         name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
@@ -106,6 +104,6 @@ def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = Fa
     return parts
 
 
-def _legend() -> Row:
+def legend(indent: int) -> Row:
     keys = (part for group in Group for part in (Part("■", group), Part(f" {group}   ", "muted")))
-    return (Part(" " * LABEL_CELLS), *keys)
+    return (Part(" " * indent), *keys)

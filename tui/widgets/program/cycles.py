@@ -25,8 +25,6 @@ PART_SHARE_MIN: Final = 0.02
 class SlowestPanel(TablePanel):
     """The cycle that is still running, if it takes long, and the slowest ones since the monitor opened."""
 
-    TICKS_A_DRAW = 2
-
     def new_table(self) -> Table[CycleRecord]:
         return Table(
             lambda record: RowKey("cycle", str(record.cycle)),

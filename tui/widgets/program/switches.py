@@ -47,8 +47,6 @@ def equality_style(result: TryResult) -> str:
 class SwitchesPanel(TablePanel):
     """Hidden while the program has neither a switch nor a try."""
 
-    TICKS_A_DRAW = 2
-
     def new_table(self) -> Table[Entry]:
         return Table(
             lambda entry: RowKey("try" if entry.result else "switch", entry.name),

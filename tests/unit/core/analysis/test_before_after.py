@@ -217,3 +217,37 @@ def test_a_measured_effect_outlives_the_window_of_records():
 def test_changed_keys():
     assert changed_keys(BASELINE, BASELINE) == ()
     assert changed_keys(BASELINE, OPTIMISED) == tuple("bsmoxzpc")
+
+
+def pressing(keys, before=40, after=40, toggles=BATCHED):
+    session = FakeSession(seed=3, cycles=before, toggles=toggles)
+    for key in keys:
+        session.press(key)
+    session.advance(after)
+    return list(session.cycles)
+
+
+@pytest.mark.parametrize(("key", "stage"), [("s", "encoding"), ("m", "voting"), ("p", "orders")])
+def test_a_key_is_judged_by_its_own_stage_too(key, stage):
+    change = EffectTracker().update(pressing(key))
+    assert change.figures.stage.name == stage
+    assert change.figures.stage_time.is_sure
+    assert change.figures.stage_time.interval.low > change.cycle_time.interval.ratio
+
+
+def test_counts_are_known_after_one_cycle_but_times_have_no_interval():
+    figures = EffectTracker().update(pressing("b", before=2, after=1, toggles=BASELINE)).figures
+    assert (figures.before.rounds, figures.after.rounds) == (20, 1)
+    assert figures.stage_time.interval is None
+
+
+def test_counts_are_shown_while_kernels_are_compiled():
+    change = EffectTracker().update([replace(each, numpy_kernels=3) for each in pressing("b", toggles=BASELINE)])
+    assert (change.figures.before.rounds, change.figures.after.rounds, change.figures.is_compiling) == (20, 1, True)
+    assert (change.cycle_time.interval, change.figures.stage_time.interval) == (None, None)
+
+
+def test_the_leader_that_another_protocol_elects_does_not_end_the_comparison():
+    cycles = [replace(each, leader=int(each.cycle > 40)) for each in pressing("m")]
+    change = EffectTracker().update(cycles)
+    assert (change.keys, change.ended, change.measured_cycles) == (("m",), "", 40 - WARM_UP_CYCLES)

@@ -1,0 +1,110 @@
+"""The first screen's sentence, its stacked bars, the effect of the last key, and the marks on the throughput chart."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from core.analysis.stages import Group
+from core.model.toggles import OPTIMISED, parse_toggles
+from tests.support.tui.fixtures import FakeSession
+from tui.view import ViewBuilder
+from tui.widgets.chrome import Mode
+from tui.widgets.overview.effect import EffectPanel
+from tui.widgets.overview.headline import headline, stacked_bar
+from tui.widgets.panel import row_cells
+from tui.widgets.throughput import ThroughputPanel
+
+
+def text_of(*rows):
+    return " ".join(" ".join("".join(part.text for part in row) for row in rows).split())
+
+
+def view_of(session, builder=None, **changes):
+    return (builder or ViewBuilder()).build(replace(session.snapshot(), **changes), session.now_ns)
+
+
+def test_the_sentence_offers_only_what_this_monitor_can_do():
+    view = view_of(FakeSession(cycles=40))
+    assert text_of(headline(view, Mode(), 80)).endswith("Next: press b to batch the votes.")
+    assert text_of(headline(view, Mode(read_only=True), 80)).endswith("of the cycle.")
+    assert "press e" in text_of(headline(view_of(FakeSession(cycles=40, toggles=OPTIMISED)), Mode(), 80))
+
+
+def test_an_overloaded_machine_is_named_instead_of_a_stage():
+    session = FakeSession(cycles=40)
+    cycles = tuple(replace(each, run_queue_ms=0.81 * each.wall_ms) for each in session.cycles)
+    sentence = text_of(headline(view_of(session, cycles=cycles), Mode(), 80))
+    assert sentence == "The machine is overloaded: cycles wait 81% of their time for a CPU."
+
+
+def test_a_swarm_without_cycles_gets_no_advice():
+    session, builder = FakeSession(cycles=40), ViewBuilder()
+    view_of(session, builder)
+    session.now_ns += 60 * 10**9
+    assert "No cycle is running (halted)" in text_of(headline(view_of(session, builder, trading="halted"), Mode(), 80))
+
+
+@pytest.mark.parametrize("cells", [1, 2, 7, 60, 181])
+def test_a_stacked_bar_has_exactly_its_length(cells):
+    assert row_cells(stacked_bar(dict(zip(Group, (0.004, 0.66, 0.333, 0.003), strict=True)), cells)) == cells
+
+
+def effect_after(key, toggles="b", cycles=40, **changes):
+    session = FakeSession(cycles=40, toggles=parse_toggles(toggles))
+    session.press(key)
+    session.advance(cycles)
+    return EffectPanel().rows(view_of(session, **changes), 51, 7)
+
+
+@pytest.mark.parametrize(("key", "condition"), [("z", "only when a node reconnects"), ("x", "--link loss=2%")])
+def test_the_condition_of_a_toggle_fits_the_smallest_panel(key, condition):
+    rows = effect_after(key)
+    assert condition in text_of(*rows[:7])
+    assert all(row_cells(row) <= 51 for row in rows)
+
+
+def test_a_slower_setting_is_called_slower():
+    assert "rounds 1 → 20 20× as many" in text_of(*effect_after("b"))
+    assert "× slower (" in text_of(*effect_after("b"))
+
+
+def test_the_first_cycle_after_a_key_gives_no_ratio():
+    text = text_of(*effect_after("s", cycles=1))
+    assert "measuring…" in text
+    assert "×" not in text
+
+
+def test_an_interrupted_comparison_says_so_in_a_sentence():
+    session, builder = FakeSession(cycles=40), ViewBuilder()
+    session.press("b")
+    session.advance(5)
+    view_of(session, builder)
+    session.leader = 1
+    session.advance(5)
+    text = text_of(*EffectPanel().rows(view_of(session, builder), 60, 8))
+    assert "rounds 20 → 1" in text
+    assert "Measuring stopped early: the lead changed." in text
+
+
+def test_marks_are_below_the_second_of_their_event():
+    session, builder = FakeSession(cycles=100), ViewBuilder()
+    pressed_s = session.now_ns // 10**9
+    session.press("9")
+    session.advance(900)
+    view_of(session, builder)
+    session.captions = ("fault: node 1 is cut off",)
+    view = view_of(session, builder)
+    (line,) = [text for row in ThroughputPanel().rows(view, 60, 5) if "↑" in (text := "".join(p.text for p in row))]
+    assert line.index("↑9") == 60 - (session.now_ns // 10**9 - pressed_s)
+    assert line.endswith("↑")
+
+
+def test_the_total_of_rounds_survives_the_restart_of_a_leader():
+    session, builder = FakeSession(cycles=10), ViewBuilder()
+    assert view_of(session, builder).rounds_total == 200
+    session.rounds = 0
+    session.advance(2)
+    nodes = tuple(replace(node, pid=1) for node in session.snapshot().nodes)
+    assert view_of(session, builder, nodes=nodes).rounds_total == 240
