@@ -16,11 +16,12 @@ from textual.app import SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
 from textual.screen import Screen
+from textual.widgets import Input
 from textual.worker import Worker
 
 from core.client.link import SwarmLink
 from core.client.source import CycleSource
-from core.model.toggles import name_of, word_of
+from core.model.toggles import name_of
 from core.runtime.libraries import fast_path
 from tui import help_program
 from tui.actions.experiment import ExperimentActions
@@ -61,8 +62,11 @@ from tui.themes import CALM, THEMES, own_themes, remember, remembered
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, trading_word
+from tui.widgets.toggles import value_name
 
-TICK_S = 0.25
+TICK_S = 0.1
+FRAME_S = 0.25
+"""The `tick_s` of tradetui's own commands; `TICK_S` remains the default of released callers."""
 SEEK_NS = 1_000_000_000
 COVERED_INTERVAL_NS = 1_000_000_000
 """A screen under a dialog is drawn less often: Textual then composes both anew."""
@@ -124,7 +128,7 @@ class MonitorApp(
         if table_directory is not None:
             self._table_directory = table_directory
         # A program's table covers ten times as many cycles as a swarm's.
-        self._pacer = FramePacer(tick_s * (1 if self.is_swarm else 2), self._draw_frame) if tick_s > 0.0 else None
+        self._pacer = FramePacer(tick_s * (1 if self.is_swarm else 2), self.tick) if tick_s > 0.0 else None
         self._held_key = HeldKey()
         self._was_starved = False
         self._config_file = config_file
@@ -144,8 +148,8 @@ class MonitorApp(
         for problem in self._theme_problems:
             self.notify(problem, title="theme not loaded", severity="warning", timeout=15, markup=False)
         # Keys and the palette ask what is live, and may come before anything is drawn.
-        self._draw_frame(at_once=True)
-        self.call_after_refresh(self.tick)
+        self.tick(at_once=True)
+        self.call_after_refresh(self.redraw)
         if self._pacer is not None:
             self.run_worker(self._pacer.run(), group="frames")
             if fast_path("textual"):
@@ -176,7 +180,7 @@ class MonitorApp(
                 and self.screen is self.front
             ):
                 return
-            if event.key == "escape" and self.guide.is_running and self.screen is self.front:
+            if event.key == "escape" and self.guide.is_running and self._has_nothing_to_leave():
                 self.guide.stop()
         await super().on_event(event)
 
@@ -186,14 +190,14 @@ class MonitorApp(
         front = self.front
         return front if isinstance(front, MonitorScreen) else None
 
-    def tick(self, at_once: bool = True) -> None:
+    def redraw(self) -> None:
         """Request a frame, which follows the input that is waiting. With `tick_s` 0 it is drawn by this call."""
         if self._pacer is None:
-            self._draw_frame(at_once)
+            self.tick()
         else:
             self._pacer.request()
 
-    def _draw_frame(self, at_once: bool) -> None:
+    def tick(self, at_once: bool = True) -> None:
         """Take one snapshot and draw every panel from it; history goes on while frozen or under a dialog.
 
         A screen under a dialog is drawn only once per second, unless `at_once`.
@@ -219,8 +223,10 @@ class MonitorApp(
             (self._chart.chart, self._chart.reason, self._steps_a_column),
             with_percentiles=isinstance(screen, ProfileScreen),
             heat_of=self._heat_of,
+            at_once=at_once or self.is_swarm,  # a program's table takes ten times as long
         )
         if self.guide.is_running:
+            self._builder.note_own_change()
             live = replace(live, tour=self.guide.line)
         elif self.guide.is_wanted and live.cycles_per_s and screen is self.screen:
             self.guide.is_wanted = False
@@ -231,7 +237,7 @@ class MonitorApp(
             if not is_covered or at_once or abs(now_ns - self._drawn_ns) >= COVERED_INTERVAL_NS:
                 self._drawn_ns = now_ns
                 mode = self._mode(screen, now_ns, live)
-                screen.draw(live, self._frozen or live, mode, at_once)
+                screen.draw(live, replace(self._frozen, tour=live.tour) if self._frozen else live, mode, at_once)
             self._warn_over_dialogs(live)
             if explain and not is_covered:
                 self._tour = False  # not before: the page explains figures
@@ -306,7 +312,15 @@ class MonitorApp(
         if self.guide.is_running:
             self.guide.stop()
         else:
+            self._frozen = None
             self.guide.request(self._tour_obstacle)
+
+    def _has_nothing_to_leave(self) -> bool:
+        """Return whether escape has no dialog, filter, selection or zoom to close."""
+        front = self.front
+        if front is None or front is not self.screen:
+            return False
+        return not (front.has_cursor or front.has_class("-zoom") or isinstance(front.focused, Input))
 
     def _tour_obstacle(self) -> str:
         if not self._live.cycles_per_s:
@@ -323,11 +337,20 @@ class MonitorApp(
 
     def action_press(self, key: str) -> None:
         if not self._is_touring():
+            self._builder.note_own_change()
             super().action_press(key)
 
     def action_experiment(self, key: str = "") -> None:
         if not self._is_touring():
             super().action_experiment(key)
+
+    def action_accept_experiment(self) -> None:
+        if not self._is_touring():
+            super().action_accept_experiment()
+
+    def action_fault(self) -> None:
+        if not self._is_touring():
+            super().action_fault()
 
     def action_export(self) -> None:
         if not self._is_touring():
@@ -344,7 +367,7 @@ class MonitorApp(
             self._say("the stages are on the first screen")
         else:
             self.monitor.toggle_folding()
-            self.tick()
+            self.redraw()
 
     def delay_update(self, delay: float = 0.05) -> None:
         """Keep Textual's delay after a screen key only for a screen that has not been built yet."""
@@ -357,7 +380,7 @@ class MonitorApp(
         if self._was_starved and (screen := self.front) is not None and screen.is_mounted:
             screen.draw(self._live, self.shown(), self._mode(screen, self._live.now_ns, self._live), at_once=True)
         else:
-            self.tick()
+            self.redraw()
 
     def action_next_screen(self) -> None:
         modes = modes_of(self.is_swarm)
@@ -368,7 +391,7 @@ class MonitorApp(
             self._say("nothing to freeze: no cycle has run yet")
             return
         self._frozen = None if self._frozen is not None else self._live
-        self.tick()
+        self.redraw()
 
     def action_scrub(self, steps: int) -> None:
         """Show an earlier or later view of this sitting; past the last one the view goes on."""
@@ -386,14 +409,14 @@ class MonitorApp(
             self.notify(further, title="start of this monitor's history", timeout=10, markup=False)
         position = max(0, position + steps)
         self._frozen = self._history.at(position) if position < len(self._history) else None
-        self.tick()
+        self.redraw()
 
     def _seek(self, recording: Seekable, at_ns: int) -> None:
         """Show another moment of a recording; what was derived from the one before is forgotten."""
         recording.seek(at_ns)
         self._builder = ViewBuilder()
         self._frozen = None
-        self.tick()
+        self.redraw()
 
     def action_seek_to(self, at_ns: int) -> None:
         if isinstance(self._client, Seekable):
@@ -410,13 +433,13 @@ class MonitorApp(
             self._seek(self._client, self._client.last_ns)
             return
         self._frozen = None
-        self.tick()
+        self.redraw()
 
     def action_show_tab(self, tab: str) -> None:
         if self.front is not None:
             self.front.show_tab(tab)
-            self.call_after_refresh(self.tick)
-            self.tick()
+            self.call_after_refresh(self.redraw)
+            self.redraw()
 
     def action_next_tab(self) -> None:
         if self.front is not None and self.front.next_tab():
@@ -497,7 +520,7 @@ class MonitorApp(
                 stop_until_foreground(self._client)
             if isinstance(self._client, Seekable):
                 self._client.seek(shown_ns)
-            self.tick()
+            self.redraw()
 
     def action_command_palette(self) -> None:
         """Open the palette without Textual's fixed id, which would clash with a palette that is still closing."""
@@ -521,7 +544,7 @@ class MonitorApp(
         toggles, loop = self._live.snapshot.toggles, self._live.snapshot.loop
         own = loop.switches
         for key in loop.keys:
-            title = f"Toggle {name_of(key, own)} (now {word_of(toggles, key, own)})"
+            title = f"Toggle {name_of(key, own)} (now {value_name(toggles, key, own)})"
             title = title.replace("\\", "⧵").replace(
                 "[", r"\["
             )  # the palette parses markup, and users choose the names

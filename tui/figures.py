@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterable, Sequence
 
@@ -27,6 +28,11 @@ def time_change(first_ms: float, second_ms: float) -> str:
     if is_plain_ms(first_ms, second_ms):
         return f"{milliseconds(first_ms)} → {milliseconds(second_ms)} ms"
     return f"{duration(first_ms)} → {duration(second_ms)}"
+
+
+def with_mode_names(text: str) -> str:
+    """Replace the consensus modes' names in settings and stored labels, `bft` and `raft`, with those on screen."""
+    return re.sub(r"\b(bft|raft)\b", lambda found: "Byzantine" if found[1] == "bft" else "Raft", text)
 
 
 def rate(per_second: float) -> str:

@@ -91,7 +91,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("^p", "all commands", "search all commands, including colour themes", ""),
         Key("^z", "suspend",
             "suspend the monitor and return to the shell; `fg` resumes it. The swarm keeps trading. Refused during an"
-            " experiment or a profile, which need the monitor to restore the toggles", "suspend"),
+            " experiment, a profile or the tour, which need the monitor to restore the toggles", "suspend"),
         Key("q", "quit", "quit the monitor; asks whether trading should continue", "leave"),
     ),
     "Act": (
@@ -171,17 +171,18 @@ SCREENS: Final[dict[str, Rows]] = {
          "is a span's share without its nested spans, “+3” means that three spans are folded into the row, and “async” "
          "marks work that continued after the cycle. The figures cover the last 200 cycles under the current toggles, "
          "and never mix two settings."),
-        ("Optimisations", "Each toggle is a switch in its present position; ○ is the position at start-up. A change "
+        ("Optimisations", "Each toggle is a switch in its present position; ○ is off, or the default. A change "
          "takes effect on every node at the next cycle."),
         ("Last key", "This panel compares the cycles after the last change with those just before it. Rounds, messages "
-         "and bytes are medians per cycle, counted at the leader; they hardly depend on the machine's speed. Below are "
+         "and bytes are medians per cycle, counted at the leader; only messages vary much with the load. Below are "
          "the times of the stage that the key acts on, and of the whole cycle. With 30 cycles on each side, a time has "
          "a ratio of medians with a confidence interval (block bootstrap), recomputed after 60, 120 and 240 cycles "
          "with 95 % coverage across all four. “≈” marks a rough ratio from fewer cycles. “?” means that a change in "
          "the machine's own speed could explain the ratio; an experiment (a) decides that. A new leader, a fault or a "
          "profile ends the comparison. If the toggle cannot pay under the present conditions, the panel says why."),
-        ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started, and "
-         "concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "
+        ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started; “+” "
+         "means that those of a node that restarted before this monitor opened would be missing. "
+         "Concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "
          "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link, × "
          "unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
@@ -253,7 +254,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "each row a latency range; the darker a cell, the more trading cycles had that latency."),
         ("Flame view", f"{FLAME_VIEW} The leader's idle time is excluded. After an A/B profile the graph shows B: ▼ is "
          "less time per decision than in A, ▲ more, and ~ too few samples to tell; changes in the machine's load are "
-         "not allowed for."),
+         "not accounted for."),
         HOTTEST,
     ),
     "cycle": (

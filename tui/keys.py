@@ -24,6 +24,7 @@ from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
 from tui.panel_screen import PanelScreen
 from tui.screens import KEY_OF_SCREEN, modes_of
+from tui.widgets.panel import NO_KEY
 from tui.widgets.table_panel import TablePanel
 
 BINDINGS: Final = (
@@ -183,7 +184,7 @@ def _key(key: str, text: str) -> str:
 
 def shown(key: str) -> str:
     """Format a key for display."""
-    return "(no key)" if key == UNBOUND else format_key(key).replace("ctrl+", "^")
+    return NO_KEY if key == UNBOUND else format_key(key).replace("ctrl+", "^")
 
 
 def shown_keys(keymap: Mapping[str, str]) -> dict[str, str]:
@@ -251,7 +252,7 @@ class KeyHints(MonitorBase):
         if bound is None and event.key == "escape":
             if self._frozen is not None:
                 self._frozen = None
-                self.tick()
+                self.redraw()
             return
         if bound is None and self._is_for_rows(event.key):
             event.prevent_default()  # else the key would act on the row at once

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from core.analysis.before_after import changed_keys
+from core.analysis.before_after import key_between
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import BASELINE, OPTIMISED, with_preset
 
 MARKS_KEPT: Final = 64
 
@@ -40,18 +39,10 @@ class MarkTracker:
         for record in fresh:
             last, self._last = self._last or record, record
             if record.toggles != last.toggles and not is_experiment:
-                self._add(record.started_ns, _keys(last, record), is_fault=False)
+                self._add(record.started_ns, key_between(last.toggles, record.toggles), is_fault=False)
             if record.leader != last.leader and record.toggles.consensus is last.toggles.consensus:
                 self._add(record.started_ns, "new leader", is_fault=True)
         return self._marks
 
     def _add(self, time_ns: int, label: str, *, is_fault: bool) -> None:
         self._marks = tuple(sorted((*self._marks[1 - MARKS_KEPT :], Mark(time_ns // 1_000_000_000, label, is_fault))))
-
-
-def _keys(last: CycleRecord, record: CycleRecord) -> str:
-    keys = changed_keys(last.toggles, record.toggles)
-    for key, preset in (("0", BASELINE), ("9", OPTIMISED)):
-        if len(keys) > 1 and with_preset(record.toggles, preset) == record.toggles:
-            return key
-    return "".join(keys)

@@ -122,9 +122,13 @@ class MonitorBase(App[bool]):
         """Take one snapshot and draw it."""
         raise NotImplementedError
 
+    def redraw(self) -> None:
+        """Have a frame drawn soon."""
+        self.tick()
+
     def action_show(self, mode: str) -> None:
         self.switch_mode(mode)
-        self.call_after_refresh(self.tick)
+        self.call_after_refresh(self.redraw)
 
     @property
     def _may_export(self) -> bool:
@@ -155,4 +159,4 @@ class MonitorBase(App[bool]):
 
     def _say(self, note: str) -> None:
         self._note, self._note_until_ns = note, self._clock_ns() + int(NOTE_S * 1e9)
-        self.tick()
+        self.redraw()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
@@ -99,8 +100,8 @@ class View:
     snapshot: SwarmSnapshot
     now_ns: int
     table: SpanTable
-    """Over the last `WINDOW_CYCLES` cycles that ran under the present toggles (see `under`); for a program, over all
-    that the snapshot has, because its heavy cycles may be rare."""
+    """Over the last `WINDOW_CYCLES` cycles since the toggles changed; during an experiment, over those of the present
+    setting. For a program, over all that the snapshot has, because its heavy cycles may be rare."""
     scale_ms: float
     """A round time that is at least every span's p99 but the whole cycle's."""
     cycles_per_s: float
@@ -170,6 +171,8 @@ class View:
     """The share of the latest cycles' time that was spent waiting for a CPU; None if it is not known."""
     marks: tuple[Mark, ...] = ()
     tour: TourLine | None = None
+    may_lack_rounds: bool = False
+    """True if the session began before this monitor's records, so that a restarted node's rounds may be missing."""
 
     @property
     def silent_s(self) -> float:
@@ -337,6 +340,7 @@ class ViewBuilder:
         self._rounds_of: dict[int, tuple[int, int]] = {}
         """By node: its process id, and the rounds of that process that are in the total."""
         self._rounds_total = 0
+        self._saw_first_cycle = False
         self._waiting_share: float | None = None
         self._marks = MarkTracker()
         self._uncounted: list[CycleRecord] = []
@@ -348,7 +352,7 @@ class ViewBuilder:
         self._rates = _Rates()
         self._recent = RecentCycles()
         self._own_until = 0
-        """The last cycle of an experiment of this monitor."""
+        """The last cycle before a toggle change or during an experiment of this monitor."""
         self._is_experiment_elsewhere = False
 
     def build(
@@ -385,7 +389,8 @@ class ViewBuilder:
                 self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
         if with_percentiles or len(self._uncounted) >= COUNTED_AT_ONCE:
             self._count()
-        self._measure(snapshot, at_once)
+        is_own = bool(experiments) and experiments[-1].running
+        self._measure(snapshot, at_once, is_own or self._is_experiment_elsewhere)
         self._rates.update(snapshot)
         other = self._span_heat is None or self._span_heat.span != heat_of
         if with_percentiles and (
@@ -395,7 +400,6 @@ class ViewBuilder:
             self._span_heat = self._heat.of(heat_of)
             self._ranks = self._histograms.merged(snapshot.toggles)
         recent, span_s = self._recent.of(snapshot.cycles, snapshot.taken_ns)
-        is_own = bool(experiments) and experiments[-1].running
         if is_own:
             self._own_until = self._last_cycle
         if fresh and program is None:  # on a slow loop, a person's key presses would look like an experiment
@@ -446,11 +450,18 @@ class ViewBuilder:
             chosen_span=heat_of if heat_of in self._table.tree else self._table.tree.root,
             rounds_per_cycle=self._rounds_per_cycle,
             rounds_total=self._count_rounds(snapshot),
+            may_lack_rounds=not self._saw_first_cycle,
             waiting_share=self._waiting_share,
             marks=self._marks.update(snapshot, fresh, faults, is_experiment),
         )
 
+    def note_own_change(self) -> None:
+        """Record that this monitor changes the toggles, so that slow cycles do not make it look like an experiment."""
+        if not self._is_experiment_elsewhere:
+            self._own_until = self._last_cycle
+
     def _count_rounds(self, snapshot: SwarmSnapshot) -> int:
+        self._saw_first_cycle |= bool(snapshot.cycles) and snapshot.cycles[0].cycle == 1
         for node in snapshot.nodes:
             if node.replica is not None:
                 pid, counted = self._rounds_of.get(node.node, (0, 0))
@@ -471,7 +482,7 @@ class ViewBuilder:
             self._heat.add(record)
         self._uncounted.clear()
 
-    def _measure(self, snapshot: SwarmSnapshot, at_once: bool) -> None:
+    def _measure(self, snapshot: SwarmSnapshot, at_once: bool, is_experiment: bool) -> None:
         """Percentiles change only with the cycles; the axis only when bars leave it or fill half of it."""
         key = (self._last_cycle, snapshot.toggles, snapshot.loop.spans)
         other_toggles = self._table_key is None or self._table_key[1] != snapshot.toggles
@@ -487,7 +498,11 @@ class ViewBuilder:
             counted = counted_cycles(snapshot.cycles, snapshot.toggles, program.counted_from_cycle)
             self._table, self._heavy = span_table(counted, program.loop.spans), heavy_cycles(snapshot.cycles)
             return
-        chosen = under(snapshot.cycles, snapshot.toggles, WINDOW_CYCLES)
+        cycles: Sequence[CycleRecord] = snapshot.cycles
+        if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
+            latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
+            cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1]
+        chosen = under(cycles, snapshot.toggles, WINDOW_CYCLES)
         self._table = span_table(chosen)
         self._round_ms = round_latency_ms(chosen, _CONSENSUS)
         self._rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None

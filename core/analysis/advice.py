@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage
+from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage, stage_times_ms
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import Consensus, DtwKernel, Serialization, Toggles
+from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 
 LOAD_CYCLES: Final = 30
 LARGE_LIBRARY_PATTERNS: Final = 10_000
@@ -20,8 +21,9 @@ class Suggestion(NamedTuple):
     """Completes the sentence "Press KEY to …"."""
 
 
-def suggestion(stage: Stage, toggles: Toggles) -> Suggestion | None:
+def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
     """Return the toggle that is likely to save most time in `stage` and is not on yet."""
+    toggles = snapshot.toggles
     candidates = {
         CONSENSUS: (
             (not toggles.batching, "b", "batch the votes"),
@@ -32,7 +34,10 @@ def suggestion(stage: Stage, toggles: Toggles) -> Suggestion | None:
         ORDERS: ((not toggles.async_confirmation, "c", "stop waiting for fills"),),
         MATCHING: ((toggles.dtw_kernel not in (DtwKernel.TOPK, DtwKernel.AUTO), "d", "try another kernel"),),
     }
-    return next((Suggestion(key, purpose) for is_off, key, purpose in candidates.get(stage, ()) if is_off), None)
+    for is_off, key, purpose in candidates.get(stage, ()):
+        if is_off and not unmet_condition(key, replace(snapshot, toggles=pressed(toggles, key))):
+            return Suggestion(key, purpose)
+    return None
 
 
 def waiting_share(cycles: Sequence[CycleRecord]) -> float | None:
@@ -54,10 +59,12 @@ def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:
         return "Parallel orders pay only while c is off; the cycle does not wait for the venue now."
     if key in ("p", "c") and len(recent) > 1 and not any(record.orders_sent for record in recent):
         return "This pays only in cycles that send orders; the latest cycles sent none."
-    if key == "b" and len(snapshot.instruments) == 1:
+    if key == "b" and max((each.decisions_committed + each.decisions_denied for each in recent), default=0) == 1:
         return "Batching pays only with several instruments; this swarm trades one."
     if key == "o" and toggles.consensus is Consensus.BFT:
         return "In Byzantine mode this saves little; with Raft or auto (m) it saves a round trip."
+    if key == "d" and recent and not any(stage_times_ms(MATCHING, recent)):
+        return "The kernel matters only to a strategy that matches patterns; this one does not."
     is_pruning = key == "d" and toggles.dtw_kernel in (DtwKernel.TOPK, DtwKernel.AUTO)
     if is_pruning and isinstance(patterns, int) and patterns < LARGE_LIBRARY_PATTERNS:
         return f"Pruning pays only with many patterns, such as 40,000; pattern_count is {patterns:,}."

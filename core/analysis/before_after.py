@@ -23,7 +23,7 @@ from core.analysis.confidence_sequence import standard_errors
 from core.analysis.stages import Stage, TypicalCycle, stage_of_keys, stage_times_ms, typical_cycle
 from core.analysis.statistics import newer_than
 from core.model.records import CycleRecord
-from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, name_of, word_of
+from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, name_of, pressed, word_of
 
 WANDER = 0.5
 """By so much, on the log scale, a busy machine's speed changes by itself while a toggle is looked at: of the recorded
@@ -165,20 +165,30 @@ class Timing:
     before_ms: float
     after_ms: float
     interval: PairedRatio | None
-    """Before / after; None while there are too few cycles."""
+    """Before / after; None while there are too few cycles, or if a median is 0."""
     is_rough: bool
     """True with fewer than `CYCLES_NEEDED` cycles on either side; see `early_ratio`."""
     is_sure: bool
     """True if a change in the machine's own speed can hardly explain the difference."""
 
 
+def _rough_timing(before_ms: float, after_ms: float, early: PairedRatio | None) -> Timing:
+    """Use the ratio of the medians that are shown, and widen the interval of the means to allow for the difference."""
+    if early is None:
+        return Timing(before_ms, after_ms, None, is_rough=True, is_sure=False)
+    shift = before_ms / after_ms / early.ratio
+    interval = PairedRatio(before_ms / after_ms, early.low * min(1.0, shift), early.high * max(1.0, shift))
+    return Timing(before_ms, after_ms, interval, is_rough=True, is_sure=interval.excludes_one)
+
+
 def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int, confidence: float = 0.95) -> Timing:
     """Compare two series of times, each in time order and with at least one value."""
     medians_ms = median(before_ms), median(after_ms)
+    if min(medians_ms) == 0.0:  # the stage did not run in most cycles
+        return Timing(*medians_ms, None, is_rough=False, is_sure=False)
     before, after = ([max(_LEAST_MS, each) for each in side] for side in (before_ms, after_ms))
     if min(len(before), len(after)) < CYCLES_NEEDED:
-        early = early_ratio(before, after)
-        return Timing(*medians_ms, early, is_rough=True, is_sure=early is not None and early.excludes_one)
+        return _rough_timing(*medians_ms, early_ratio(before, after))
     found, noise = effect(before, after, seed, confidence=confidence), exp(wander(before))
     is_sure = found.low > noise or found.high < 1.0 / noise
     return Timing(*medians_ms, PairedRatio(found.ratio, found.low, found.high), is_rough=False, is_sure=is_sure)
@@ -232,8 +242,7 @@ class Change:
             return Timing(found.before_p50_ms, found.after_p50_ms, interval, False, self.is_sure)
         if self.figures is None:
             return None
-        is_sure = self.early is not None and self.early.excludes_one
-        return Timing(self.figures.before.wall_ms, self.figures.after.wall_ms, self.early, True, is_sure)
+        return _rough_timing(self.figures.before.wall_ms, self.figures.after.wall_ms, self.early)
 
     @property
     def is_sure(self) -> bool:
@@ -252,6 +261,12 @@ class Change:
 def changed_keys(before: Toggles, after: Toggles) -> tuple[str, ...]:
     """The toggle keys whose values differ, in the order of the keys."""
     return tuple(key for key, name in ANY_FIELD_OF_KEY.items() if getattr(before, name) != getattr(after, name))
+
+
+def key_between(before: Toggles, after: Toggles) -> str:
+    """Return the key that turns `before` into `after`, which may be a preset's; if there is none, all changed keys."""
+    keys = changed_keys(before, after)
+    return next((key for key in "09" if len(keys) > 1 and pressed(before, key) == after), "".join(keys))
 
 
 @dataclass(slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf, isfinite, isinf
@@ -223,7 +222,7 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
         )
     return ExperimentState(
         keys=tuple(values["keys"]),
-        label=re.sub(r"(?<=consensus )bft|(?<=→)bft\b", "Byzantine", values["label"]),  # as earlier releases wrote it
+        label=values["label"],
         running=False,
         replicates=values["replicates"],
         replicates_max=values["replicates"],

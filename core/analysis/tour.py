@@ -45,14 +45,14 @@ STEPS: Final = (
          "s replaces MessagePack with Cap'n Proto: the same messages, packed more tightly. Watch the bytes.",
          "s: Cap'n Proto packs messages more tightly. Watch the bytes."),
     Step("m Raft", replace(_COMPACT, consensus=Consensus.RAFT),
-         "m switches from Byzantine consensus to Raft, which needs fewer votes because it trusts every node.",
-         "m: Raft needs fewer votes than Byzantine, but trusts every node."),
+         "m switches from Byzantine consensus to Raft, which needs fewer messages because it trusts every node.",
+         "m: Raft needs fewer messages than Byzantine, but trusts every node."),
     Step("the rest on", _ALL,
          "The remaining optimisations overlap the waits: the next cycle starts while the orders are on their way.",
          "The rest overlap the waits: orders leave while the next cycle runs."),
     Step("leader killed", _ALL,
          "The leader's process is killed. The other nodes elect a new leader, and trading continues.",
-         "The leader is killed. The others elect a new one, and trade on.", kills_leader=True),
+         "The leader is killed. The others elect a new one and keep trading.", kills_leader=True),
 )  # fmt: skip
 
 
@@ -78,6 +78,8 @@ def refusal(snapshot: SwarmSnapshot) -> str:
         return "this swarm trades at an outside venue"
     if snapshot.hosts:  # only a gateway's host knows the venue
         return "this swarm runs on several hosts, and may trade at an outside venue"
+    if not any(node.reachable for node in snapshot.nodes):
+        return "no node is reachable"
     if snapshot.trading != "active":
         return f"trading is {snapshot.trading}"
     return ""
@@ -132,7 +134,7 @@ class Tour:
         if any(record.numpy_kernels for record in timed):
             self.caveats["Kernels were still being compiled (first start only), so the times are rough."] = None
         if (waiting_share(timed) or 0.0) > SWARM_LIMITS.waiting_share_max:
-            self.caveats["The machine was overloaded: the counts are exact, but the times are inflated."] = None
+            self.caveats["The machine was overloaded, so the times are inflated."] = None
         times_ms = [record.wall_ms for record in timed]
         change = timing(self._previous_ms, times_ms, seed=self.number) if self._previous_ms else None
         self._previous_ms = times_ms
@@ -155,7 +157,7 @@ class Tour:
                     cycles.append(record)
                     heard_s = now_s
                 elif cycles:
-                    raise TourError("somebody else changed the toggles")
+                    raise TourError("another operator changed the toggles")
             has_leader = killed is None or last.leader != killed or last.term != elected_in
             if has_leader and now_s - began_s >= self._step_s and len(cycles) >= WARM_UP_CYCLES + EARLY_CYCLES:
                 return cycles

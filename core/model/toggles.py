@@ -114,10 +114,10 @@ def name_of(key: str, switches: Sequence[OwnSwitch] = ()) -> str:
 
 
 def word_of(toggles: Toggles, key: str, switches: Sequence[OwnSwitch] = ()) -> str:
-    """Return a toggle's value for display: `on`, `off`, `Byzantine`, `capnp`, or the strategy's word for it."""
+    """Return `on`, `off`, the value's name in settings, or the strategy's word for it."""
     value = getattr(toggles, ANY_FIELD_OF_KEY[key])
     if not isinstance(value, bool):
-        return _SPOKEN[value] if value in (Consensus.BFT, Consensus.RAFT) else str(value)
+        return str(value)
     words = {switch.key: (switch.off, switch.on) for switch in switches}
     return words.get(key, ("off", "on"))[value]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from core.analysis.stages import STAGES
 from core.model.records import strategy_faults, strategy_warnings
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import listed
@@ -17,12 +18,7 @@ from core.runtime.plain_text import plain
 from core.tracing.coordination import PARTS
 
 NOT_MEASURED = "not measured"
-_STEP_WORDS = {
-    "market_data_ingestion": "market data", "pattern_matching_dtw": "pattern matching",
-    "news_sentiment_analysis": "news", "reasoningbank_query": "memory", "risk_calculations": "risk",
-    "strategy_execution": "strategy", "quic_coordination": "consensus", "order_execution": "orders",
-    "untimed": "untimed work",
-}  # fmt: skip
+_STEP_WORDS = {span: stage.name for span, stage in STAGES.items()} | {"untimed": "untimed work"}
 
 
 def document_of(report: Report) -> Document:

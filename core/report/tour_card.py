@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from core.analysis.stages import Group
 from core.analysis.tour import StepResult, Tour
 from core.client.profile_snapshot import new_export_folder
+from core.runtime.kernel_compiling import CAPTION as COMPILING
 from core.runtime.plain_text import byte_count, duration, plain
 
 TITLE: Final = "What each optimisation did"
@@ -44,10 +45,8 @@ def _is_noise(result: StepResult) -> bool:
 def summary(tour: Tour) -> list[str]:
     """Return the overall gain and the pause after the leader's loss, in sentences."""
     first, *_, last = (each.cycle for each in tour.results if not each.step.kills_leader)
-    ratio = first.wall_ms / last.wall_ms
-    lines = [
-        f"All on, a cycle took {duration(last.wall_ms)} instead of {duration(first.wall_ms)}: {ratio:.1f}× as fast."
-    ]
+    ratio, before, after = first.wall_ms / last.wall_ms, duration(first.wall_ms), duration(last.wall_ms)
+    lines = [f"All on, with Raft, a cycle took {after} instead of {before}: {ratio:.1f}× as fast."]
     if tour.pause_s is not None:
         lines.append(f"Killing the leader paused trading for {tour.pause_s:.1f} s.")
     return lines
@@ -57,7 +56,8 @@ def footnotes(tour: Tour) -> list[str]:
     """Return the method, the conditions and the caveats."""
     counts = [each.cycle.cycles for each in tour.results]
     method = f"Medians of {min(counts)} to {max(counts)} cycles per step; bytes are the leader's."
-    conditions = [f"Conditions: {plain(', '.join(tour.captions))}."] if tour.captions else []
+    captions = [each for each in tour.captions if not each.startswith(COMPILING)]  # a caveat reports the compiler
+    conditions = [f"Conditions: {plain(', '.join(captions))}."] if captions else []
     noise = ["≈ The machine's noise could explain the difference from the step above."] * any(
         map(_is_noise, tour.results)
     )

@@ -46,8 +46,8 @@ async def trade_until(app, client, is_done):
 def test_a_whole_tour_ends_with_a_staircase_that_can_be_saved(size, tmp_path):
     async def body(app, client, pilot):
         prepare(app, client)
-        client.session.captions = ("strategy <b>|mine.py",)
-        await pilot.press("3", "T")
+        client.session.captions = ("strategy <b>|mine.py", "numpy kernels: 2 of 12 compiled")
+        await pilot.press("3", "space", "T")
         assert isinstance(app.screen, TourQuestion)
         await pilot.press("y")
         assert "Tour 1/6  Everything is off" in await settle(app, pilot)
@@ -56,6 +56,7 @@ def test_a_whole_tour_ends_with_a_staircase_that_can_be_saved(size, tmp_path):
         assert isinstance(app.screen, StaircaseScreen)
         assert all(step.name in text for step in tour.STEPS)
         assert "Killing the leader paused trading for 1.5 s" in text
+        assert "2 of 12" not in text.partition("Conditions")[2].partition("\n")[0]
         assert client.faults == [(2, "kill")]
         assert client.session.toggles == OWN
         assert {each.toggles.dtw_kernel for each in list(client.session.cycles)[120:]} == {OWN.dtw_kernel}
@@ -83,9 +84,11 @@ def test_escape_and_the_kill_switch_end_the_tour_and_restore_the_toggles(keys, s
         app.guide.is_new_session = True
         await pilot.press("T")
         await trade_until(app, client, lambda: client.session.toggles.batching)
-        for key in "sae":
+        for key in "saef":
             await pilot.press(key)
             assert "the tour is running" in await settle(app, pilot)
+        await pilot.press("down", "escape")
+        assert not app.guide.work.is_cancelled, "that escape only left the table"
         await pilot.press(*keys)
         while app.guide.is_running:
             await pilot.pause(0.01)

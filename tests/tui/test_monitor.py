@@ -114,6 +114,9 @@ def test_no_figure_mixes_two_settings():
         assert "No cycle under these toggles yet" in await settle(app, pilot)
         client.session.advance(7)
         assert "last 7 cycles" in await settle(app, pilot)
+        await pilot.press("b")
+        client.session.advance(4)
+        assert "last 4 cycles" in await settle(app, pilot), "nor two runs under one setting"
 
     drive(SIZES[1], body)
 

@@ -10,7 +10,7 @@ from textual import events
 
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
-from tui.app import MonitorApp
+from tui.app import FRAME_S, MonitorApp
 from tui.pacing import HELD_PRESSES, REST_MAX_S, FramePacer, HeldKey
 from tui.widgets.chrome import Banner
 from tui.widgets.panel import Panel
@@ -101,7 +101,7 @@ def test_all_panels_of_a_screen_are_drawn_from_the_same_view():
 
 def paced() -> tuple[MonitorApp, FakeClient]:
     client = FakeClient(FakeSession(seed=11, cycles=40))
-    return MonitorApp(client, clock_ns=lambda: client.session.now_ns), client
+    return MonitorApp(client, clock_ns=lambda: client.session.now_ns, tick_s=FRAME_S), client
 
 
 @pytest.mark.slow

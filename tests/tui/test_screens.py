@@ -670,3 +670,17 @@ def test_somebody_elses_experiment_is_told_and_measured_by_nobody_else():
             assert "sets the toggles" not in await settle(app, pilot)
 
     asyncio.run(session())
+
+
+@pytest.mark.slow
+def test_keys_pressed_at_the_pace_of_an_experiment_are_not_mistaken_for_one():
+    async def session():
+        app, client = monitor()
+        async with app.run_test(size=SIZES[0]) as pilot:
+            for key in "bsmoxzpc":
+                await pilot.press(key)
+                await settle(app, pilot)
+                client.session.advance(20)
+                assert f"Last key: {key}" in await settle(app, pilot)
+
+    asyncio.run(session())

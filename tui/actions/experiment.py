@@ -19,6 +19,7 @@ from core.report.experiment_words import ratio_words
 from tui.dialogs.experiment import ExperimentDialog
 from tui.dialogs.new_code import after_warning
 from tui.experiments import Started, plan_words, project
+from tui.figures import with_mode_names
 from tui.messages import (
     ExperimentEnded,
 )
@@ -129,8 +130,8 @@ class ExperimentActions(MonitorBase):
                 loop = self._live.snapshot.loop
                 kept = loop.in_words(state.accepted)
                 text += f"\nended early with a significant result; the {loop.noun} continues with {kept}"
-            self.notify(text, title=state.label, timeout=15, markup=False)
-        self.tick()
+            self.notify(text, title=with_mode_names(state.label), timeout=15, markup=False)
+        self.redraw()
 
     @property
     def unsettled(self) -> list[Worker[None]]:

@@ -49,4 +49,4 @@ class FaultActions(MonitorBase):
 
     def on_fault_failed(self, message: FaultFailed) -> None:
         self.notify(message.reason, title="fault injection failed", severity="error", timeout=10, markup=False)
-        self.tick()
+        self.redraw()

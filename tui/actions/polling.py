@@ -38,7 +38,7 @@ class Asking(MonitorBase):
 
     def on_trace_taken(self, message: TraceTaken) -> None:
         self._trace = message
-        self.tick()
+        self.redraw()
 
     def _ask_for_book(self, now_ns: int) -> None:
         """While orders are shown and not frozen, once a second."""
@@ -66,7 +66,7 @@ class Asking(MonitorBase):
                 message.quotes = self._quotes.read(message.ladder)
             self._book = message
             if not self._asking_chart:  # else both are drawn when the prices arrive
-                self.tick()
+                self.redraw()
 
     def _ask_for_chart(self, now_ns: int) -> None:
         """Poll the prices of the book's instrument. For a past view, request them once, up to that view's step."""
@@ -100,10 +100,10 @@ class Asking(MonitorBase):
             if shown is not None and shown.snapshot.cycles[-1].step == message.until:
                 chart, note = message.chart, message.reason
                 self._frozen = replace(shown, instrument=message.instrument, chart=chart, chart_note=note)
-                self.tick()
+                self.redraw()
             return
         self._chart = message
-        self.tick()
+        self.redraw()
 
     def action_zoom_chart(self, steps: int) -> None:
         """Show twice as many steps for each of `steps`, or half as many below 0."""
@@ -113,7 +113,7 @@ class Asking(MonitorBase):
             self._chart_asked_ns = 0
             self.front.show_chart()
             self._ask_anew()
-            self.tick()
+            self.redraw()
         else:
             self._say("- and + zoom the chart on the “orders” screen")
 
@@ -155,4 +155,4 @@ class Asking(MonitorBase):
             self._say("[ and ] choose a stage on the “profile” screen")
         else:
             self._say("[ and ] choose an instrument on the “orders” screen and a span on “profile”")
-        self.tick()
+        self.redraw()

@@ -45,7 +45,7 @@ class ProfileActions(MonitorBase):
             return
         self._profiling, self._pairing = True, pair is not None
         self._export_work = self._export(self.export_screenshot(title="tradetui", simplify=True), pair)
-        self.tick()
+        self.redraw()
 
     def _pair(self) -> tuple[Toggles, Toggles] | None:
         """On the compare screen the two settings of the last experiment; none for a factorial design or a recording."""
@@ -85,13 +85,13 @@ class ProfileActions(MonitorBase):
             await self.switch_mode(ProfileScreen.MODE)
             if isinstance(self.screen, ProfileScreen):
                 self.screen.show_tab("flame")
-            self.call_after_refresh(self.tick)
-        self.tick()
+            self.call_after_refresh(self.redraw)
+        self.redraw()
 
     def on_profile_failed(self, message: ProfileFailed) -> None:
         self._profiling = self._pairing = False
         self.notify(message.reason, title="no profile snapshot", severity="error", timeout=15, markup=False)
-        self.tick()
+        self.redraw()
 
 
 def profile_shown(

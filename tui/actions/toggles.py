@@ -49,7 +49,7 @@ class ToggleActions(TradingActions):
     def _ask_for(self, key: str) -> None:
         self._asked.append(key)
         self._send_key(key)
-        self.tick()
+        self.redraw()
 
     @work(group="keys", exit_on_error=False)
     async def _send_key(self, key: str) -> None:
@@ -92,7 +92,7 @@ class ToggleActions(TradingActions):
     def on_key_failed(self, message: KeyFailed) -> None:
         self._asked.remove(message.key)
         self.notify(message.reason, title=f"key {message.key} failed", severity="error", timeout=10, markup=False)
-        self.tick()
+        self.redraw()
 
     def action_control(self) -> None:
         if self._client.read_only:

@@ -50,7 +50,7 @@ class TradingActions(MonitorBase):
             self.notify(said_of(error), title=f"{state}: not sent", severity="error", timeout=15, markup=False)
         else:
             self._tell_trading(answer.swarm)
-        self.tick()
+        self.redraw()
 
     def _tell_trading(self, said: str) -> None:
         self.notify(said, title="trading state", timeout=10, markup=False)

@@ -140,10 +140,10 @@ def build_parser() -> argparse.ArgumentParser:
 def _add_monitor_commands(commands: Commands) -> None:
     for name, text in (
         ("monitor", "open the monitor on the running swarm, or start one; the default"),
-        ("tour", "start a new swarm, or take that of --session, and guide through its optimisations in a minute"),
+        ("tour", "tour the optimisations of a new swarm, or of the one given by --session, in a minute"),
     ):
         command = commands.add_parser(name, help=text)
-        add_monitor_arguments(command)
+        add_monitor_arguments(command, "a new session" if name == "tour" else "the running session")
         for action in command._actions:
             action.default = argparse.SUPPRESS  # a default would undo the same flag given before the command
 

@@ -33,13 +33,13 @@ if TYPE_CHECKING:
 WATCH_INTERVAL_S = 0.5
 
 
-def add_monitor_arguments(parser: argparse.ArgumentParser) -> None:
+def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str = "the running session") -> None:
     """Add the arguments of `tradetui` without a command, which opens the monitor."""
     parser.add_argument(
         "--session",
         type=session_directory,
         metavar="SESSION",
-        help="directory or name of a session; a new directory starts a swarm there; default: the running session",
+        help=f"directory or name of a session; a new directory starts a swarm there; default: {default_session}",
     )
     add_live_flag(parser)
     add_trust_flag(parser)
@@ -291,7 +291,7 @@ async def _show(
     from core.model.records import Severity, strategy_faults, strategy_warnings
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, SessionError, sessions_root
-    from tui.app import MonitorApp
+    from tui.app import FRAME_S, MonitorApp
     from tui.keys import keys_file
     from tui.textual_mends import leave_terminal
 
@@ -318,6 +318,7 @@ async def _show(
         client.add_event(Severity.WARNING, f"earlier experiments cannot be read: {error}")
     app = MonitorApp(
         client,
+        tick_s=FRAME_S,
         config_file=config or Path("tradetui.toml"),
         keymap=keymap,
         keys_file=keys_file(),

@@ -66,7 +66,7 @@ async def _show(
     from core.profiling.monitors.source import ProgramSource
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import sessions_root
-    from tui.app import MonitorApp
+    from tui.app import FRAME_S, MonitorApp
     from tui.keys import keys_file
     from tui.textual_mends import leave_terminal
 
@@ -78,6 +78,7 @@ async def _show(
             return source.snapshot(), False
         app = MonitorApp(
             source,
+            tick_s=FRAME_S,
             keymap=keymap,
             keys_file=keys_file(),
             experiments=source.kept_experiments(),

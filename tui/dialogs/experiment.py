@@ -17,9 +17,9 @@ from core.analysis.designs import FACTORS_MAX, toggle_design
 from core.analysis.direction import goes_back
 from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN
 from core.analysis.what_if import Projection
-from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed, word_of
+from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed
 from tui.widgets.program.words import label
-from tui.widgets.toggles import NAME_OF_KEY
+from tui.widgets.toggles import NAME_OF_KEY, value_name
 
 NAME_CELLS = 44
 PRESETS = {"0": "all to the baseline", "9": "all to the optimised preset"}
@@ -67,7 +67,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         names = NAME_OF_KEY | {each.key: each.name for each in self._switches}
         for key, name in names.items():
             after = pressed(self._toggles, key)
-            now, then = (word_of(each, key, self._switches) for each in (self._toggles, after))
+            now, then = (value_name(each, key, self._switches) for each in (self._toggles, after))
             self._line(page, key, f"{name:<16} {now} → {then}")
         for key, words in PRESETS.items():
             self._line(page, key, words)
@@ -89,7 +89,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         page = Text()
         for each in self._switches:
             now, then = (
-                word_of(toggles, each.key, self._switches)
+                value_name(toggles, each.key, self._switches)
                 for toggles in (self._toggles, pressed(self._toggles, each.key))
             )
             self._line(page, each.key, f"{label(each.name, NAME_CELLS)}  {now} → {then}")

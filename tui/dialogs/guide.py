@@ -62,7 +62,8 @@ class StaircaseScreen(ModalScreen[None]):
     def _page(self, view: View, width: int) -> list[Row]:
         results = self._tour.results
         longest_ms = max(each.cycle.wall_ms for each in results)
-        rows: list[Row] = [(), (Part(f"{'step':<14}{'cycle':>10}{'rounds':>8}{'bytes':>8}", "muted"),)]
+        rows = fold((self._outcome,), width, 0)
+        rows.append((Part(f"{'step':<14}{'cycle':>10}{'rounds':>8}{'bytes':>8}", "muted"),))
         for result in results:
             name, time, rounds, size = tour_card.stair(result)
             head = (Part(f"{name:<14}"), Part(f"{time:>10}", "strong"), Part(f"{rounds:>8}{size:>8}  "))
@@ -73,7 +74,7 @@ class StaircaseScreen(ModalScreen[None]):
             rows += fold((Part(line, "strong"),), width, 0)
         for note in tour_card.footnotes(self._tour):
             rows += fold((Part(note, "warning" if note in self._tour.caveats else "muted"),), width, 0)
-        return [*rows, *fold((self._outcome,), width, 0)]
+        return rows
 
     def action_save(self) -> None:
         try:

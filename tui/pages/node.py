@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 
-from core.model.records import EventRow, NodeStatus, PeerLink, ProcessUse
+from core.model.records import EventRow, NodeStatus, PeerLink, ProcessUse, mode_name
 from core.runtime.session import gateway_name, is_gateway
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
@@ -90,8 +90,7 @@ def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
     replica = status.replica
     assert replica is not None
     term = "view" if replica.mode.name == "BFT" else "term"
-    mode = {"BFT": "Byzantine", "RAFT": "Raft"}.get(replica.mode.name, "auto")
-    text = f"{plain(replica.role)} in epoch {replica.epoch}, {mode} {term} {replica.term}"
+    text = f"{plain(replica.role)} in epoch {replica.epoch}, {mode_name(replica.mode)} {term} {replica.term}"
     elections = f", elections so far: {replica.elections:,}" if replica.elections else ""
     yield (Part(text), Part(elections, "muted"))
     behind = f", {status.lag_entries:,} behind the leader" if status.lag_entries else ""

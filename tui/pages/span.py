@@ -10,13 +10,14 @@ from core.analysis.statistics import SpanTable, span_table, span_time_ms, under
 from core.analysis.what_if import acts_on, family, shares
 from core.model.records import CycleRecord, own_switches
 from core.model.spans import MEANING, NAMES, PARENT, ROOT
-from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed, word_of
+from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
 from tui.experiments import project
 from tui.figures import milliseconds, percent, plain, sparkline
 from tui.view import WINDOW_CYCLES, View
 from tui.widgets.compare import verdict_parts
 from tui.widgets.panel import Part, Row, fold
 from tui.widgets.throughput import shade
+from tui.widgets.toggles import value_name
 
 SETTINGS_SHOWN = 4
 SPARK_LINES = 3
@@ -71,7 +72,8 @@ def _settings(view: View, name: str) -> list[Row]:
     own = own_switches(view.snapshot.nodes)
     rows: list[Row] = []
     for toggles in latest:
-        table = view.table if toggles == present else span_table(under(cycles, toggles, WINDOW_CYCLES))
+        is_shown = toggles == present and view.table.cycles
+        table = view.table if is_shown else span_table(under(cycles, toggles, WINDOW_CYCLES))
         if (row := _setting(table, name)) is not None:
             rows.append((*row, Part(in_words(toggles, own), "strong" if toggles == present else "muted")))
     if not rows:
@@ -115,7 +117,7 @@ def _keys(view: View, name: str) -> list[str]:
 
 
 def _toggle(toggles: Toggles, key: str, own: Sequence[OwnSwitch]) -> Row:
-    now, then = word_of(toggles, key, own), word_of(pressed(toggles, key), key, own)
+    now, then = value_name(toggles, key, own), value_name(pressed(toggles, key), key, own)
     action = f"app.press('{key}')"
     return (
         Part(f" {key} ", "key", action),
@@ -130,7 +132,7 @@ def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
     for state in reversed(view.results):
         if state.keys == (key,) and state.result is not None and state.result.spans:
             first, second = state.result.design.cells
-            words = f"{plain(word_of(first, key, own))} → {plain(word_of(second, key, own))}"
+            words = f"{plain(value_name(first, key, own))} → {plain(value_name(second, key, own))}"
             parts = [Part(f"measured, {words}: a cycle is ", "muted"), *verdict_parts(state.result.main)]
             span = next((each for each in state.result.spans if each.name == name), None)
             if span is not None and name != ROOT:

@@ -10,14 +10,14 @@ from typing import Final
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
 from core.model.market_time import market_time
 from core.model.program import ProgramState, ProgramStatus
-from core.model.records import CycleRecord, MarketStatus, Severity, VenueState
+from core.model.records import Severity, VenueState
 from core.state.signed_changes import TradingState
 from net.former_names import former_arguments
 from tui import help_program
 from tui.figures import age, clock, plain, shortened
 from tui.help_texts import SCREENS
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, first_fitting, fit, key_part, row_cells, row_of
+from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, fit, key_part, row_cells, row_of
 from tui.widgets.program.cycles import running_rows
 from tui.widgets.program.words import running_for, wrapped
 
@@ -73,7 +73,8 @@ class StatusLine(Panel):
         tabs = first_fitting(
             room, *(self._tabs(view, gap, named) for gap, named in ((" ", True), ("", True), ("", False)))
         )
-        about = _fitting(_about(view, width), room - row_cells(tabs) - 1) if width >= WIDE_CELLS else ()
+        facts = [*_live(view) * (width >= 100), *_about(view, width) * (width >= WIDE_CELLS)]
+        about = _fitting(facts, room - row_cells(tabs) - 1)
         return [row_of(tabs, (*about, Part(" "), *right), width)]
 
     def _tabs(self, view: View, gap: str, are_all_named: bool) -> Row:
@@ -132,8 +133,7 @@ def _about(view: View, width: int) -> list[Row]:
         facts += [_fact("pid", str(program.pid))] if program.pid else []
     else:
         name, _, description = plain(snapshot.market).partition(":")
-        facts = _live(live, latest) if live is not None else []
-        facts.append((Part(name or "no swarm yet"),))
+        facts = [(Part(name or "no swarm yet"),)]
         if latest is not None and live is None:
             facts += [(Part(market_time(latest.market_ns)),)] if latest.market_ns else []
             facts.append(_fact("step", f"{latest.step:,}"))
@@ -163,11 +163,13 @@ def _program_word(view: View, program: ProgramStatus) -> str:
     return "no updates" if view.silent_s > STALE_AFTER_S else "running"
 
 
-def _live(market: MarketStatus, latest: CycleRecord | None) -> list[Row]:
-    """Return the age of the last price, the share of a step that the last cycle took, and any trouble."""
+def _live(view: View) -> list[Row]:
+    """Return a live market's price age, the share of a step that the last cycle took, and any trouble."""
+    if (market := market_of(view.snapshot)) is None:
+        return []
     facts = [_fact("live", age(market.age_ms / 1e3), "warning" if market.problem else "plain")]
-    if latest is not None:
-        used = latest.wall_ms / market.step_ms
+    if view.snapshot.cycles:
+        used = view.snapshot.cycles[-1].wall_ms / market.step_ms
         facts.append(_fact("budget", f"{used:.0%}", "plain" if used < 1.0 else "error"))
     if market.steps_missed:
         facts.append(_fact("missed", f"{market.steps_missed:,}", "warning"))
@@ -250,8 +252,9 @@ class CaptionsLine(Panel):
         if width >= WIDE_CELLS:
             return [row]
         # A live market's age and budget stay even beside long captions.
-        room = max(width - row_cells(row) - 1, 26 * (market_of(view.snapshot) is not None and not faults))
-        return [row_of(row, (*_fitting(_about(view, width), room), Part(" ")), width)]
+        live = _live(view) * (width < 100)
+        room = max(width - row_cells(row) - 1, 26 * bool(live and not faults))
+        return [row_of(row, (*_fitting((*live, *_about(view, width)), room), Part(" ")), width)]
 
 
 class KeyBar(Panel):
@@ -270,7 +273,7 @@ class KeyBar(Panel):
             keys += [("< >", "sort", "focused.sort_next(1)"), ("y", "copy", "focused.copy_row")]
             keys += [("Z", "zoom", "screen.zoom"), ("esc", "back", "focused.leave")]
         elif view.tour is not None:
-            keys += [("esc", "stop the tour", "app.guide"), ("K", "kill switch", "app.twice('halted')")]
+            keys += [("esc", "stop the tour", "app.guide()"), ("K", "kill switch", "app.twice('halted')")]
         elif mode.started and not mode.read_only and view.snapshot.program is None:
             keys.append(("T", "tour", "app.guide"))
         if mode.next_tab:
@@ -289,6 +292,7 @@ class KeyBar(Panel):
         keys.append(("q", "quit" if mode.replaying else "quit…" if mode.owns_swarm else "leave…", "app.leave"))
         if not mode.choosing and width >= 100:
             keys.append(("^p", "commands", "app.command_palette"))
+        keys = [each for each in keys if mode.own_keys.get(each[2]) != NO_KEY]
         gap = "   " if width >= 100 else " "
         for spared in ("^p", "space", "q", "e", "?", "esc", "Z", "y"):
             if sum(len(key) + len(label) + 3 + len(gap) * bool(label) for key, label, _ in keys) <= width + len(gap):

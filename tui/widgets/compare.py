@@ -17,11 +17,11 @@ from core.analysis.statistics import OWN_PARENT
 from core.analysis.what_if import Projection, amdahl, is_sequential
 from core.model.loop import UNTIMED, Loop, SpanTree
 from core.model.spans import DEPTH, INDEX
-from core.model.toggles import differences
+from core.model.toggles import OwnSwitch, Toggles, differences
 from core.report.experiment_words import SEPARATED as SEPARATED
 from core.report.experiment_words import how_long, interval_line, processor_words, ratio_words, reach_of, setting_words
 from core.runtime.plain_text import duration
-from tui.figures import age, clock, milliseconds, plain, shortened, time_change
+from tui.figures import age, clock, milliseconds, plain, shortened, time_change, with_mode_names
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, fit, fold, row_of
 from tui.widgets.program.words import name_cell
@@ -62,8 +62,8 @@ class ExperimentPanel(Panel):
             return [
                 line for row in (_NOTHING_YET if view.snapshot.loop.keys else _NO_SWITCHES) for line in fold(row, width)
             ]
-        words = setting_words(state.cells, view.snapshot.loop.switches)
-        head = (Part(state.label, "strong"), *_blocks(state, words))
+        words = _setting_words(state.cells, view.snapshot.loop.switches)
+        head = (Part(with_mode_names(state.label), "strong"), *_blocks(state, words))
         out = [*fold(head, width), *fold(_progress(state, view, width), width)]
         found: list[list[Row]] = [[]]
         if state.result is not None:
@@ -240,7 +240,7 @@ class SpanRatiosPanel(TablePanel):
         if not state.result.spans:
             return "Per setting"
         replicates = state.result.replicates
-        return f"Per span, {replicates} replicate{'s' * (replicates != 1)}: {state.label}"
+        return f"Per span, {replicates} replicate{'s' * (replicates != 1)}: {with_mode_names(state.label)}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         state, self._left_out = view.experiment, 0
@@ -248,7 +248,7 @@ class SpanRatiosPanel(TablePanel):
             return [(Part("each span's time under both settings appears here", "muted"),)]
         if not state.result.spans:
             return _cells(state.result, height, view.snapshot.loop)
-        words = setting_words(state.result.design.cells, view.snapshot.loop.switches)
+        words = _setting_words(state.result.design.cells, view.snapshot.loop.switches)
         idle, loop = view.table.idle, view.snapshot.loop
         spans = tuple(span for span in state.result.spans if span.name not in idle or span.first_ms or span.second_ms)
         self._left_out = 0 if self.table.is_arranged else max(0, len(spans) - max(1, height - 1))
@@ -400,7 +400,8 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     wide = width >= 60
     head = [Part(f"{clock(state.ended_ns)} ", "muted")] if wide else []
     room = max(7, width - 44 - (9 if head else 0))
-    label = state.label if len(state.label) <= room else shortened(_short_label(state), room)
+    label = with_mode_names(state.label)
+    label = label if len(label) <= room else shortened(_short_label(state), room)
     faults = _faults(state)
     head.append(Part(f"{label:<{room}}", "strong"))
     head.append(Part("!" if faults else " ", "warning"))
@@ -417,8 +418,12 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     return (*head, Part(f"  {plain(', '.join(faults))}", "warning")) if wide and faults else tuple(head)
 
 
+def _setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) -> tuple[str, ...]:
+    return tuple(map(with_mode_names, setting_words(cells, switches)))
+
+
 def _short_label(state: ExperimentState) -> str:
-    words = setting_words(state.cells) if len(state.cells) == 2 and len(state.keys) > 1 else ()
+    words = _setting_words(state.cells) if len(state.cells) == 2 and len(state.keys) > 1 else ()
     return "all on" if words == ("all off", "all on") else " ".join(state.keys)
 
 

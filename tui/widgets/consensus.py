@@ -8,14 +8,13 @@ from core.client.alerts import accused, quorum, voters
 from core.model.records import NodeStatus, PeerLink, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from net.messages import Mode
-from tui.figures import milliseconds, plain
+from tui.figures import milliseconds, plain, with_mode_names
 from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 HEARD_LATELY_S = 3.0
-_MODE_NAMES = {"bft": "Byzantine", "raft": "Raft"}
 
 
 class ConsensusPanel(TablePanel):
@@ -34,8 +33,7 @@ class ConsensusPanel(TablePanel):
         )
 
     def heading(self, view: View) -> str:
-        mode = _mode(view.snapshot)
-        return f"Consensus: {_MODE_NAMES.get(mode, mode)}"
+        return f"Consensus: {with_mode_names(_mode(view.snapshot))}"
 
     def listed(self, view: View) -> int:
         return len(view.snapshot.nodes)
@@ -78,7 +76,7 @@ def _mode(snapshot: SwarmSnapshot) -> str:
 def _rounds(view: View, width: int) -> Row:
     count = view.rounds_per_cycle
     each, noun = Part("–" if count is None else f"{count:,}", "strong"), " round" if count == 1 else " rounds"
-    total = Part(f"{view.rounds_total:,}", "strong")
+    total = Part(f"{view.rounds_total:,}{'+' * view.may_lack_rounds}", "strong")
     whole = (each, Part(f"{noun} per cycle, "), total, Part(" in total"))
     latency = Part(f"; {milliseconds(view.round_p50_ms)} ms each" if view.round_p50_ms else "", "muted")
     brief = (each, Part(f"{noun}/cycle, "), total)

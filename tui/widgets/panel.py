@@ -46,6 +46,8 @@ _AT_CURSOR: Final = " at cursor"
 """Behind the name of a style: the same on the ground of the cursor."""
 Row = tuple[Part, ...]
 EMPTY: Row = ()
+NO_KEY: Final = "(no key)"
+"""Shown for an action whose default key the user has bound to something else."""
 _WORD: Final = re.compile(r"\s+|\S+")
 _ALL: Final = re.compile(r"\s+|\S(?:.*\S)?")
 

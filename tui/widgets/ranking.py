@@ -8,13 +8,14 @@ from math import isfinite
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
 from core.analysis.what_if import ACTS_ON, amdahl, family
-from core.model.toggles import FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed, word_of
+from core.model.toggles import FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from tui.figures import milliseconds, percent, shortened
 from tui.view import View
 from tui.widgets.panel import Part, Row
 from tui.widgets.spans import HIDDEN_SHARE
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
+from tui.widgets.toggles import value_name
 
 LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
@@ -51,7 +52,7 @@ def remedy(name: str, toggles: Toggles) -> str:
     for key in WORTH_TRYING:
         is_slow = getattr(toggles, FIELD_OF_KEY[key]) in (False, Serialization.MSGPACK, Consensus.BFT, DtwKernel.PYTHON)
         if is_slow and any(name in family(span) for span in ACTS_ON[key]):
-            return f"{key} → {word_of(pressed(toggles, key), key)}"
+            return f"{key} → {value_name(pressed(toggles, key), key)}"
     return ""
 
 

@@ -17,7 +17,7 @@ from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.runtime.plain_text import duration
 from tui.figures import EIGHTHS, milliseconds, percent, plain, shortened
 from tui.view import View
-from tui.widgets.panel import Part, Row, fit, key_part, row_cells, row_of
+from tui.widgets.panel import NO_KEY, Part, Row, fit, key_part, row_cells, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
@@ -177,8 +177,12 @@ class SpansPanel(TablePanel):
             return "No cycle under these toggles yet"
         key = self.own_keys.get("app.unfold", "U")
         has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
-        hint = "" if has_header or not key else f" ({key} unfolds)"
+        hint = "" if has_header or key == NO_KEY else f" ({key} unfolds)"
         return f"Time per stage, last {cycles} cycle{'s' * (cycles > 1)}{hint}"
+
+    def _hint(self, label: str) -> Row:
+        action = "app.unfold"
+        return () if self.own_keys.get(action) == NO_KEY else (key_part("U", action), Part(label, "muted", action))
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         table = self.table
@@ -190,13 +194,13 @@ class SpansPanel(TablePanel):
                 _span_row(each, view.table, name_cells, width, not table.sorted_by)
                 for each in table.show(spans, 1, height - 1)
             ]
-            return [_span_header(table, name_cells, width), *rows]
+            return [_span_header(table, name_cells, self._hint(" fold" * (width >= 56)), width), *rows]
         stages = stage_spans(view.table)
         has_header = height > len(stages)
         largest = max(stages, key=lambda stage: stage.exclusive_ms)
         shown = table.show(stages, has_header, height - has_header)
         rows = [_stage_row(stage, width, is_largest=stage is largest and stage.exclusive_ms > 0.0) for stage in shown]
-        return [_stage_header(table, width), *rows] if has_header else rows
+        return [_stage_header(table, self._hint(" unfold"), width), *rows] if has_header else rows
 
 
 def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
@@ -206,9 +210,9 @@ def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
     return [Part(solid, group), Part("·" * (cells - len(solid)), "time-below")]
 
 
-def _stage_header(table: Table[ShownSpan], width: int) -> Row:
+def _stage_header(table: Table[ShownSpan], hint: Row, width: int) -> Row:
     heads = (table.head("span", "stage".ljust(17)), table.head("p50 ms", "  median"), table.head("own share", " share"))
-    return row_of(heads, (key_part("U", "app.unfold"), Part(" unfold", "muted", "app.unfold")), width)
+    return row_of(heads, hint, width)
 
 
 def _stage_row(shown: ShownSpan, width: int, *, is_largest: bool) -> Row:
@@ -223,12 +227,11 @@ def _stage_row(shown: ShownSpan, width: int, *, is_largest: bool) -> Row:
     )
 
 
-def _span_header(table: Table[ShownSpan], name_cells: int, width: int) -> Row:
+def _span_header(table: Table[ShownSpan], name_cells: int, hint: Row, width: int) -> Row:
     heads = [table.head("span", "span".ljust(name_cells)), table.head("p50 ms", " p50 ms")]
     if width >= WIDE_CELLS:
         heads += [table.head("p99 ms", " p99 ms"), table.head("own share", "  self")]
-    fold = (key_part("U", "app.unfold"), Part(" fold" * (width >= 56), "muted", "app.unfold"))
-    return row_of((*heads, Part(" share", "muted")), fold, width)
+    return row_of((*heads, Part(" share", "muted")), hint, width)
 
 
 def _span_row(shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool) -> Row:

@@ -60,7 +60,7 @@ def _totals(view: View) -> Row:
     return (
         Part(f"{view.snapshot.cycles_total:,}"),
         Part(" cycles so far; ", "muted"),
-        Part(f"{view.decisions_per_cycle:.0f}"),
+        Part(f"{view.decisions_per_cycle:.1f}"),
         Part(" decisions and ", "muted"),
         Part(f"{view.orders_per_cycle:.1f}"),
         Part(" orders per cycle", "muted"),

@@ -142,6 +142,8 @@ def change_label(change: Change, own: Sequence[OwnSwitch], is_short: bool) -> st
 def speed_parts(found: Timing, is_measuring: bool) -> list[Part]:
     """Return the verdict on a time, followed by its interval: `2.6× faster (2.3–3.0)`; `?` marks possible noise."""
     interval = found.interval
+    if min(found.before_ms, found.after_ms) == 0.0:
+        return [Part("did not run", "muted")]
     if interval is None:
         return [Part("measuring…" if is_measuring else "too few cycles", "muted")]
     if is_measuring and found.is_rough and not interval.excludes_one:

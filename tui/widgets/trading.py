@@ -336,7 +336,7 @@ def _event_rows(event: EventRow, width: int, lines: int) -> list[Row]:
 
 @lru_cache(maxsize=1_024)
 def _folded(text: str, width: int, lines: int) -> list[str]:
-    """Events stand on the screen for long, and are drawn ten times a second."""
+    """Wrap a text; cached, because an event stays on the screen for many frames."""
     return textwrap.wrap(text, width, max_lines=lines, placeholder="…")
 
 

@@ -26,6 +26,7 @@ from textual.pilot import Pilot
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tui.app import FRAME_S as TICK_S
 from tui.app import MonitorApp
 from tui.dialogs.guide import StaircaseScreen
 from tui.pages.details import open_details
@@ -40,7 +41,7 @@ GIF_BYTES_MAX = 3_000_000
 @asynccontextmanager
 async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorApp, Pilot[bool]]]:
     async with running_swarm(Path(name).absolute(), **flags) as swarm:
-        app = MonitorApp(swarm.client)
+        app = MonitorApp(swarm.client, tick_s=TICK_S)
         async with app.run_test(size=SIZE) as pilot:
             yield app, pilot
 

@@ -190,7 +190,7 @@ def test_a_node_shows_its_place_its_links_and_what_was_said_of_it(size):
         await pilot.press("escape")
         text = await opened(app, pilot, "node", 2)
         assert "leading and runs the trading cycle" in text
-        assert "leader in epoch 1, bft view 4" in text
+        assert "leader in epoch 1, Byzantine view 4" in text
         assert "node 3 down" in text
         assert "process 4102, 142 MB" in text
 

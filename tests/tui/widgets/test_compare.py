@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.experiment_log import from_dict, to_dict
+from core.analysis.experiment_log import to_dict
 from core.model.spans import NAMES, PARENT, ROOT
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
@@ -33,11 +33,15 @@ def test_a_result_is_two_bars_on_one_scale_above_the_indented_spans(size):
 
 
 @pytest.mark.slow
-def test_a_result_stored_by_an_earlier_release_says_byzantine():
+def test_the_screen_says_byzantine_and_the_stored_label_does_not_change():
     async def body(app, client, pilot):
         play(app, client, ("m",))
         (state,) = app._experiments.states()
-        assert from_dict(to_dict(state) | {"label": "m consensus bft→raft"}).label == "m consensus Byzantine→raft"
+        assert to_dict(state)["label"] == "m consensus bft→raft"
+        await pilot.press("2")
+        text = await settle(app, pilot)
+        assert "Byzantine→Raft" in text
+        assert "bft" not in text
 
     drive(SIZES[0], body)
 

@@ -11,7 +11,7 @@ from core.runtime.plain_text import byte_count, duration
 from tui.figures import percent, time_change
 from tui.view import View
 from tui.widgets.chrome import Mode
-from tui.widgets.panel import Panel, Part, Row, first_fitting, fold, key_part
+from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, fold, key_part
 from tui.widgets.toggles import change_label, speed_parts
 
 NAME_CELLS: Final = 12
@@ -19,6 +19,8 @@ SMALL_SHARE: Final = 0.1
 """A stage below this share of the cycle cannot change the whole cycle by more than its usual noise."""
 COUNT_NOISE: Final = 0.05
 """Messages and bytes vary by about this much with the number of orders."""
+TRAFFIC_KEYS: Final = frozenset("bmo")
+"""The keys that are meant to change the number of messages."""
 
 
 class EffectPanel(Panel):
@@ -54,12 +56,13 @@ class EffectPanel(Panel):
 
 
 def _invitation(mode: Mode, width: int) -> list[Row]:
-    rows: list[Row] = [(Part("No optimisation has been switched yet.", "muted"),)]
+    rows: list[Row] = [(Part("No change to compare yet.", "muted"),)]
     if mode.read_only:
         return rows
     b, s, m = (key_part(key, f"app.press('{key}')") for key in "bsm")
-    keys = (Part("Press "), b, Part(", "), s, Part(" or "), m, Part(" to see what it does here,"))
-    return [*rows, (), *fold(keys, width, 0), (Part("or "), key_part("T", "app.guide"), Part(" for a guided minute."))]
+    keys = (Part("Press "), b, Part(", "), s, Part(" or "), m, Part(" to see what it does."))
+    tour = (key_part("T", "app.guide"), Part(" gives you a guided minute."))
+    return [*rows, (), *fold(keys, width, 0), tour * (mode.own_keys.get("app.guide") != NO_KEY)]
 
 
 def _figure_rows(change: Change, figures: KeyFigures, width: int) -> list[Row]:
@@ -115,7 +118,7 @@ def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
     notes: list[Row] = [(Part(text, "warning"),) for text in texts if text]
     stage = figures.stage_time
     share = max(stage.before_ms, stage.after_ms) / cycle.before_ms
-    if share < SMALL_SHARE and not cycle.is_sure:
+    if 0.0 < share < SMALL_SHARE and not cycle.is_sure:
         text = f"{figures.stage.name.capitalize()} is only {percent(share)} of the cycle."
         notes.append((Part(text, "muted"),))
     is_doubtful = any(each.interval and each.interval.excludes_one and not each.is_sure for each in (stage, cycle))
@@ -126,5 +129,7 @@ def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
         notes.append((Part("? may be machine noise.", "muted"), *measure))
     elif cycle.is_rough and not (change.is_measuring or change.ended):
         notes.append((Part("≈ Few cycles ran before the key.", "muted"), *measure))
+    if not TRAFFIC_KEYS.intersection(change.keys) and abs(figures.after.messages - figures.before.messages) > 1:
+        notes.append((Part("Messages also vary with the machine's load.", "muted"),))
     sizes = f"Per cycle; medians of {figures.before.cycles} → {figures.after.cycles} cycles."
     return [*notes, (Part(sizes, "muted"),)]

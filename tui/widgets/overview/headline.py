@@ -8,7 +8,7 @@ from typing import Final
 from core.analysis.advice import suggestion
 from core.analysis.before_after import LOOKS
 from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
-from core.analysis.stages import STAGES, Group
+from core.analysis.stages import CONSENSUS, STAGES, Group
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent, plain
@@ -43,14 +43,14 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
     if view.waiting_share is not None and view.waiting_share > limits.waiting_share_max:
         waited = f"The machine is overloaded: cycles wait {percent(view.waiting_share)} of their time for a CPU."
-        advice = " Counts are exact, but times are inflated." if program is None else " Times are inflated."
+        advice = " All times are inflated."
         return first_fitting(width, (Part(waited, "warning"), Part(advice, "muted")), (Part(waited, "warning"),))
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     if program is None:
         row = max((row for row in table.rows if row.name in STAGES), key=lambda row: row.inclusive_ms)
         name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
-        step = suggestion(STAGES[row.name], view.snapshot.toggles)
+        step = suggestion(STAGES[row.name], view.snapshot)
     else:
         row = max(table.rows[1:], key=lambda row: row.exclusive_ms)
         name = "code outside the timed stages" if row.name == UNTIMED else label(plain(row.name), width - 36)
@@ -62,7 +62,11 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         key, purpose = key_part("e", "app.export"), "profile its code"
     else:
         return found
-    return first_fitting(width, (*found, Part(" Next: press "), key, Part(f" to {purpose}.")), found)
+    action = (Part(" Next: press "), key, Part(f" to {purpose}."))
+    # The followers run the user's strategy too, so a slow strategy shows here as well as in its own stage.
+    is_judging = program is None and row.name == CONSENSUS.span and row.exclusive_ms > row.inclusive_ms / 2
+    reason = Part(" Mostly it waits for other nodes to judge." * is_judging)
+    return first_fitting(width, (*found, reason, *action), (*found, *action), found)
 
 
 def _bars(view: View, width: int) -> list[Row]:

@@ -7,20 +7,31 @@ from dataclasses import replace
 import pytest
 
 from core.analysis.advice import suggestion, unmet_condition, waiting_share
-from core.analysis.stages import CONSENSUS, ORDERS, STRATEGY
+from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, STRATEGY
 from core.model.toggles import BASELINE, OPTIMISED, parse_toggles, pressed
 from tests.support.tui.fixtures import FakeSession
 
 
+def running(toggles, **changes):
+    return replace(FakeSession(cycles=5, toggles=toggles).snapshot(), **changes)
+
+
+def test_no_key_is_suggested_that_could_not_pay():
+    single = tuple(replace(each, decisions_committed=1) for each in running(BASELINE).cycles)
+    assert suggestion(CONSENSUS, running(BASELINE, cycles=single)).key == "m"
+    assert suggestion(MATCHING, running(BASELINE, settings={"pattern_count": 1_000})) is None
+    assert suggestion(MATCHING, running(BASELINE, settings={"pattern_count": 40_000})).key == "d"
+
+
 def test_following_the_suggestions_switches_each_toggle_once_and_ends():
     toggles, keys = BASELINE, []
-    while (step := suggestion(CONSENSUS, toggles)) is not None:
+    while (step := suggestion(CONSENSUS, running(toggles))) is not None:
         keys.append(step.key)
         toggles = pressed(toggles, step.key)
     assert keys == ["b", "m", "o", "s"]
-    assert suggestion(ORDERS, BASELINE).key == "c"
-    assert suggestion(ORDERS, OPTIMISED) is None
-    assert suggestion(STRATEGY, BASELINE) is None
+    assert suggestion(ORDERS, running(BASELINE)).key == "c"
+    assert suggestion(ORDERS, running(OPTIMISED)) is None
+    assert suggestion(STRATEGY, running(BASELINE)) is None
 
 
 @pytest.mark.parametrize(
@@ -39,7 +50,7 @@ def test_following_the_suggestions_switches_each_toggle_once_and_ends():
     ],
 )
 def test_a_toggle_that_cannot_pay_names_its_condition(key, toggles, settings, condition):
-    snapshot = replace(FakeSession(cycles=5, toggles=parse_toggles(toggles)).snapshot(), settings=settings)
+    snapshot = running(parse_toggles(toggles), settings=settings)
     text = unmet_condition(key, snapshot)
     assert condition in text
     assert bool(text) == bool(condition)

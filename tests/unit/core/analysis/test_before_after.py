@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.analysis.before_after import CYCLES_NEEDED, LOOKS, WARM_UP_CYCLES, EffectTracker, changed_keys, effect
+from core.analysis.before_after import CYCLES_NEEDED, LOOKS, WARM_UP_CYCLES, EffectTracker, changed_keys, effect, timing
 from core.model.toggles import BASELINE, OPTIMISED, pressed
 from tests.support.recorded.noise import recorded_ms
 from tests.support.tui.fixtures import FakeSession
@@ -251,3 +251,13 @@ def test_the_leader_that_another_protocol_elects_does_not_end_the_comparison():
     cycles = [replace(each, leader=int(each.cycle > 40)) for each in pressing("m")]
     change = EffectTracker().update(cycles)
     assert (change.keys, change.ended, change.measured_cycles) == (("m",), "", 40 - WARM_UP_CYCLES)
+
+
+def test_a_rough_ratio_is_that_of_the_times_that_are_shown():
+    found = timing([10.0] * 9 + [900.0] * 3, [12.0] * 12, seed=0)
+    assert found.interval.ratio == pytest.approx(10 / 12)
+    assert not found.is_sure
+
+
+def test_a_stage_that_did_not_run_has_no_ratio():
+    assert timing([5.0] * 40, [0.0] * 40, seed=0).interval is None

@@ -11,7 +11,7 @@ from core.launch.run import summary_line
 from core.model.records import MarketStatus, SwarmSnapshot
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
-from tui.widgets.chrome import StatusLine
+from tui.widgets.chrome import CaptionsLine, StatusLine
 
 WELL = MarketStatus(step_ms=1_000, age_ms=3_000.0, steps_behind=0, steps_differing=0, steps_missed=0)
 LEADER = 2
@@ -26,15 +26,16 @@ def snapshot(cycle_ms: float = 400.0, **by_node: MarketStatus) -> SwarmSnapshot:
 
 
 def status_line(taken: SwarmSnapshot, width: int = 120) -> dict[str, str]:
-    """The text of the line, and its parts with their styles."""
+    """The text of the status and captions lines, and their parts with their styles."""
     view = ViewBuilder().build(taken, taken.taken_ns)
-    (row,) = StatusLine().rows(view, width, 1)
+    row = [part for panel in (StatusLine(), CaptionsLine()) for part in panel.rows(view, width, 1)[0]]
     return {"": "".join(part.text for part in row)} | {part.text: part.style for part in row}
 
 
 def test_the_status_line_says_how_live_the_market_is() -> None:
     line = status_line(snapshot(n2=replace(WELL, steps_missed=1_234)))
-    assert "binance live: 2 instruments, 1 second per step   live 3 s  budget 40%  missed 1,234" in line[""]
+    assert "live 3 s  budget 40%  missed 1,234" in line[""]
+    assert "binance live" in line[""]
     assert (line["3 s"], line["40%"], line["1,234"]) == ("plain", "plain", "warning")
     narrow = status_line(snapshot(n2=replace(WELL, steps_missed=1)), 80)
     assert "live 3 s  budget 40%" in narrow[""]

@@ -291,7 +291,7 @@ class OneNode:
 def test_a_leader_commits_switches_and_tells() -> None:
     async def work() -> None:
         node = OneNode(Log())
-        assert await node.change(signed(RAFT)) == ToggleAnswer(f"now {in_words(RAFT)}")
+        assert await node.change(signed(RAFT)) == ToggleAnswer("now consensus Raft")
         assert node.log.epoch.mode is Mode.RAFT
         index = node.log.state.applied_index
         assert await node.change(signed(RAFT)) == ToggleAnswer(f"now {in_words(RAFT)}"), "twice is once"
@@ -392,8 +392,8 @@ class Monitor:
 def test_keys_in_quick_succession_end_in_the_last_one() -> None:
     async def work() -> None:
         monitor = Monitor(OneNode(Log()))
-        for wanted in (Consensus.RAFT, Consensus.AUTO, Consensus.BFT):
-            assert (await monitor.press("m")).endswith(f"now {in_words(replace(BASELINE, consensus=wanted))}")
+        for wanted in ("Raft", "auto", "Byzantine"):
+            assert await monitor.press("m") == f"now consensus {wanted}"
         assert [CONSENSUS_OF[order.mode] for order in monitor.node.asked] == ["raft", "auto", "bft"]
         assert monitor.node.log.epoch.number == 4
 
@@ -411,7 +411,7 @@ def test_what_an_epoch_overtakes_is_signed_again_for_the_next() -> None:
             log.add(members, EntryKind.MEMBERSHIP)
 
         monitor.after_epoch = overtake
-        assert await monitor.press("m") == f"now {in_words(RAFT)}"
+        assert await monitor.press("m") == "now consensus Raft"
         assert log.epoch.mode is Mode.RAFT
 
     asyncio.run(work())
@@ -429,9 +429,9 @@ def test_two_monitors_that_press_at_once_end_in_the_later_key() -> None:
         await asyncio.sleep(0)
         await node.leader._apply_changes()
         first, second = [await each for each in asked]
-        assert first.text == f"now {in_words(RAFT)}"
+        assert first.text == "now consensus Raft"
         assert second.stale, "its order was for the epoch before the first one's switch"
-        assert await change_toggles(other.ask, other.sign, lambda _: AUTO) == f"now {in_words(AUTO)}"
+        assert await change_toggles(other.ask, other.sign, lambda _: AUTO) == "now consensus auto"
 
     asyncio.run(work())
 
