@@ -163,13 +163,14 @@ HOTTEST: Final = (
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
         ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
-         "likely to shorten it. If the latest 30 cycles spent more than 45 % of their time waiting for a CPU, it says "
+         "likely to shorten it. If the latest 30 cycles spent over 45 % of their time waiting for a CPU, or over 20 % "
+         "and clearly more than they computed, it says "
          "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
         ("Time per stage", "Each stage has its median time and its share of all time; a full bar is the whole cycle. "
          "“Other” is time that no span covers. U unfolds the stages into spans, each indented below its parent: “self” "
          "is a span's share without its nested spans, “+3” means that three spans are folded into the row, and “async” "
-         "marks work that continued after the cycle. The figures cover the last 200 cycles under the current toggles, "
+         "marks work that continued after the cycle. The figures cover up to 200 cycles since the toggles changed, "
          "and never mix two settings."),
         ("Optimisations", "Each toggle is a switch in its present position; ○ is off, or the default. A change "
          "takes effect on every node at the next cycle."),

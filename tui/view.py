@@ -9,7 +9,7 @@ from itertools import islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
-from core.analysis.advice import waiting_share
+from core.analysis.advice import overload_share
 from core.analysis.before_after import Change, EffectTracker
 from core.analysis.drift import DriftTracker
 from core.analysis.experiment_elsewhere import is_switched_in_turn
@@ -167,8 +167,8 @@ class View:
     """The median over the cycles of `table`; None if it has none."""
     rounds_total: int = 0
     """Rounds that the nodes have led since they started; a restart that this monitor saw does not reset it."""
-    waiting_share: float | None = None
-    """The share of the latest cycles' time that was spent waiting for a CPU; None if it is not known."""
+    overload_share: float | None = None
+    """The share of the latest cycles' time that was spent waiting for a CPU; None unless the machine is overloaded."""
     marks: tuple[Mark, ...] = ()
     tour: TourLine | None = None
     may_lack_rounds: bool = False
@@ -341,7 +341,7 @@ class ViewBuilder:
         """By node: its process id, and the rounds of that process that are in the total."""
         self._rounds_total = 0
         self._saw_first_cycle = False
-        self._waiting_share: float | None = None
+        self._overload_share: float | None = None
         self._marks = MarkTracker()
         self._uncounted: list[CycleRecord] = []
         self._histograms = SpanHistograms()
@@ -409,7 +409,7 @@ class ViewBuilder:
         faults = tuple(each for each in snapshot.captions if each.startswith("fault"))
         is_experiment = is_own or self._is_experiment_elsewhere
         if fresh:
-            self._waiting_share = waiting_share(snapshot.cycles)
+            self._overload_share = overload_share(snapshot.cycles)
         return View(
             snapshot=snapshot,
             now_ns=now_ns,
@@ -451,7 +451,7 @@ class ViewBuilder:
             rounds_per_cycle=self._rounds_per_cycle,
             rounds_total=self._count_rounds(snapshot),
             may_lack_rounds=not self._saw_first_cycle,
-            waiting_share=self._waiting_share,
+            overload_share=self._overload_share,
             marks=self._marks.update(snapshot, fresh, faults, is_experiment),
         )
 
@@ -501,7 +501,7 @@ class ViewBuilder:
         cycles: Sequence[CycleRecord] = snapshot.cycles
         if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
             latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
-            cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1]
+            cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1] or cycles
         chosen = under(cycles, snapshot.toggles, WINDOW_CYCLES)
         self._table = span_table(chosen)
         self._round_ms = round_latency_ms(chosen, _CONSENSUS)

@@ -6,11 +6,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage, stage_times_ms
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 
 LOAD_CYCLES: Final = 30
+CONTENDED_SHARE_MIN: Final = 0.2
+CONTENDED_RATIO: Final = 1.25
+"""The leader's wait for a CPU divided by its CPU time. With four nodes on two cores this was 0.45 to 1.04 on an idle
+machine, and 1.3 to 2.8 beside two to eight busy processes."""
 LARGE_LIBRARY_PATTERNS: Final = 10_000
 """Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
 
@@ -40,11 +45,21 @@ def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
     return None
 
 
-def waiting_share(cycles: Sequence[CycleRecord]) -> float | None:
-    """Return the share of the latest cycles' time that was spent waiting for a CPU; None if it is not known."""
-    measured = [(each.run_queue_ms, each.wall_ms) for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
-    wall_ms = sum(wall_ms for _, wall_ms in measured)
-    return min(1.0, sum(waited_ms for waited_ms, _ in measured) / wall_ms) if wall_ms else None
+def overload_share(cycles: Sequence[CycleRecord]) -> float | None:
+    """Return the share of the latest cycles' time that was spent waiting for a CPU, if it shows an overloaded machine.
+
+    Returns None if the load is normal or unknown.
+    """
+    recent = [each for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
+    if not (wall_ms := sum(each.wall_ms for each in recent)):
+        return None
+    waited_ms, cpu_ms = sum(each.run_queue_ms or 0.0 for each in recent), sum(each.cpu_ms or 0.0 for each in recent)
+    share = min(1.0, waited_ms / wall_ms)
+    if not recent[-1].tree.is_swarm:
+        return share if share > PROGRAM_LIMITS.waiting_share_max else None
+    # A leader that mostly waits for other processes sees little of their wait for a CPU in its own cycle time.
+    is_contended = share > CONTENDED_SHARE_MIN and waited_ms > CONTENDED_RATIO * cpu_ms > 0.0
+    return share if is_contended or share > SWARM_LIMITS.waiting_share_max else None
 
 
 def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:

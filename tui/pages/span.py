@@ -72,8 +72,7 @@ def _settings(view: View, name: str) -> list[Row]:
     own = own_switches(view.snapshot.nodes)
     rows: list[Row] = []
     for toggles in latest:
-        is_shown = toggles == present and view.table.cycles
-        table = view.table if is_shown else span_table(under(cycles, toggles, WINDOW_CYCLES))
+        table = view.table if toggles == present else span_table(under(cycles, toggles, WINDOW_CYCLES))
         if (row := _setting(table, name)) is not None:
             rows.append((*row, Part(in_words(toggles, own), "strong" if toggles == present else "muted")))
     if not rows:

@@ -7,7 +7,6 @@ from typing import Final
 
 from core.analysis.advice import suggestion
 from core.analysis.before_after import LOOKS
-from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.analysis.stages import CONSENSUS, STAGES, Group
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
@@ -38,11 +37,10 @@ def _tour_line(view: View, width: int) -> Row:
 def headline(view: View, mode: Mode, width: int) -> Row:
     """Return the sentence that says what limits the cycle and what to do about it."""
     table, program = view.table, view.snapshot.program
-    limits = SWARM_LIMITS if program is None else PROGRAM_LIMITS
     if program is None and not view.cycles_per_s:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
-    if view.waiting_share is not None and view.waiting_share > limits.waiting_share_max:
-        waited = f"The machine is overloaded: cycles wait {percent(view.waiting_share)} of their time for a CPU."
+    if view.overload_share is not None:
+        waited = f"The machine is overloaded: cycles wait {percent(view.overload_share)} of their time for a CPU."
         advice = " All times are inflated."
         return first_fitting(width, (Part(waited, "warning"), Part(advice, "muted")), (Part(waited, "warning"),))
     if not table.cycles:

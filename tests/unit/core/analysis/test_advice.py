@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.advice import suggestion, unmet_condition, waiting_share
+from core.analysis.advice import overload_share, suggestion, unmet_condition
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, STRATEGY
 from core.model.toggles import BASELINE, OPTIMISED, parse_toggles, pressed
 from tests.support.tui.fixtures import FakeSession
@@ -56,8 +56,14 @@ def test_a_toggle_that_cannot_pay_names_its_condition(key, toggles, settings, co
     assert bool(text) == bool(condition)
 
 
-def test_an_unmeasured_wait_is_unknown_and_only_the_latest_cycles_count():
-    cycles = list(FakeSession(cycles=90).cycles)
-    assert waiting_share(cycles) is None
-    waited = [replace(each, run_queue_ms=each.wall_ms * (0.9 if each.cycle <= 60 else 0.2)) for each in cycles]
-    assert waiting_share(waited) == pytest.approx(0.2)
+@pytest.mark.parametrize(
+    ("waited", "computed", "is_overloaded"),
+    [(None, None, False), (0.36, 0.35, False), (0.1, 0.02, False), (0.3, 0.2, True), (0.52, 0.48, True)],
+)
+def test_overload_is_judged_by_the_latest_cycles_wait_for_a_cpu(waited, computed, is_overloaded):
+    cycles = [replace(each, run_queue_ms=0.9 * each.wall_ms) for each in FakeSession(cycles=90).cycles]
+    for at, each in enumerate(cycles[60:], 60):
+        cycles[at] = replace(
+            each, run_queue_ms=waited and waited * each.wall_ms, cpu_ms=computed and computed * each.wall_ms
+        )
+    assert overload_share(cycles) == (pytest.approx(waited) if is_overloaded else None)
