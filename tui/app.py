@@ -61,7 +61,7 @@ from tui.textual_mends import INVALID, mend_textual
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
-from tui.widgets.chrome import Banner, Mode, trading_word
+from tui.widgets.chrome import Banner, Mode, StatusLine, trading_word
 from tui.widgets.toggles import value_name
 
 TICK_S = 0.1
@@ -238,7 +238,7 @@ class MonitorApp(
                 self._drawn_ns = now_ns
                 mode = self._mode(screen, now_ns, live)
                 screen.draw(live, replace(self._frozen, tour=live.tour) if self._frozen else live, mode, at_once)
-            self._warn_over_dialogs(live)
+            self._warn_over_dialogs(screen, live)
             if explain and not is_covered:
                 self._tour = False  # not before: the page explains figures
                 self.call_after_refresh(self.action_tour)
@@ -273,7 +273,7 @@ class MonitorApp(
             except OSError as error:
                 self._say(f"cannot read the experiment's result: {error}")
 
-    def _warn_over_dialogs(self, live: View) -> None:
+    def _warn_over_dialogs(self, screen: PanelScreen, live: View) -> None:
         """What needs a person is read above a dialog too, which covers or dims the screen."""
         for dialog in self.screen_stack:
             if isinstance(dialog, PanelScreen) or not dialog.is_mounted:
@@ -281,6 +281,9 @@ class MonitorApp(
             banners = dialog.query(Banner)
             if live.alerts and not banners:
                 dialog.mount(Banner(classes="-above-dialog"))
+            for status in dialog.query(StatusLine):  # an opaque dialog has its own
+                status.mode = self._mode(screen, live.now_ns, live)
+                status.draw(live)
             for banner in banners:
                 banner.own_keys = self.own_keys
                 banner.draw(live)

@@ -13,7 +13,7 @@ from textual import events
 
 REST_FACTOR: Final = 15
 """The longest pause after a frame, as a multiple of the time that the frame waited for a CPU."""
-REST_MAX_S: Final = 3.0
+REST_MAX_S: Final = 6.0
 STARVED_S: Final = 1.5
 REQUEST_GAP_S: Final = 0.04
 """The shortest pause before a requested frame. It merges the repeats of a held key."""

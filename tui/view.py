@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from core.analysis.advice import overload_share
 from core.analysis.before_after import Change, EffectTracker
-from core.analysis.drift import DriftTracker
+from core.analysis.drift import SlowdownTracker
 from core.analysis.experiment_elsewhere import is_switched_in_turn
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
@@ -326,7 +326,7 @@ class ViewBuilder:
         self._session = session
         self._history = History()
         self._tracker = EffectTracker()
-        self._drift = DriftTracker()
+        self._drift = SlowdownTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
         self._heavy: HeavyCycles | None = None
         self._last_cycle = 0
@@ -477,9 +477,8 @@ class ViewBuilder:
         return self._tracker.update(snapshot.cycles, faults)
 
     def _count(self) -> None:
-        for record in self._uncounted:
-            self._histograms.add(record)
-            self._heat.add(record)
+        self._histograms.add_all(self._uncounted)
+        self._heat.add_all(self._uncounted)
         self._uncounted.clear()
 
     def _measure(self, snapshot: SwarmSnapshot, at_once: bool, is_experiment: bool) -> None:

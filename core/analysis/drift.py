@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import median
 
 import numpy as np
 
@@ -118,7 +119,7 @@ class DriftTracker:
 
     def _moved(self, side: int) -> tuple[tuple[str, float], ...]:
         now, then = (
-            np.median([[*r.exclusive_ms, r.untimed_ms] for r in records], axis=0)
+            np.median(np.column_stack([[r.exclusive_ms for r in records], [r.untimed_ms for r in records]]), axis=0)
             for records in (self._window, self._reference)
         )
         moved = dict(zip((*NAMES, "untimed"), (now - then).tolist(), strict=True))
@@ -127,3 +128,14 @@ class DriftTracker:
         return tuple(
             (name, ms) for name, ms in most if ms * side > 0.01 * float(np.median([r.wall_ms for r in self._reference]))
         )
+
+
+class SlowdownTracker(DriftTracker):
+    """Finds only what an alert needs, and so saves the bootstrap of every window that is not much slower."""
+
+    def _judge(self) -> None:
+        now, then = (median(record.wall_ms for record in records) for records in (self._window, self._reference))
+        if now >= then * (1.0 + SHIFT_MIN):
+            super()._judge()
+        else:
+            self._sides, self.look = [0], None

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter, OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import accumulate
-from typing import Final
+from itertools import accumulate, groupby
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -56,25 +57,24 @@ class SpanHistograms:
 
     def __init__(self) -> None:
         self._by_setting: OrderedDict[tuple[Toggles, bool], dict[int, dict[str, Counter[int]]]] = OrderedDict()
-        """Counts by `_bucket_us`, keyed by toggles and whether in numpy, then by node, then by span."""
+        """Counts by `_buckets_us`, keyed by toggles and whether in numpy, then by node, then by span."""
 
     def add(self, record: CycleRecord) -> None:
         """Count one cycle, to the node that led it."""
-        setting = record.toggles, record.numpy_kernels > 0
-        nodes = self._by_setting.setdefault(setting, {})
-        self._by_setting.move_to_end(setting)
-        if len(self._by_setting) > SETTINGS_KEPT:
-            self._by_setting.popitem(last=False)
-        histograms = nodes.get(record.leader)
-        if histograms is None:
-            histograms = nodes[record.leader] = {name: Counter() for name in SPANS}
-        times = dict(zip(SPANS, (*record.inclusive_ms.tolist(), record.untimed_ms), strict=True))
-        for span in record.own_spans:
-            times[span.name] = span.inclusive_ms
-            if span.name not in histograms and len(histograms) < len(SPANS) + OWN_SPANS_MAX:
-                histograms[span.name] = Counter()
-        for name, histogram in histograms.items():
-            histogram[_bucket_us(min(max(int(times.get(name, 0.0) * 1e3 + 0.5), 0), LARGEST_US))] += 1
+        self.add_all((record,))
+
+    def add_all(self, records: Sequence[CycleRecord]) -> None:
+        """Count cycles, oldest first. This is much cheaper than counting them one by one."""
+        for (setting, leader), run in groupby(
+            records, lambda each: ((each.toggles, each.numpy_kernels > 0), each.leader)
+        ):
+            nodes = self._by_setting.setdefault(setting, {})
+            self._by_setting.move_to_end(setting)
+            if len(self._by_setting) > SETTINGS_KEPT:
+                self._by_setting.popitem(last=False)
+            if leader not in nodes:
+                nodes[leader] = {name: Counter() for name in SPANS}
+            _count(nodes[leader], list(run))
 
     def merged(self, toggles: Toggles) -> tuple[int, dict[str, Percentiles]]:
         """Cycles counted under `toggles` and the percentiles over all nodes by span; empty where none ran."""
@@ -92,9 +92,27 @@ class SpanHistograms:
         return cycles, found
 
 
-def _bucket_us(value_us: int) -> int:
-    """Return the highest value in the bucket of `value_us`."""
-    return value_us | ((1 << max(0, value_us.bit_length() - _BITS)) - 1)
+def _count(histograms: dict[str, Counter[int]], records: Sequence[CycleRecord]) -> None:
+    times_ms = np.column_stack([[each.inclusive_ms for each in records], [each.untimed_ms for each in records]])
+    for name, buckets_us in zip(SPANS, _buckets_us(times_ms.T), strict=True):
+        histograms[name].update(buckets_us)
+    own_ms: dict[str, list[float]] = {name: [] for name in list(histograms)[len(SPANS) :]}
+    for record in records:
+        ran = {span.name: span.inclusive_ms for span in record.own_spans}
+        for name in ran:
+            if name not in histograms and len(own_ms) < OWN_SPANS_MAX:
+                histograms[name], own_ms[name] = Counter(), []
+        for name, values_ms in own_ms.items():
+            values_ms.append(ran.get(name, 0.0))
+    for name, values_ms in own_ms.items():
+        histograms[name].update(_buckets_us(np.array(values_ms)))
+
+
+def _buckets_us(times_ms: NDArray[np.float64]) -> Any:
+    """Return the highest value in the bucket of each time, as nested lists in the shape of `times_ms`."""
+    values_us = np.clip(times_ms * 1e3 + 0.5, 0, LARGEST_US).astype(np.int64)
+    bits = np.frexp(values_us)[1].astype(np.int64)
+    return (values_us | ((1 << np.maximum(0, bits - _BITS)) - 1)).tolist()
 
 
 def _percentiles(histogram: Counter[int]) -> Percentiles:
@@ -148,16 +166,23 @@ class LatencyHeat:
 
     def add(self, record: CycleRecord) -> None:
         """Count one cycle in the second in which it began; one that is older than all that is kept is left out."""
-        second = record.started_ns // 1_000_000_000
-        self._advance(second)
-        if second <= self._last_second - SECONDS_KEPT:
-            return
-        ms = np.maximum(record.inclusive_ms, SMALLEST_MS)
-        buckets = np.minimum(BUCKETS - 1, (np.log10(ms / SMALLEST_MS) * BUCKETS_A_DECADE).astype(np.int64))
-        ran = record.inclusive_ms > 0.0
-        row = self._counts[int(record.numpy_kernels > 0), second % SECONDS_KEPT]
-        cells = (self._spans[ran], buckets[ran])
-        row[cells] = np.minimum(COUNT_MAX, row[cells].astype(np.int64) + 1).astype(np.uint8)
+        self.add_all((record,))
+
+    def add_all(self, records: Sequence[CycleRecord]) -> None:
+        """Count cycles as `add` does. This is much cheaper than counting them one by one."""
+        for (second, is_numpy), run in groupby(
+            records, lambda each: (each.started_ns // 10**9, each.numpy_kernels > 0)
+        ):
+            self._advance(second)
+            if second <= self._last_second - SECONDS_KEPT:
+                continue
+            times_ms = np.array([each.inclusive_ms for each in run])
+            decades = np.log10(np.maximum(times_ms, SMALLEST_MS) / SMALLEST_MS)
+            cells = self._spans * BUCKETS + np.minimum(BUCKETS - 1, (decades * BUCKETS_A_DECADE).astype(np.int64))
+            row = self._counts[int(is_numpy), second % SECONDS_KEPT]
+            row[:] = np.minimum(
+                COUNT_MAX, row + np.bincount(cells[times_ms > 0.0], minlength=row.size).reshape(row.shape)
+            )
 
     def _advance(self, second: int) -> None:
         """Empty the rows of the seconds that begin."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import astuple, dataclass, field, fields
 from enum import IntEnum, unique
+from functools import lru_cache
 from typing import Any, Final, TypeVar
 
 import msgpack
@@ -290,9 +291,14 @@ def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
     return values
 
 
+@lru_cache(maxsize=16)  # every cycle's record carries its toggles
+def _toggles_of(items: tuple[tuple[str, bool | str], ...]) -> Toggles:
+    return from_dict(dict(items))
+
+
 def cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
     values = dict(values)
-    values["toggles"] = from_dict(values["toggles"])
+    values["toggles"] = _toggles_of(tuple(dict(values["toggles"]).items()))
     values["own_spans"] = tuple(OwnSpan(*each) for each in values.get("own_spans", ()))
     for name in _ARRAYS:
         values[name] = np.frombuffer(values[name], np.int64 if name == "count" else np.float64)

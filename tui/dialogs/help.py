@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import zip_longest
 from math import inf
+from textwrap import wrap
 from typing import ClassVar
 
-from rich.console import Group, RenderableType
-from rich.table import Table
+from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 from rich.text import Text
 from textual import on
 from textual.app import ComposeResult
@@ -25,6 +26,7 @@ from core.model.spans import DEPTH, MEANING, NAMES
 from net.former_names import former_arguments
 from tui import help_program
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS, Key
+from tui.widgets.chrome import StatusLine
 
 Section = tuple[str, Sequence[tuple[str, str]]]
 Groups = Mapping[str, Sequence[Key]]
@@ -94,36 +96,44 @@ def found_page(mode: str, words: str, groups: Groups = KEY_GROUPS, loop: Loop | 
 def _parts(parts: Iterable[Section], marked: Sequence[str] = ()) -> Iterable[RenderableType]:
     for title, rows in parts:
         yield _title(title)
-        yield _rows(rows, marked)
+        yield _Rows(rows, marked)
 
 
 def _title(title: str) -> Text:
     return Text(f"\n{title}\n", "bold underline")
 
 
-def _rows(rows: Iterable[tuple[str, str]], marked: Sequence[str] = ()) -> Table:
-    rows = tuple(rows)
-    table = Table.grid(padding=(0, 2, 0, 0))
-    table.add_column(style="bold", width=min(NAME_CELLS_MAX, max(len(name) for name, _ in rows)))
-    table.add_column()
-    for row in rows:
-        name, meaning = map(Text, row)
-        for text in (name, meaning):
-            text.highlight_words(marked, "reverse", case_sensitive=False)
-        table.add_row(name, meaning)
-    return table
+@dataclass(frozen=True)
+class _Rows:
+    """Names with their wrapped meanings. Rich's tables take several times as long to lay out."""
+
+    rows: Sequence[tuple[str, str]]
+    marked: Sequence[str]
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        cells = min(NAME_CELLS_MAX, options.max_width // 2, max(len(name) for name, _ in self.rows))
+        text = Text(no_wrap=True)
+        for name, meaning in self.rows:
+            lines = zip_longest(wrap(name, cells), wrap(meaning, max(8, options.max_width - cells - 2)), fillvalue="")
+            for left, right in lines:
+                text.append(left.ljust(cells + 2), "bold").append(f"{right}\n")
+        text.rstrip()
+        text.highlight_words(self.marked, "reverse", case_sensitive=False)
+        yield text
 
 
-def _columns(groups: Groups) -> Table:
-    """Each group of keys in a column of its own."""
-    table = Table.grid(padding=(0, 2, 0, 0))
-    for _ in groups:
-        table.add_column(style="bold", no_wrap=True)
-        table.add_column()
-    table.add_row(*(cell for name in groups for cell in ("", Text(name, "dim"))))
-    for keys in zip_longest(*groups.values()):
-        table.add_row(*(cell for key in keys for cell in ((key.key, key.short) if key else ("", ""))))
-    return table
+def _columns(groups: Groups) -> Text:
+    """Put each group of keys in a column of its own."""
+    lines = [Text() for _ in range(1 + max(map(len, groups.values()), default=0))]
+    for name, keys in groups.items():
+        key_cells, cells = (max((len(key[at]) for key in keys), default=0) + 2 for at in (0, 1))
+        lines[0].append(f"{'':<{key_cells}}{name:<{cells}}", "dim")
+        for line, key in zip(lines[1:], (*keys, *[None] * len(lines)), strict=False):
+            line.append((key.key if key else "").ljust(key_cells), "bold")
+            line.append((key.short if key else "").ljust(cells))
+    for line in lines:
+        line.rstrip()
+    return Text("\n", no_wrap=True, overflow="ellipsis").join(lines)
 
 
 class LazyPage(ScrollView, can_focus=True):
@@ -145,11 +155,19 @@ class LazyPage(ScrollView, can_focus=True):
         width = max(20, self.size.width - 1)  # the scroll bar takes one cell
         if width != self._width:
             self._width, self._lines, self._waiting = width, [], iter(self._page.renderables)
-        self._lay_out(self.scroll_y + 2 * self.size.height)
+        self._lay_out(self.scroll_y + self.size.height + 1)
 
     def watch_scroll_y(self, old_value: float, new_value: float) -> None:
         super().watch_scroll_y(old_value, new_value)
         self._lay_out(new_value + 3 * self.size.height)
+
+    def scroll_lines(self, lines: int) -> None:
+        self._lay_out(self.scroll_y + lines + self.size.height)
+        self.scroll_relative(y=lines, animate=False)
+
+    def action_page_down(self) -> None:
+        self._lay_out(self.scroll_y + 3 * self.size.height)
+        super().action_page_down()
 
     def action_scroll_end(self) -> None:
         self._lay_out(inf)
@@ -203,6 +221,7 @@ class HelpScreen(ModalScreen[None]):
         self._described = loop
 
     def compose(self) -> ComposeResult:
+        yield StatusLine()
         with Vertical() as box:
             box.border_title = "Help"
             box.border_subtitle = "/ search · ↑ ↓ scroll · escape closes"
@@ -223,7 +242,7 @@ class HelpScreen(ModalScreen[None]):
         self.set_focus(typed)  # at once, unlike `focus`
 
     def action_scroll(self, lines: int) -> None:
-        self.query_one(LazyPage).scroll_relative(y=lines, animate=False)
+        self.query_one(LazyPage).scroll_lines(lines)
 
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:

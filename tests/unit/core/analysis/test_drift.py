@@ -14,7 +14,7 @@ import pytest
 from rich.console import Console
 
 from core.analysis.before_after import WARM_UP_CYCLES
-from core.analysis.drift import IN_A_ROW, WINDOW_CYCLES, DriftTracker
+from core.analysis.drift import IN_A_ROW, WINDOW_CYCLES, DriftTracker, SlowdownTracker
 from core.client.alerts import alerts
 from core.commands.watch import watch
 from core.model.records import CycleRecord, Severity
@@ -198,3 +198,18 @@ def test_watch_says_so_where_the_swarm_does_not_run_or_ends(tmp_path: Path, monk
     with pytest.raises(SessionError, match=r"^the swarm of session session is not running"):
         asyncio.run(watch(session, WINDOW_CYCLES, 0, console))
     assert said.getvalue() == "", "it never began"
+
+
+def test_the_monitors_tracker_raises_the_same_alerts_as_the_full_one():
+    levels = np.repeat([10.0, 10.0, 13.0, 10.0, 13.0, 13.0, 13.0, 7.0, 7.0, 13.0, 13.0], WINDOW_CYCLES)
+    cycles = cycles_of(
+        np.append([10.0] * WARM_UP_CYCLES, levels * np.random.default_rng(1).lognormal(0, 0.1, len(levels)))
+    )
+    full, brief, alerted = DriftTracker(), SlowdownTracker(), []
+    for end in range(FIRST + WINDOW_CYCLES, len(cycles) + 1, WINDOW_CYCLES):
+        texts = [
+            look.text if look and look.slower else "" for look in (each.update(cycles[:end]) for each in (full, brief))
+        ]
+        assert texts[0] == texts[1]
+        alerted.append(bool(texts[0]))
+    assert alerted == [False, False, False, False, True, True, False, False, False, True]

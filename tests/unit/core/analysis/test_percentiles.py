@@ -7,7 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.analysis.percentiles import SETTINGS_KEPT, SPANS, SpanHistograms
+from core.analysis.percentiles import SETTINGS_KEPT, SPANS, LatencyHeat, SpanHistograms
+from core.model.records import OwnSpan
 from core.model.toggles import BASELINE, OPTIMISED
 from tests.support.tui.fixtures import FakeSession
 
@@ -56,3 +57,23 @@ def test_cycles_in_numpy_count_only_while_there_are_no_others():
     for record in in_numpy[20:]:
         mixed.add(record)
     assert mixed.merged(BASELINE) == clean.merged(BASELINE)
+
+
+def test_counting_cycles_together_gives_the_same_as_one_by_one():
+    session = FakeSession(seed=2, cycles=70)
+    session.leader = 1
+    session.advance(30)
+    cycles = [
+        replace(
+            each, own_spans=(OwnSpan("mine", 1, each.wall_ms, each.wall_ms),) * (each.cycle > 20 and each.cycle % 3 > 0)
+        )
+        for each in session.cycles
+    ]
+    single, together = (SpanHistograms(), LatencyHeat()), (SpanHistograms(), LatencyHeat())
+    for one, other in zip(single, together, strict=True):
+        other.add_all(cycles)
+        for record in cycles:
+            one.add(record)
+    assert together[0].merged(session.toggles) == single[0].merged(session.toggles)
+    assert together[1].of("quic_consensus").counts.tolist() == single[1].of("quic_consensus").counts.tolist()
+    assert together[1].of("quic_consensus").counts.sum() == 100
