@@ -25,7 +25,7 @@ ACTS_ON: dict[str, tuple[str, ...]] = {
     "x": ("quic_network_send", "quic_consensus"),
     "z": (),
     "p": ("order_placement", "order_confirmation"),
-    "c": ("order_confirmation",),
+    "c": ("order_placement", "order_confirmation"),
     "d": ("pattern_matching_dtw_single",),
 }
 """The spans, each with what is nested in it, in which a toggle saves time. 0-RTT saves only at a reconnect."""
