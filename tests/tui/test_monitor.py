@@ -96,12 +96,12 @@ def test_a_change_is_counted_and_then_measured(size):
         assert re.search(r"rounds +20 → 1 +95% fewer", text)
         assert re.search(r"bytes +26 kB → 8.9 kB", text)
         assert re.search(r"consensus +[\d.]+ → [\d.]+ ms +≈[\d.]+× faster", text)
-        assert "medians of 117 → 12 cycles" in text
+        assert "Medians of 117 → 12 cycles" in text
         assert re.search(r"before b +[\d.]+ ms .* consensus█", text)
         client.session.advance(60)
         text = await settle(app, pilot)
         assert re.search(r"whole cycle +[\d.]+ → [\d.]+ ms +[23]\.\d× faster \([\d.]+–[\d.]+\)", text)
-        assert "medians of 117 → 72 cycles" in text
+        assert "Medians of 117 → 72 cycles" in text
         assert "↑b" in text or "b↑" in text
 
     drive(size, body)

@@ -50,13 +50,13 @@ def test_many_requests_are_served_by_one_frame():
 def test_slow_frames_are_drawn_less_often_but_a_request_does_not_wait_for_the_pause():
     async def session():
         frames = Frames()
-        frames.cost_s = 0.3
-        await frames.run(3.5)
+        frames.cost_s = 0.45
+        await frames.run(6.0)
         assert (frames.pacer.rest_s, frames.pacer.is_starved) == (REST_MAX_S, True)
         frames.pacer.request()
         assert await frames.run(1.0) == [True]
         frames.cost_s = 0.0
-        await frames.run(10.0)
+        await frames.run(20.0)
         assert not frames.pacer.is_starved
 
     asyncio.run(session())

@@ -273,7 +273,7 @@ def test_a_switch_with_too_few_cycles_before_it_leads_to_an_experiment():
             client.session.advance(100)
             text = await settle(app, pilot)
             assert "Last key: 9, all on" in text
-            assert "medians of 7 → 97 cycles" in text
+            assert "Medians of 7 → 97 cycles" in text
             assert re.search(r"whole cycle .* ≈[\d.]+× faster \(", text)
             assert "Few cycles ran before the key.  a  tests it" in text
             await pilot.press("a", "enter")

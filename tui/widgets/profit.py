@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from core.model.market_time import market_time
 from tui.figures import bar_scale, money
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, first_fitting, fold, row_of
+from tui.widgets.panel import Panel, Part, Row, fold, row_of
 from tui.widgets.price_chart import braille_area
 from tui.widgets.trading import profit, sign_style, stale_count
 from tui.widgets.trading_results import results_rows
@@ -45,8 +45,8 @@ class ProfitPanel(Panel):
         lines = height - len(above) - len(below) - len(axis)
         strip = 0 if np.isnan(points[2]).all() else 1 + (lines >= 12)
         chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
-        if any(part.text.count("↑") + part.text.count("↓") for row in chart for part in row):
-            above[-1] = first_fitting(width, (*above[-1], Part("  ↑ ↓ off the scale", "muted")), above[-1])
+        if any("↑" in part.text or "↓" in part.text for row in chart for part in row):
+            above = fold((*head[:-1], Part(" (↑↓ off scale)", "muted")), width, 0)  # as long as the remark it replaces
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
 
 

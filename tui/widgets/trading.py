@@ -254,10 +254,10 @@ def _total_row(snapshot: SwarmSnapshot, width: int) -> Row:
     realised, unrealised = profit(snapshot)
     total = realised + unrealised
     left = [Part("profit ", "muted"), Part(money(total), sign_style(total))]
-    if width >= 50:
+    if width >= 58:
         left += [Part("  realised ", "muted"), Part(money(realised), sign_style(realised))]
     left[2:2] = stale_count(snapshot)
-    return row_of(left, (Part("equity ", "muted"), Part(f"{snapshot.equity:,.0f}", "strong")), width)
+    return row_of(left, (Part(" equity ", "muted"), Part(f"{snapshot.equity:,.0f}", "strong")), width)
 
 
 def sign_style(value: float) -> str:

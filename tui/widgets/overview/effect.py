@@ -126,10 +126,10 @@ def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
         () if mode.read_only or view.tour else (Part(" "), key_part("a", "app.experiment"), Part(" tests it.", "muted"))
     )
     if is_doubtful:
-        notes.append((Part("? may be machine noise.", "muted"), *measure))
+        notes.append((Part("A ratio with ? may be machine noise.", "muted"), *measure))
     elif cycle.is_rough and not (change.is_measuring or change.ended):
         notes.append((Part("≈ Few cycles ran before the key.", "muted"), *measure))
     if not TRAFFIC_KEYS.intersection(change.keys) and abs(figures.after.messages - figures.before.messages) > 1:
         notes.append((Part("Messages also vary with the machine's load.", "muted"),))
-    sizes = f"Per cycle; medians of {figures.before.cycles} → {figures.after.cycles} cycles."
+    sizes = f"Medians of {figures.before.cycles} → {figures.after.cycles} cycles; (95 % interval)."
     return [*notes, (Part(sizes, "muted"),)]

@@ -1,0 +1,30 @@
+"""The guided tour on a real swarm."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from core.analysis.tour import STEPS, Tour
+from core.model.toggles import parse_toggles
+from tests.support.processes.swarm import running_swarm
+
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
+
+
+def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_path):
+    async def session():
+        async with running_swarm(tmp_path, toggles="p", pattern_count=50) as swarm:
+            tour, told = Tour(swarm.client, step_s=2.0), []
+            await tour.run(told.append)
+            assert (told, swarm.snapshot().toggles) == ([], parse_toggles("p"))
+            return tour
+
+    tour = asyncio.run(session())
+    assert [each.step for each in tour.results] == list(STEPS)
+    off, batched, compact, raft, *_ = (each.cycle for each in tour.results)
+    assert off.rounds >= 20 > 2 >= batched.rounds
+    assert compact.bytes_on_wire < batched.bytes_on_wire
+    assert raft.messages < compact.messages
+    assert tour.pause_s > 0.0
