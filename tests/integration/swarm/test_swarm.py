@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.model.records import OrderState, VenueState
-from core.model.toggles import FIELD_OF_KEY, Consensus, in_words, pressed
+from core.model.toggles import FIELD_OF_KEY, Consensus, differences, in_words, pressed
 from core.runtime.session import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
@@ -32,9 +32,9 @@ def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: P
             toggles = swarm.snapshot().toggles
             for key in [*FIELD_OF_KEY, "0", "9", *BACK, "9"]:
                 answer = await swarm.client.press(key)
-                toggles = pressed(toggles, key)
-                assert answer.startswith(f"{key}: ")
-                assert answer.endswith(f"now {in_words(toggles)}")
+                before, toggles = toggles, pressed(toggles, key)
+                changed = differences(toggles, before)
+                assert answer == f"{key}: now {changed[0] if len(changed) == 1 else in_words(toggles)}"
                 await until(lambda want=toggles: swarm.client.cycles[-1].toggles == want, 60, f"a cycle after {key}")
                 record = swarm.client.cycles[-1]
                 assert record.decisions_committed == 20
