@@ -30,11 +30,7 @@ pytestmark = [
     pytest.mark.skipif(CHROMIUM is None, reason="no Chromium on this machine"),
 ]
 NGINX = shutil.which("nginx", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
-BROWSER_FLAGS = (
-    "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-    "--no-proxy-server",
-    "--ignore-certificate-errors",
-)
+BROWSER_FLAGS = ("--ignore-certificate-errors",)
 DRAWN = "document.body.classList.contains('-first-byte')"
 NOTICE = "document.getElementById('notice').textContent"
 MESSAGE = "document.getElementById('message').innerText"

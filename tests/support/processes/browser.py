@@ -23,6 +23,15 @@ from tests.support.processes.swarm import until
 CHROMIUM = next(
     (path for name in ("chromium", "chromium-browser", "google-chrome") if (path := shutil.which(name))), None
 )
+OFFLINE_FLAGS = (
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+)
+"""The browser can reach only the loopback address, which every name under `.test` resolves to."""
 
 
 def free_port() -> int:
@@ -93,9 +102,11 @@ async def browser_page(profile: Path, size: str = "1400,900", *flags: str) -> As
     """A fresh page of a browser with its own profile folder; both end with the block."""
     debug = free_port()
     command = [
-        str(CHROMIUM), "--headless=new", "--no-sandbox", "--disable-gpu", f"--remote-debugging-port={debug}",
+        str(CHROMIUM), "--headless=new", "--disable-gpu", f"--remote-debugging-port={debug}", *OFFLINE_FLAGS,
         f"--user-data-dir={profile}", f"--window-size={size}", *flags, "about:blank",
     ]  # fmt: skip
+    if os.geteuid() == 0:
+        command.append("--no-sandbox")  # Chromium does not start as root otherwise.
     with start(command) as browser:
         try:
             await until(lambda: answers(f"http://127.0.0.1:{debug}/json/list"), 60, "the browser")
