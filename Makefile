@@ -15,8 +15,10 @@ BASELINE_RUN = $(BIN)/tradetui run --cycles 320 --toggles optimised --session
 SCRATCH := .compare
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
 COMPUTING := tests/unit/kernels tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
+PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
-.PHONY: run test check check-lint check-start check-waiting check-computing lint kernels compare baseline bench docs screenshots prove lock clean
+.PHONY: run test check check-lint check-waiting check-computing lint kernels compare baseline bench docs screenshots \
+	prove $(PROVE_TARGETS) lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
@@ -33,19 +35,15 @@ check: $(TESTS_READY)
 check-lint:
 	MAKEFLAGS= $(BIN)/python .ci/when-idle $(MAKE) lint
 
-# Kernels are compiled once for all tests, and the comparison runs before any test loads the machine.
-check-start: kernels
-	$(MAKE) compare
-
 # Swarms run one at a time, because each needs every core at some moments.
-check-waiting: check-start
-	$(BIN)/pytest -q -m "swarm and not prove"
-	$(BIN)/pytest -q -n logical --dist worksteal -m "not (swarm or prove)" $(addprefix --ignore=,$(COMPUTING))
+check-waiting: kernels
+	$(BIN)/pytest -q --durations=25 -m "swarm and not prove"
+	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "not (swarm or prove)" $(addprefix --ignore=,$(COMPUTING))
 
 # Their output is printed at the end, so that it does not mix with that of the other tests.
-check-computing: check-start
-	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q -m "not (swarm or prove)" --timeout=900 $(COMPUTING) 2>&1); \
-		status=$$?; echo "$$output"; exit $$status
+check-computing: kernels
+	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -m "not (swarm or prove)" \
+		--timeout=900 $(COMPUTING) 2>&1); status=$$?; echo "$$output"; exit $$status
 
 kernels: $(READY)
 	$(BIN)/tradetui doctor --warm
@@ -84,9 +82,35 @@ docs: $(READY)
 screenshots: $(TESTS_READY)
 	$(BIN)/python -m tests.support.tui.screenshots
 
-# The long checks that CI leaves out.
-prove: $(TESTS_READY)
-	$(BIN)/pytest -q -m "prove or not prove" --timeout=3600
+# Each `prove` test is in one target: hosts and installation take theirs by path, and the others divide the rest by marker.
+HOSTS := tests/integration/hosts
+INSTALLATION := tests/integration/install tests/integration/net/test_aioquic_versions.py
+THE_REST := $(addprefix --ignore=,$(HOSTS) $(INSTALLATION))
+PROVE = $(BIN)/pytest -q --durations=10 --timeout=3600 --fail-on-skip --continue-on-collection-errors
+# The libraries that `peers` tests import. They are kept out of the path of all other tests.
+PEERS := .venv/peers
+
+prove:
+	$(MAKE) --jobs=1 --keep-going $(PROVE_TARGETS)
+
+$(PROVE_TARGETS): $(TESTS_READY) kernels
+
+prove-swarms:
+	$(PROVE) -m swarm $(THE_REST)
+
+prove-hosts:
+	$(PROVE) -m "" $(HOSTS)
+
+prove-installation:
+	$(PROVE) -m "" $(INSTALLATION)
+
+prove-peers:
+	PATH="$$PATH:$(BIN)" uv pip install --quiet --python $(BIN)/python --target $(PEERS) --constraint requirements.lock \
+		backtesting empyrical-reloaded TA-Lib
+	PYTHONPATH="$(abspath $(PEERS))" $(PROVE) -m "peers and not swarm" $(THE_REST)
+
+prove-soak:
+	$(PROVE) -n logical --dist worksteal -m "prove and not (swarm or peers)" $(THE_REST)
 
 # Regenerates both locks with uv from PATH or .venv. Pins stay unless pyproject.toml forces them; UPGRADE=--upgrade takes the newest.
 LOCK = PATH="$$PATH:$(BIN)" UV_PYTHON_DOWNLOADS=never uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \

@@ -1,4 +1,4 @@
-"""Settings for every test: the event loop, the garbage collector, Hypothesis, the home directory and proxies."""
+"""Settings for every test: the event loop, the garbage collector, Hypothesis, skips, the home directory and proxies."""
 
 from __future__ import annotations
 
@@ -24,6 +24,28 @@ gc.set_threshold(50_000, 10, 10)
 # No test may fail because the machine is busy.
 settings.register_profile("untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+
+class FailOnSkip:
+    """Turns the skip of a test or of a whole module into a failure that gives the reason."""
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self):
+        report = yield
+        if report.skipped and not hasattr(report, "wasxfail"):
+            report.outcome, report.longrepr = "failed", report.longrepr[2]
+        return report
+
+    pytest_make_collect_report = pytest_runtest_makereport
+
+
+def pytest_addoption(parser):
+    parser.addoption("--fail-on-skip", action="store_true", help="treat a skipped test or module as a failure")
+
+
+def pytest_configure(config):
+    if config.getoption("--fail-on-skip"):
+        config.pluginmanager.register(FailOnSkip())
 
 
 def pytest_collection_finish():

@@ -16,7 +16,7 @@ from core.strategy.tradetui import Market, Targets
 from tests.support.command_line import said
 from tests.support.market.backtests import orders_of, run, write_walk
 
-pytestmark = pytest.mark.prove
+pytestmark = [pytest.mark.prove, pytest.mark.peers]
 CASH = 1e6
 FEE_BPS = 10
 NO_LIMITS = {

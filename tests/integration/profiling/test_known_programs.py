@@ -19,7 +19,7 @@ from tests.support.profiling.known_programs import (
     freqtrade_market,
 )
 
-pytestmark = [pytest.mark.prove, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.prove, pytest.mark.peers, pytest.mark.timeout(1_800)]
 
 PROFILE = (TRADETUI, "profile", "--json", "result.json")
 

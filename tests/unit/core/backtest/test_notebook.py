@@ -70,6 +70,7 @@ def test_mistakes_raise_value_errors(installed: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.prove
+@pytest.mark.peers
 def test_a_data_frame_trades_like_its_file(installed: Any, tmp_path: Path) -> None:
     pandas = pytest.importorskip("pandas")
     file, cross = write_walk(tmp_path / "a.csv"), cross_in_a_cell()

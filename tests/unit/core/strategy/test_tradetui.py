@@ -67,6 +67,7 @@ def test_the_atr_begins_with_the_mean_of_fourteen_ranges() -> None:
 
 
 @pytest.mark.prove
+@pytest.mark.peers
 def test_indicators_equal_those_of_ta_lib(market: Market) -> None:
     talib = pytest.importorskip("talib", reason="pip install '.[peers]'")
     _, high, low, close, _ = (values[0] for values in market.bars)

@@ -81,6 +81,7 @@ def test_an_installed_compiler_keeps_what_it_has_compiled(tmp_path, monkeypatch)
     assert dispatcher.is_compiled
 
 
+@pytest.mark.peers
 def test_a_data_frame_is_restored_in_place():
     pd = pytest.importorskip("pandas")
     frame = pd.DataFrame({"close": [1.0, 2.0]})

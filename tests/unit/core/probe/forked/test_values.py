@@ -119,6 +119,7 @@ def test_what_cannot_be_compared_is_not_equal():
     assert found(nested(5, 1), nested(5, 2), nodes_max=3) == ["result[0][0]"]
 
 
+@pytest.mark.peers
 def test_pandas():
     pd = pytest.importorskip("pandas")
     frame = pd.DataFrame(

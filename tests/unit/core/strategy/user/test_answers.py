@@ -72,6 +72,7 @@ def test_what_cannot_be_traded_is_named(result: object, message: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.peers
 def test_pandas_results_are_aligned_by_their_labels() -> None:
     pd = pytest.importorskip("pandas", reason="pip install '.[peers]'")
     ranked = pd.Series([1.0, 0.0, -1.0], index=["CCC", "BBB", "AAA"])
