@@ -50,6 +50,7 @@ def test_random_faults(tmp_path: Path, seed: int) -> None:
             "venue_reject_rate": 0.02,
             "venue_jitter_ms": 1.0,
             "restart_delay_ms": 100,
+            "order_lifetime_s": 3,  # a stop must have time for a deadline to pass and for one lookup to be dropped
             "kill_after_link_loss_s": 0,  # a busy machine may take longer to start a venue; this is not about that
         }
         async with running_swarm(tmp_path, **flags) as swarm:

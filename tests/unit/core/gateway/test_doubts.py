@@ -135,6 +135,23 @@ def test_only_the_venue_s_clock_and_a_successful_lookup_end_a_doubt(tmp_path: Pa
     trade(tmp_path, work)
 
 
+def test_a_stopping_gateway_repeats_a_failed_lookup_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.gateway.doubts.FIRST_PAUSE_S", 30.0)
+
+    async def work(exchange: ScriptedExchange, trader: FakeTrader) -> None:
+        await trader.gateway.start()
+        exchange.methods["time"] = failing(503, -1008)
+        order = due_in(-HOUR_MS)
+        trader.gateway.inherit([initialise(order)])
+        await trader.gateway.reconciler.run(frozenset)
+        await until(lambda: trader.errors)
+        exchange.methods["time"] = lambda params: {"serverTime": order.deadline_ms + HOUR_MS}
+        assert await trader.gateway.drain(10) == []
+        assert order_of(trader).state is S.EXPIRED
+
+    trade(tmp_path, work)
+
+
 def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
