@@ -37,7 +37,7 @@ def test_the_limits_add_up_to_less_than_two_seconds() -> None:
 @pytest.mark.timeout(300)
 def test_an_unreachable_node_is_shown_within_two_seconds_and_comes_back_by_itself(tmp_path: Path) -> None:
     async def sitting() -> None:
-        async with running_swarm(tmp_path, toggles="optimised") as swarm:
+        async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
             attach = [sys.executable, "-m", "tui.cli.commands", "attach", "--session", str(swarm.session.directory)]
             with Terminal(attach, 120, 40, HERE) as monitor:
 
