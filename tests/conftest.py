@@ -1,4 +1,4 @@
-"""Settings for every test: the event loop, the garbage collector, Hypothesis, skips, the home directory and proxies."""
+"""Settings for every test: the event loop, the garbage collector, Hypothesis, skips, home, ports and proxies."""
 
 from __future__ import annotations
 
@@ -64,6 +64,16 @@ def _own_home(tmp_path_factory):
             exceptions = os.environ.get("no_proxy", os.environ.get("NO_PROXY", ""))
             patch.setenv("no_proxy", f"localhost,127.0.0.1,::1,{exceptions}")
         yield home
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _own_ports():
+    """Give each xdist worker its own UDP ports: a stopped or spare node's port looks free to a swarm beside it."""
+    with pytest.MonkeyPatch.context() as patch:
+        if worker := os.environ.get("PYTEST_XDIST_WORKER"):
+            first = 10_000 + 1_000 * (int(worker.removeprefix("gw")) % 10)
+            patch.setattr("core.runtime.session._SESSION_PORTS", range(first, first + 1_000))
+        yield
 
 
 @pytest.fixture(autouse=True)

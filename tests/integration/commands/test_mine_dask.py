@@ -18,6 +18,7 @@ from tests.support.market.large_panel import LIMITED, write_panel
 from tests.support.processes.dask_cluster import dask_cluster, free_port
 
 distributed = pytest.importorskip("distributed", reason="Dask is not installed: pip install '.[mining]'")
+pytestmark = pytest.mark.xdist_group("mining")
 
 SETTINGS = MiningSettings("us-stocks", window=32, patterns=60, stride=3, iterations=2)
 

@@ -95,7 +95,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
 
     async def run() -> Session:
         console = Console(quiet=True)
-        flags = {"checkpoint_interval_entries": INTERVAL}
+        flags = {"checkpoint_interval_entries": INTERVAL, "pace": "20/s"}
         async with running_swarm(tmp_path, toggles="b,s,p,c,o,m=raft", **flags) as swarm:
             byzantine = replace(swarm.snapshot().toggles, consensus=Consensus.BFT)
             await until(lambda: status_of(swarm, 0).replica.first_index > INTERVAL, 60, "logs are cut")

@@ -11,13 +11,14 @@ from tests.support.processes.swarm import running_swarm, until
 
 
 @pytest.mark.prove
+@pytest.mark.swarm
 def test_trading_does_not_wait_for_the_compiler(tmp_path, monkeypatch):
     cache = tmp_path / "kernels"
     cache.mkdir()
     monkeypatch.setenv("NUMBA_CACHE_DIR", str(cache))
 
     async def session():
-        async with running_swarm(tmp_path, cold=True) as swarm:
+        async with running_swarm(tmp_path, cold=True, pace="2/s") as swarm:
             first = swarm.client.cycles[0]
             assert first.numpy_kernels > 0
             assert first.decisions_committed == 20

@@ -27,7 +27,7 @@ def reachable(swarm: RunningSwarm, node: int) -> bool:
 
 def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
     async def sitting() -> None:
-        async with running_swarm(tmp_path, toggles="optimised") as swarm:
+        async with running_swarm(tmp_path, toggles="optimised", pace="20/s") as swarm:
             client = swarm.client
             await swarm.cycles(5)
             leader = swarm.snapshot().leader

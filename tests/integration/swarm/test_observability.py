@@ -23,7 +23,7 @@ from tests.support.processes.browser import free_ports
 from tests.support.processes.otlp_receiver import Received, otlp_receiver
 from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240), pytest.mark.xdist_group("observability")]
 pytest.importorskip("opentelemetry.proto", reason="pip install '.[otel]'")
 DASHBOARD = REPOSITORY / "docs" / "grafana.json"
 

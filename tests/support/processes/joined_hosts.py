@@ -8,7 +8,7 @@ import itertools
 import subprocess
 import sys
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
@@ -33,13 +33,18 @@ FOUNDERS = ["node"] * 4 + ["gateway"]
 PATIENCE_S = 90.0
 THIS_RELEASE = (str(Path(sys.executable).with_name("tradetui")),)
 
+_recent_ports: deque[int] = deque(maxlen=20)
+
 
 def quiet(text: str) -> None:
     """Ignore a remark for the user."""
 
 
 def free_address() -> str:
-    return f"127.0.0.1:{free_udp_ports(1)[0]}"
+    """Return a loopback address that was not returned lately: its host may not be listening yet."""
+    port = next(port for port in free_udp_ports(len(_recent_ports) + 1) if port not in _recent_ports)
+    _recent_ports.append(port)
+    return f"127.0.0.1:{port}"
 
 
 def join(operator: Session, host: Session, role: str, address: str = "", **own: str) -> JoinRequest:
