@@ -25,7 +25,8 @@ Without them numba counts the references to each array in each call: atomically,
 _HERE: Final = Path(__file__).resolve().parent
 
 if internals_known():
-    from numba.core.caching import CacheImpl, UserProvidedCacheLocator
+    from numba.core.caching import Cache, CacheImpl, FunctionCache, UserProvidedCacheLocator
+    from numba.core.runtime.nrt import rtsys
 
     class KernelLocator(UserProvidedCacheLocator):
         """Has all installations of one state of the kernels use one folder of `cache.use()`."""
@@ -45,3 +46,13 @@ if internals_known():
             return cache.state()
 
     CacheImpl._locator_classes.insert(0, KernelLocator)
+
+    def _load_overload(self: Any, signature: Any, context: Any) -> Any:
+        """Load a kernel of ours without first importing numba's compiler, which takes 0.16 s and 12 MB."""
+        if not isinstance(self._impl.locator, KernelLocator):
+            return Cache.load_overload(self, signature, context)  # type: ignore[no-untyped-call]
+        rtsys.initialize(context)
+        with self._guard_against_spurious_io_errors():
+            return self._load_overload(signature, context)
+
+    FunctionCache.load_overload = _load_overload  # type: ignore[method-assign]
