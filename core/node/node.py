@@ -445,7 +445,6 @@ class Node(FormerNodeMethods):
         self._telemetry.start()
         HEALTH.why_not_ready = self._reporter.why_not_ready
         self._spawn(self._learn_forever())
-        self._spawn(self._kernels.load_spare())
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())

@@ -14,8 +14,6 @@ from kernels import cache, readiness
 CAPTION: Final = "numpy kernels"
 """How the caption begins that stands beside everything computed meanwhile."""
 POLL_S: Final = 0.2
-SPARE: Final = ("dtw_topk", "dtw_topk_short", "dtw_pair", "dtw_scalar")
-"""Kernels that the default toggles never call, so a start does not wait for them to load."""
 LAST_WORDS: Final = 300
 """Characters of what a compiler that failed said last."""
 
@@ -64,9 +62,8 @@ class KernelSwitch:
 
         self._missing = [kernel for kernel in KERNELS if not cache.is_compiled(kernel.name)]
         readiness.postpone(kernel.name for kernel in self._missing)
-        self._spare = [kernel for kernel in KERNELS if kernel.name in SPARE and kernel not in self._missing]
         for kernel in KERNELS:
-            if kernel not in self._missing and kernel not in self._spare:
+            if kernel not in self._missing:
                 kernel.warm()
 
     @property
@@ -81,11 +78,6 @@ class KernelSwitch:
             return ()
         of = len(readiness.TRADING)
         return (f"{CAPTION}: {of - len(self._missing)} of {of} compiled",)
-
-    async def load_spare(self) -> None:
-        """Load the `SPARE` kernels while the node connects. A cycle that needs one earlier loads it itself."""
-        for kernel in self._spare:
-            await asyncio.to_thread(kernel.warm)
 
     async def run(self) -> None:
         """Switch each kernel over once it is in the cache, loading it in a thread; returns after the last."""
