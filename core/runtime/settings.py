@@ -22,7 +22,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 from urllib.parse import urlsplit
 
-from pydantic import Field, ValidationError, ValidationInfo, field_serializer, field_validator, model_validator
+from pydantic import (
+    BaseModel,
+    Field,
+    ValidationError,
+    ValidationInfo,
+    field_serializer,
+    field_validator,
+    model_validator,
+)
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from core.market.choices import EXACT, Wanted, parse_choices, parse_lots
@@ -686,14 +694,21 @@ def _parsed(path: Path, text: str) -> dict[str, Any]:
         raise ConfigError(f"{path} is not valid TOML: {bounded.shorten(error, 200)}") from None
 
 
-def _validated(values: Mapping[str, Any]) -> Settings:
-    """Build settings from outside values. Raises ValidationError or ConfigError."""
+def _validated(values: Mapping[str, Any], *, are_complete: bool = False) -> Settings:
+    """Build settings from outside values and, unless they `are_complete`, the environment.
+
+    Raises ValidationError or ConfigError.
+    """
     if len(values) > NAMES_MAX:
         raise ConfigError(f"more than {NAMES_MAX:,} settings are given; is this a settings file?")
     # pydantic-settings would take `_env_file` and the like for its own options, and read the files that they name.
     if reserved := [name for name in values if name.startswith("_")]:
         raise ConfigError(_no_such_setting(reserved[0]))
-    return Settings(**values)
+    if not are_complete:
+        return Settings(**values)
+    settings = Settings.__new__(Settings)
+    BaseModel.__init__(settings, **values)  # Searching the environment takes ten times as long as validating.
+    return settings
 
 
 def load_settings(config_file: Path | None = None, **flags: Any) -> Settings:
@@ -743,7 +758,8 @@ def _stored(written: Mapping[str, Any]) -> Settings:
     """
     from net.consensus.certificate import FIRST_RULES  # imports cryptography, which `--help` does not need
 
-    return _validated(Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values() | dict(written))
+    defaults = Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values()
+    return _validated(defaults | dict(written), are_complete=True)
 
 
 def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
