@@ -41,7 +41,7 @@ from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.strategy.tradetui import Market, Strategy
 from core.strategy.user.history import BarHistory
-from core.venue.process import ReplayedPrices, exchange_settings
+from core.venue.recorded import ReplayedPrices, exchange_settings
 from kernels.indicator_table import BAND_PERIOD
 
 Progress: TypeAlias = Callable[[int, int], None]

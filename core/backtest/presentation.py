@@ -11,7 +11,6 @@ from typing import Any, Final
 from core.backtest.grid import Search, in_words
 from core.backtest.outcome import ORDER_COLUMNS, FillRule, Outcome
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section, to_html
-from core.report.plots import PlotLibraryError, draw_equity
 from core.report.spreadsheet import as_cell, write_table
 from core.runtime.output_file import output_file, write_json
 from core.runtime.settings import ConfigError
@@ -148,6 +147,8 @@ class Outputs:
             write_table(self.orders, ORDER_COLUMNS, outcome.order_rows(), overwrite=True)
         if self.html is None:
             return []
+        from core.report.plots import PlotLibraryError, draw_equity  # it imports the reports of swarms too
+
         plots, problems = {}, []
         try:
             plots = draw_equity(outcome.curve, outcome.times_ns, outcome.buy_and_hold())

@@ -14,11 +14,8 @@ from numpy.typing import NDArray
 
 from core.analysis.bootstrap import quotient_intervals
 from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
-from core.gateway.release import GatewayJournalError
-from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_data
-from core.venue.journal import JournalError
 
 STEPS_MIN = 30
 SEED = 1
@@ -83,6 +80,11 @@ class EquityCurve:
 
 def equity_curve(session: Session) -> EquityCurve:
     """Raises SessionError where the session traded nothing, RecordingError where it has no recording."""
+    # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
+    from core.gateway.release import GatewayJournalError
+    from core.report.trading_record import last_recorded_step, performance_of
+    from core.venue.journal import JournalError
+
     settings = session.settings()
     data = market_data(session, settings, with_steps=True)
     last_step = last_recorded_step(session)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from core.runtime.session import GATEWAY_ID, SessionError, gateway_name, is_gateway
 from core.runtime.settings import ConfigError, Settings
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
-from net.transport.fast_path import qh3_trouble
 from net.transport.loopback import host_port, is_loopback
 from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, PeerEvent, TransportSettings
 from net.transport.udp import parse_links
@@ -23,6 +22,8 @@ def transport_settings(settings: Settings) -> TransportSettings:
     On emulated links a peer counts as gone only after several round trips more. Raises ConfigError where the library
     that `quic` names cannot be used.
     """
+    from net.transport.fast_path import qh3_trouble  # it imports QUIC, which most users of this module do without
+
     if settings.quic == "qh3" and (trouble := qh3_trouble()):
         raise ConfigError(f"quic = {settings.quic!r}: {trouble}")
     links = parse_links(settings.link)

@@ -16,7 +16,6 @@ from numpy.typing import NDArray
 
 from core.model.records import OwnSpan
 from core.model.spans import DEPTH, INDEX, NAMES, ROOT
-from kernels.timeline import span_times
 from net.frozen import dataclass
 
 _ROOT: Final = INDEX[ROOT]
@@ -175,6 +174,8 @@ class CycleTracer:
         """End the cycle; returns its end (perf_counter_ns) and its times."""
         if end_ns is None:
             end_ns = time.perf_counter_ns()
+        from kernels.timeline import span_times  # commands that only measure the timer's cost must not load numba
+
         flat, wall_ns = self._intervals, end_ns - self._began_ns
         self._last = (self._began_ns, end_ns, tuple(zip(flat[::3], flat[1::3], flat[2::3], strict=True)))
         table = np.array(flat, np.int64)

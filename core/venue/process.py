@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from core.market.events import MarketData
-from core.market.feed import Feed
 from core.market.live.books import LiveBooks
 from core.market.live.listing_watch import watch_listings
 from core.market.live.live_market import LiveMarket
@@ -22,12 +21,11 @@ from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
 from core.model.orders import TimeInForce
 from core.model.records import Severity
-from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.model.scale import MarketScale, scale_of
 from core.protocols.credentials import load_or_create_credentials
 from core.runtime.session import Session
 from core.runtime.session_market import live_market, market_data, starting_holdings
-from core.runtime.settings import ConfigError, Settings, parse_halts
+from core.runtime.settings import Settings
 from core.venue.archive import ARCHIVE_NAME, OrderArchive
 from core.venue.binance.api import SpotApi
 from core.venue.binance.public_market import PublicMarket
@@ -41,11 +39,13 @@ from core.venue.exchange import Exchange, Happened, NewOrder, RecordedBook
 from core.venue.faults import FaultSource
 from core.venue.fix.server import FixServer
 from core.venue.journal import JournalError, VenueJournal
-from core.venue.liquidity import Level, LiquiditySettings
 from core.venue.live_prices import LivePrices
 from core.venue.order_book import BUY, SELL
 from core.venue.rate_limits import RateLimits
-from core.venue.settings import AccountKind, ExchangeSettings, FeeSchedule, Halt, Injection, VenueSettings
+from core.venue.recorded import ReplayedPrices as ReplayedPrices
+from core.venue.recorded import exchange_settings as exchange_settings
+from core.venue.recorded import fee_schedule
+from core.venue.settings import AccountKind, FeeSchedule, Injection, VenueSettings
 from core.venue.tape import Tape
 from net.storage.files import replace_file
 
@@ -306,33 +306,6 @@ async def serve(venue: Venue, ready: Callable[[int], None]) -> None:
             loop.remove_signal_handler(number)
 
 
-def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
-    """Return the fees, liquidity and halts that the settings name. Raises ConfigError for a halt of an instrument that
-    is not traded.
-    """
-    halts = []
-    for symbol, first, last in parse_halts(settings.venue_halts):
-        if symbol not in scale.index:
-            raise ConfigError(
-                f"the setting venue_halts names the instrument {symbol}, which this session does not trade"
-            )
-        halts.append(Halt(scale.index[symbol], first, last))
-    return ExchangeSettings(
-        fees=_fees(settings, FeeSchedule()),
-        liquidity=LiquiditySettings(
-            spread_bps=settings.venue_spread_bps,
-            depth_per_level=settings.venue_depth_notional,
-            spread_ticks_min=0 if settings.rules >= RULES_OF_STRATEGY_STATE else 1,
-        ),
-        halts=tuple(halts),
-    )
-
-
-def _fees(settings: Settings, default: FeeSchedule) -> FeeSchedule:
-    ppm = round(settings.venue_fee_bps * 100)
-    return default if settings.venue_fee_bps < 0 else FeeSchedule(ppm, ppm)
-
-
 def venue_settings(session: Session, settings: Settings, scale: MarketScale) -> VenueSettings:
     """Convert the session's settings to those of its venue. Raises ConfigError as `exchange_settings` does."""
     return VenueSettings(
@@ -423,29 +396,6 @@ def _paper(chosen: VenueSettings, settings: Settings, market: LiveMarket) -> Ven
     rules = replace(
         chosen.exchange,
         account=AccountKind(settings.account),
-        fees=_fees(settings, FeeSchedule(market.maker_ppm, market.taker_ppm)),
+        fees=fee_schedule(settings, FeeSchedule(market.maker_ppm, market.taker_ppm)),
     )
     return replace(chosen, exchange=rules)
-
-
-class ReplayedPrices:
-    """The recorded market as the venue sees it: the closes of a step, and recorded order books where there are any."""
-
-    def __init__(self, data: MarketData) -> None:
-        self._feed = Feed(data)
-        self._has_depth = data.spec.has_depth
-
-    def advance_to(self, step: int) -> Sequence[int]:
-        """Closes in ticks at `step`, counted over all laps."""
-        closes: list[int] = self._feed.advance_to(step).close.tolist()
-        return closes
-
-    @property
-    def recorded_book(self) -> RecordedBook | None:
-        """Reads the recorded depth of the current step; None where liquidity is modelled."""
-        return self._book if self._has_depth else None
-
-    def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        book = self._feed.book(instrument)
-        bids, asks = ([(int(price), int(lots)) for price, lots in side.tolist()] for side in (book.bids, book.asks))
-        return bids, asks

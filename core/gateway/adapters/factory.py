@@ -5,14 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.ccxt.connector import CcxtConnector
-from core.gateway.adapters.ccxt.exchange import CcxtVenue
 from core.gateway.adapters.fix.connector import FixConnector
 from core.gateway.adapters.live_venue import refuse_without_leave, venue_address, venue_credentials
 from core.gateway.adapters.preflight import ExchangeLook
-from core.gateway.adapters.preflight_ccxt import CcxtLook
 from core.gateway.connector import Connector
 from core.gateway.settings import GatewaySettings
 from core.market.symbols import plain_symbol
@@ -23,6 +21,9 @@ from core.protocols.websocket import PATH
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
 from net.transport.loopback import host_port, loopback
+
+if TYPE_CHECKING:  # The ccxt adapter imports aiohttp, which would delay the start of every swarm.
+    from core.gateway.adapters.preflight_ccxt import CcxtLook
 
 
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
@@ -35,6 +36,9 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
         return venue_credentials(settings, session, environment)
 
     if settings.gateway_protocol == "ccxt":
+        from core.gateway.adapters.ccxt.connector import CcxtConnector
+        from core.gateway.adapters.ccxt.exchange import CcxtVenue
+
         venue = CcxtVenue(local=lambda: _local_urls(session))
         if address is not None:
             venue = CcxtVenue(address.exchange, address.sandbox)
@@ -61,6 +65,8 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
 
 def look_at(settings: Settings, symbols: Sequence[str]) -> ExchangeLook | CcxtLook:
     """What asks the exchange of `settings` about itself. Raises ConfigError where they name none that tells."""
+    from core.gateway.adapters.preflight_ccxt import CcxtLook
+
     if settings.gateway_protocol == "fix":
         raise ConfigError(
             "a FIX venue cannot be checked in advance; `tradetui doctor --venue` needs gateway_protocol binance or ccxt"

@@ -1,0 +1,65 @@
+"""The venue's rules and recorded prices, which a backtest uses without the servers of `core.venue.process`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from core.market.events import MarketData
+from core.market.feed import Feed
+from core.model.rules import RULES_OF_STRATEGY_STATE
+from core.model.scale import MarketScale
+from core.runtime.settings import ConfigError, Settings, parse_halts
+from core.venue.exchange import RecordedBook
+from core.venue.liquidity import Level, LiquiditySettings
+from core.venue.settings import ExchangeSettings, FeeSchedule, Halt
+
+
+def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
+    """Return the fees, liquidity and halts that the settings name. Raises ConfigError for a halt of an instrument that
+    is not traded.
+    """
+    halts = []
+    for symbol, first, last in parse_halts(settings.venue_halts):
+        if symbol not in scale.index:
+            raise ConfigError(
+                f"the setting venue_halts names the instrument {symbol}, which this session does not trade"
+            )
+        halts.append(Halt(scale.index[symbol], first, last))
+    return ExchangeSettings(
+        fees=fee_schedule(settings, FeeSchedule()),
+        liquidity=LiquiditySettings(
+            spread_bps=settings.venue_spread_bps,
+            depth_per_level=settings.venue_depth_notional,
+            spread_ticks_min=0 if settings.rules >= RULES_OF_STRATEGY_STATE else 1,
+        ),
+        halts=tuple(halts),
+    )
+
+
+def fee_schedule(settings: Settings, default: FeeSchedule) -> FeeSchedule:
+    """Return the fees that the settings name, or else `default`."""
+    ppm = round(settings.venue_fee_bps * 100)
+    return default if settings.venue_fee_bps < 0 else FeeSchedule(ppm, ppm)
+
+
+class ReplayedPrices:
+    """The recorded market as the venue sees it: the closes of a step, and recorded order books where there are any."""
+
+    def __init__(self, data: MarketData) -> None:
+        self._feed = Feed(data)
+        self._has_depth = data.spec.has_depth
+
+    def advance_to(self, step: int) -> Sequence[int]:
+        """Closes in ticks at `step`, counted over all laps."""
+        closes: list[int] = self._feed.advance_to(step).close.tolist()
+        return closes
+
+    @property
+    def recorded_book(self) -> RecordedBook | None:
+        """Reads the recorded depth of the current step; None where liquidity is modelled."""
+        return self._book if self._has_depth else None
+
+    def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:
+        book = self._feed.book(instrument)
+        bids, asks = ([(int(price), int(lots)) for price, lots in side.tolist()] for side in (book.bids, book.asks))
+        return bids, asks
