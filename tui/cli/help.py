@@ -8,7 +8,8 @@ from functools import partial
 from rich.console import Console
 
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
-from tui.cli.parser import Commands, help_row
+from tui.cli.overview import help_row
+from tui.cli.parser import Commands
 from tui.cli.settings_flags import add_settings_flags
 from tui.setting_groups import grouped_settings
 

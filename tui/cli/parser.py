@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import shutil
 import sys
-import textwrap
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable
 from difflib import get_close_matches
 from itertools import takewhile
 from typing import Any, NoReturn, TypeAlias
@@ -14,15 +12,14 @@ from typing import Any, NoReturn, TypeAlias
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 from net.bounded import shorten
+from tui.cli.overview import help_row, overview
 from tui.cli.settings_flags import SETTINGS_GROUP
 
 
 class CommandParser(argparse.ArgumentParser):
-    """Sub-commands get parsers of this class too. `groups` has the sub-commands under their headings, for help."""
+    """Subcommands get parsers of this class too."""
 
-    groups: Mapping[str, Sequence[str]] = {}
-    common: Mapping[str, str] = {}
-    """Commands and flags with a short text each. If there are any, the help only names all the others."""
+    is_top_level = False
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
         """Parse like argparse, but report an unknown flag before any missing argument."""
@@ -51,8 +48,8 @@ class CommandParser(argparse.ArgumentParser):
 
     def format_help(self) -> str:
         """Format the help. Settings flags are only named, because `tradetui help settings` explains them."""
-        if self.common:
-            return self._overview()
+        if self.is_top_level:
+            return overview()
         settings = [a for group in self._action_groups if group.title == SETTINGS_GROUP for a in group._group_actions]
         formatter = self._get_formatter()
         formatter.add_usage(
@@ -75,20 +72,6 @@ class CommandParser(argparse.ArgumentParser):
         flags = " ".join(flag for action in settings for flag in action.option_strings)
         return f"{formatter.format_help()}\nsettings: see `tradetui help settings`\n{help_row('', flags, 2)}\n"
 
-    def _overview(self) -> str:
-        """Format about one screen of help: the `common` commands and flags, and the names of the others."""
-        shown = {name.split()[0] for name in self.common}
-        lines = [f"usage: {self.usage}", "", help_row("", self.description or "", 0)]
-        for heading, are_flags in (("common commands:", False), ("common options:", True)):
-            rows = [help_row(name, text) for name, text in self.common.items() if name.startswith("-") == are_flags]
-            lines += ["", heading, *rows]
-        lines += ["", "other commands: see `tradetui help COMMAND`"]
-        for heading, names in self.groups.items():
-            lines.append(help_row(heading, " ".join(name for name in names if name not in shown)))
-        flags = " ".join(flag for flag in self._option_string_actions if flag not in shown)
-        lines += ["", "other options: see `tradetui help monitor` and `tradetui help settings`"]
-        return "\n".join([*lines, help_row("", flags, 2), ""])
-
     def _commands(self) -> list[argparse._SubParsersAction[Any]]:
         return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
 
@@ -104,14 +87,6 @@ class CommandParser(argparse.ArgumentParser):
 
 Commands: TypeAlias = "argparse._SubParsersAction[CommandParser]"
 """The collection that subcommands are added to."""
-
-
-def help_row(name: str, text: str, column: int = 24) -> str:
-    """Format `name`, followed by `text` wrapped from `column` on. Unlike argparse, never break a flag at a hyphen."""
-    width = max(shutil.get_terminal_size().columns, column + 20)
-    head, indent = f"  {name}  " if name else "", " " * column
-    lines = textwrap.wrap(text, width - column, break_on_hyphens=False, break_long_words=False)
-    return (head.ljust(column) if len(head) <= column else f"  {name}\n{indent}") + f"\n{indent}".join(lines)
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from core.runtime.settings import Settings, load_settings
+if TYPE_CHECKING:
+    from core.runtime.settings import Settings  # `tradetui --help` must not wait for pydantic
 
 TRADING_FLAGS = (
     "starting_cash",
@@ -58,8 +59,15 @@ SETTINGS_GROUP = "settings"
 """Title of the settings flags in `--help`."""
 
 
+def flags_of(name: str) -> list[str]:
+    """Return the flags of the setting `name`, the shorter one first."""
+    return [*([_SHORT_FLAGS[name]] if name in _SHORT_FLAGS else []), f"--{name.replace('_', '-')}"]
+
+
 def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = SETTINGS_FLAGS) -> None:
     """Add `--config` and a flag for each of `names`, which are among `SETTINGS_FLAGS`."""
+    from core.runtime.settings import Settings
+
     group = parser.add_argument_group(SETTINGS_GROUP)
     group.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
     for name in names:
@@ -68,16 +76,15 @@ def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = S
         if name == "strategy":
             options["action"] = "append"
         description = (field.description or "").replace("%", "%%")
-        flags = [f"--{name.replace('_', '-')}"]
-        if name in _SHORT_FLAGS:
-            flags.insert(0, _SHORT_FLAGS[name])
         if name in TRADING_FLAGS:
             options["metavar"] = "NUMBER"
-        group.add_argument(*flags, dest=name, default=None, help=description, **options)
+        group.add_argument(*flags_of(name), dest=name, default=None, help=description, **options)
 
 
 def settings_of(arguments: argparse.Namespace) -> Settings:
     """Load the settings from the flags, the environment and the `--config` file. Raises ConfigError."""
+    from core.runtime.settings import load_settings
+
     flags: dict[str, Any] = {name: getattr(arguments, name, None) for name in SETTINGS_FLAGS}
     if flags["strategy"] is not None:
         flags["strategy"] = ",".join(flags["strategy"])
