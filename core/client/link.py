@@ -116,6 +116,9 @@ def is_to_be_repeated(kind: Control, reply: Any) -> bool:
 
 
 FOLLOW_INTERVAL_S = 0.25
+STARTING_INTERVAL_S = 0.03
+STARTING_S = 10.0
+"""For this long, a swarm that is not ready yet is checked every `STARTING_INTERVAL_S`."""
 
 TRACE_TIMEOUT_S = 3.0
 
@@ -478,6 +481,11 @@ class SwarmLink:
             if peer < GATEWAY_ID:  # a gateway would send all its orders again
                 self._subscribe(peer)
 
+    def ask_gateway_to_report(self) -> None:
+        """Have the gateway push its orders and totals within a tenth of a second, not at its slower interval."""
+        if self._news.gateway_id in self._news.connected:
+            self._subscribe(self._news.gateway_id)
+
     def _subscribe(self, peer: int) -> None:
         interval_s = max(self._push_interval_s, self._interval_min_s if peer < GATEWAY_ID else 0.0)
         wanted = {**self._news.wanted_of(peer), **self._wanted, "interval_s": interval_s}
@@ -537,9 +545,13 @@ class SwarmLink:
             else:
                 failure = ""
                 self._news.phase = "stopping" if self._is_stopping else told.phase
+                if told.ready and not self._ready and self._endpoint is not None:
+                    for peer in self._dialled:  # QUIC would repeat a lost first packet only after up to a second
+                        self._endpoint.hurry(peer)
                 self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
-            await asyncio.sleep(FOLLOW_INTERVAL_S)
+            is_starting = not (self._ready or self.is_remote) and time.monotonic() < self._connecting_s + STARTING_S
+            await asyncio.sleep(STARTING_INTERVAL_S if is_starting else FOLLOW_INTERVAL_S)
 
     @property
     def phase(self) -> str:

@@ -157,6 +157,14 @@ class PeerLinks:
         if peer.link is not None:
             peer.link.close("reconnecting", refused=False)
 
+    def hurry(self, peer_id: int) -> None:
+        """Dial a peer again now if it has not answered yet, because it is known to have begun listening."""
+        peer = self._peer(peer_id)
+        if peer.dials and peer.link is None and (peer.attempt is None or not peer.attempt.datagrams_received):
+            if peer.attempt is not None:
+                peer.attempt.close(HandshakeRefusal.NO_ANSWER, refused=False)
+            self.dial(peer_id)
+
     def links(self, below: int | None = None) -> tuple[LinkStatus, ...]:
         """Every peer of the roster, or those with an id below `below`, by id, connected or not."""
         return tuple(self._peers[each].status() for each in sorted(self._peers) if below is None or each < below)
