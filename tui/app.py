@@ -68,6 +68,8 @@ TICK_S = 0.1
 FRAME_S = 0.25
 """The `tick_s` of tradetui's own commands; `TICK_S` remains the default of released callers."""
 SEEK_NS = 1_000_000_000
+FIRST_CYCLE_CHECK_S = 0.03
+FIRST_CYCLE_CHECKS = 300
 COVERED_INTERVAL_NS = 1_000_000_000
 """A screen under a dialog is drawn less often: Textual then composes both anew."""
 STARVED_TRACE_NS = 15_000_000_000
@@ -152,8 +154,18 @@ class MonitorApp(
         self.call_after_refresh(self.redraw)
         if self._pacer is not None:
             self.run_worker(self._pacer.run(), group="frames")
+            if self.is_swarm:
+                self.run_worker(self._draw_first_cycle(), group="frames")
             if fast_path("textual"):
                 self.run_worker(self._prepare_screens(self._pacer), group="frames")
+
+    async def _draw_first_cycle(self) -> None:
+        """Request a frame as soon as a starting swarm reports a cycle. A check costs far less than a frame."""
+        for _ in range(FIRST_CYCLE_CHECKS):
+            if self._client.snapshot().cycles_total:
+                self.redraw()
+                return
+            await asyncio.sleep(FIRST_CYCLE_CHECK_S)
 
     async def _prepare_screens(self, pacer: FramePacer) -> None:
         """Build the other screens between frames: that takes five times as long as showing one."""

@@ -1,12 +1,25 @@
-"""The script `tradetui`: Ctrl-C ends it without a traceback, also while the program still loads."""
+"""The script `tradetui`: does what is urgent before it imports the rest. Ctrl-C ends it without a traceback."""
 
 from __future__ import annotations
 
+import atexit
+import contextlib
 import gc
 import os
 import sys
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Final
 
 from core.runtime.interrupts import ended_by_interrupt
+from tui.cli.overview import COMMANDS, overview
+
+_STARTING_SWARMS: Final = ("monitor", "tour", "run")
+_OPENING_MONITORS: Final = ("monitor", "tour", "attach")
+_EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
+"""These commands run no code of the user's, which might rely on Python's shutdown to flush its files."""
+_YOUNG_OBJECTS_MAX: Final = 50_000
+"""With the default of 700, garbage collection takes a seventh of the time of our imports."""
 
 
 def _halt_first() -> None:
@@ -19,16 +32,65 @@ def _halt_first() -> None:
     gc.enable()
 
 
+def _launch_supervisor(command: str, words: list[str]) -> None:
+    """Start the supervisor that this command is likely to need. A wrong guess costs only processor time."""
+    from core.launch import early_supervisor
+
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # its idle threads spin, on the core that the supervisor needs
+    parts = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    session = dict(pairwise(parts)).get("--session")
+    if command != "monitor" or session or "--watch" in words or not early_supervisor.may_be_running():
+        early_supervisor.launch(session, owned=command == "run")
+        atexit.register(early_supervisor.discard)
+
+
+@contextlib.contextmanager
+def _showing_status(is_wanted: bool) -> Iterator[None]:
+    """Show a line on the terminal while the block runs, and then erase it."""
+    text = b"loading tradetui" if is_wanted and os.isatty(2) else b""
+    if text:
+        os.write(2, text)
+    yield
+    if text:
+        os.write(2, b"\r" + b" " * len(text) + b"\r")
+
+
+def _exit_at_once(codes: list[int]) -> None:
+    """Skip the part of Python's shutdown that frees every object, which takes 0.3 s. Registered first, it runs last."""
+    with contextlib.suppress(OSError, ValueError, AttributeError):  # Python then reports the stream's failure
+        sys.stdout.flush()
+        sys.stderr.flush()
+        if codes:
+            os._exit(codes[0])
+
+
 def main() -> None:
     """Run the command line."""
+    words = sys.argv[1:]
+    if words in (["--help"], ["-h"], ["help"]):
+        with contextlib.suppress(OSError, ValueError, AttributeError):  # the full command reports a failed write
+            sys.stdout.write(overview())
+            sys.stdout.flush()
+            return
+    command = next((word for word in words if word in COMMANDS), "monitor")
+    codes: list[int] = []
+    if command in _EXITING_AT_ONCE:
+        atexit.register(_exit_at_once, codes)
+    gc.set_threshold(_YOUNG_OBJECTS_MAX)
     with ended_by_interrupt():
-        if sys.argv[1:2] == ["kill"]:
+        if words[:1] == ["kill"]:
             _halt_first()
-        from tui.cli.commands import main as run_command
+        elif command in _STARTING_SWARMS and not {"-h", "--help", "--version"}.intersection(words):
+            _launch_supervisor(command, words)
+        with _showing_status(command in _OPENING_MONITORS):
+            from tui.cli.commands import main as run_command
     try:
         run_command()
     except KeyboardInterrupt:
         sys.exit(130)
+    except SystemExit as ended:
+        codes += [ended.code] if isinstance(ended.code, int) else []
+        raise
 
 
 if __name__ == "__main__":

@@ -4,9 +4,12 @@ processes that are forked from it.
 
 from __future__ import annotations
 
+import contextlib
+import gc
 import os
 import sys
 from pathlib import Path
+from typing import NoReturn
 
 from core.launch import supervisor
 from core.launch.forking import Forking
@@ -15,33 +18,58 @@ from core.runtime.kernel_compiling import KernelSwitch, all_compiled
 from core.runtime.module_command import KEY_VARIABLES
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
+from core.runtime.session import Session
 
 
 def main() -> None:
     """Run the supervisor, and in the processes that it forks what they are to run."""
     write_plain_errors()
     directory = Path(sys.argv[1])
-    # A venue's keys are the gateway's alone, and what is forked has the environment of this process.
-    begun = None if os.environ.keys() & set(KEY_VARIABLES) else _begin()
+    begun = _begin() if _may_fork() else None
+    gc.enable()
     if isinstance(begun, str):
         run_supervised(begun, directory)
     else:
         supervisor.main(directory, owned="--owned" in sys.argv[2:], forking=begun)
 
 
-def _begin() -> Forking | str | None:
-    """Import what every process runs, then `Forking.begin`."""
+def run() -> NoReturn:
+    """Call `main` and end the process."""
+    main()
+    end_at_once()
+
+
+def _may_fork() -> bool:
+    # A venue's keys are the gateway's alone, and what is forked has the environment of this process.
+    return hasattr(os, "pidfd_open") and not os.environ.keys() & set(KEY_VARIABLES)
+
+
+def preload() -> None:
+    """Import the code and load the kernels that forked processes run. This needs no session."""
+    if not _may_fork():
+        return
     import core.client.recorder
     import core.gateway.process
     import core.node.node
     import core.venue.process  # noqa: F401
+    from net.identity import quick_signature
 
+    quick_signature(bytes(32), b"")  # imports qh3, if it is installed
     if all_compiled():
         KernelSwitch()
-    tune_garbage_collection()  # a collection would write to the pages that all share
+
+
+def _begin() -> Forking | str | None:
+    """Load what the processes share, then call `Forking.begin`."""
+    from core.runtime.session_market import share_market
+
+    preload()
+    with contextlib.suppress(Exception):  # each process then tries for itself, and reports the error
+        share_market(Session(Path(sys.argv[1])))
+    tune_garbage_collection(collect=False)  # a collection would write to the pages that all share
     return Forking.begin()
 
 
 if __name__ == "__main__":
-    main()
-    end_at_once()
+    gc.disable()
+    run()

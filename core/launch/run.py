@@ -29,12 +29,14 @@ from core.runtime.output_file import write_json
 from core.runtime.plain_text import plain
 from core.runtime.session import SessionError, machine
 from core.runtime.settings import Settings
+from core.tracing.tracer import timer_cost_ns
 
 if TYPE_CHECKING:
     from core.client.client import SwarmClient
     from core.market.live.opening import OpenedMarket
 
 POLL_S = 0.1
+SETTLE_POLL_S = 0.02
 ASK_AGAIN_S = 1.0
 """A node that was started again, or that leads now, has not heard that the swarm is to trade more cycles."""
 SETTLE_S = 10.0
@@ -84,8 +86,9 @@ async def run_cycles(
     """
     settings = settings.model_copy(update={"cycles": cycles})
     session = new_session(settings, session_directory, traded, console)
-    began_s = time.time()
     started = start_swarm(settings, owned=True, session=session, live=live)
+    status = session.read_swarm()
+    began_s = time.time() if status is None else status.started_ns / 1e9
     # The swarm starts meanwhile.
     from core.client.client import SwarmClient
     from core.client.recorder import complete_recording
@@ -185,19 +188,27 @@ async def _settle(client: SwarmClient) -> None:
     deadline = time.monotonic() + SETTLE_S
     quiet_since = None
     last = None
+    was_booked = False
     while time.monotonic() < deadline:
         snapshot = client.snapshot()
         totals = (snapshot.orders_sent_total, snapshot.orders_filled_total, snapshot.orders_rejected_total)
-        is_told = totals[0] > 0 or not any(record.orders_sent for record in snapshot.cycles)
-        settled = is_told and totals[0] == totals[1] + totals[2]
-        if totals == last and settled and _is_booked(snapshot):
+        decided = sum(record.orders_sent for record in snapshot.cycles)
+        is_booked = _is_booked(snapshot)
+        settled = is_booked and (totals[0] > 0 or not decided) and totals[0] == totals[1] + totals[2]
+        if settled and totals[0] == decided and snapshot.results is not None:
+            return
+        if is_booked and not was_booked:
+            was_booked = True
+            client.ask_gateway_to_report()
+        # The gateway may have denied some orders, so only a pause shows that it has reported all the others.
+        if totals == last and settled:
             quiet_since = quiet_since or time.monotonic()
-            if time.monotonic() - quiet_since > 3 * POLL_S:
+            if time.monotonic() - quiet_since > 4 * POLL_S:
                 return
         else:
             quiet_since = None
         last = totals
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(SETTLE_POLL_S)
 
 
 def _is_booked(snapshot: SwarmSnapshot) -> bool:
@@ -208,8 +219,6 @@ def _is_booked(snapshot: SwarmSnapshot) -> bool:
 
 def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
     """The JSON of a run. `wall_s` is the time of the cycles; start-up is apart."""
-    from core.tracing.tracer import timer_cost_ns  # numba comes with it
-
     cycles = measured.cycles
     wall_s = sum(record.wall_ms for record in cycles) / 1e3
     return {

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.gateway.adapters.live_venue import give_leave
+from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
@@ -62,7 +63,7 @@ def new_session(
     sentences = prune_sessions(settings.kept_sessions) if directory is None else []
     for sentence in sentences:
         remarks(console or PlainConsole(stderr=True)).print(sentence, highlight=False, markup=False, soft_wrap=True)
-    session = create_session(settings, directory, traded)
+    session = create_session(settings, directory or early_supervisor.planned_directory(), traded)
     for sentence in sentences:
         session.add_event(Severity.INFO, "session", sentence)
     return session
@@ -86,23 +87,31 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     if any(name.startswith("gateway") for name in host_processes(session, settings)):
         give_leave(session, settings, live)
     refuse_taken_ports(session, settings)
-    command = module_command("core.launch.processes", str(session.directory), *(["--owned"] if owned else []))
-    with (session.folder("log") / "supervisor.log").open("ab") as log:
-        process = subprocess.Popen(
-            command,
+    log_file = session.folder("log") / "supervisor.log"
+    early = early_supervisor.take(session.directory, owned=owned)
+    process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process
+    if session.running() is None:  # it has some seconds of imports before it, and can be stopped from now on
+        started_ns = time.time_ns() if early is None else early.started_ns
+        try:
+            session.write_swarm(SupervisorStatus(process.pid, started_ns, "starting", False))
+        except OSError:  # a full disk: the command ends by that, and nobody would know of a swarm that goes on
+            process.terminate()
+            raise
+    if early is not None:
+        early.release()  # only now, so that the status above cannot overwrite the supervisor's own
+    return StartedSwarm(session, process)
+
+
+def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subprocess.Popen[bytes]:
+    with log_file.open("ab") as log:
+        return subprocess.Popen(
+            module_command("core.launch.processes", str(directory), *(["--owned"] if owned else [])),
             stdin=subprocess.PIPE if owned else subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             start_new_session=True,
             env=os.environ | ONE_THREAD,
         )
-    if session.running() is None:  # it has some seconds of imports before it, and can be stopped from now on
-        try:
-            session.write_swarm(SupervisorStatus(process.pid, time.time_ns(), "starting", False))
-        except OSError:  # a full disk: the command ends by that, and nobody would know of a swarm that goes on
-            process.terminate()
-            raise
-    return StartedSwarm(session, process)
 
 
 def why_it_stopped(session: Session) -> str:
@@ -123,12 +132,12 @@ def take_from_exchange(
 
     Raises ConfigError that says what the exchange has against it.
     """
+    if not settings.venue_address or settings.gateway_protocol == "fix":
+        return settings, traded
     from core.gateway.adapters.factory import look_at
     from core.gateway.adapters.preflight import clock_trouble, settings_from
     from core.gateway.connector import ConnectorError
 
-    if not settings.venue_address or settings.gateway_protocol == "fix":
-        return settings, traded
     symbols = traded.symbols if isinstance(traded, Instruments) else traded.market.traded.symbols
 
     async def look() -> ExchangeView:

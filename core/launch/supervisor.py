@@ -363,7 +363,7 @@ class Supervisor:
 
     async def _stop_children(self) -> None:
         """Nodes first, once there is a recorder to hear their last words; then the gateway, which waits for the orders
-        on the wire; then the recorder, which has heard what became of them; the venue last, to answer them.
+        on the wire; last the recorder, which has heard what became of them, and the venue, which has answered them.
 
         All are kept alive until their turn comes.
         """
@@ -379,8 +379,7 @@ class Supervisor:
         nodes = [child for child in self._children if child.name.startswith("node")]
         await asyncio.gather(self._stop_stage(nodes), *(task for _, task in self._leaving))
         await self._stop_stage(gateways, self._settings.gateway_drain_s)
-        for name in ("recorder", "venue"):
-            await self._stop_stage([by_name[name]] if name in by_name else [])
+        await self._stop_stage([by_name[name] for name in ("recorder", "venue") if name in by_name])
         take_leave_away(self._session)
         self._session.add_event(Severity.INFO, "supervisor", "stopped")
         self._say(self._failure or "stopped")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import time
 from pathlib import Path
 
 import platformdirs
@@ -14,6 +15,16 @@ def home_directory() -> Path:
     """Return `TRADETUI_HOME`, or else the user's state directory, with links resolved."""
     home = os.environ.get("TRADETUI_HOME")
     return (Path(home) if home else platformdirs.user_state_path("tradetui")).resolve()
+
+
+def sessions_root() -> Path:
+    """Where sessions live: `TRADETUI_HOME`, else the user's state directory; resolved, as a `Session` is."""
+    return (home_directory() / "sessions").resolve()
+
+
+def unnamed_session_directory() -> Path:
+    """Return the directory for a new session that the user did not name."""
+    return sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
 
 
 def trust_marker(directory: Path, evidence: bytes) -> Path:

@@ -63,12 +63,14 @@ to 100 MB and took a second to collect; with these thresholds at most a quarter 
 """
 
 
-def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM) -> None:
+def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collect: bool = True) -> None:
     """Call once, after all imports: existing objects are never examined again, and new ones less often.
 
     thresholds: as of `gc.set_threshold`: young allocations, young collections, middle collections.
+    collect: whether to free the garbage first. After imports alone, that takes 0.1 s and frees next to nothing.
     """
-    gc.collect()
+    if collect:
+        gc.collect()
     gc.freeze()
     # The last collection, as Python ends, is to see them again: what it misses, duckdb reports as leaked.
     atexit.register(gc.unfreeze)

@@ -28,7 +28,8 @@ import psutil
 from core.market.spec import Instruments
 from core.market.symbols import resolve_symbol
 from core.model.records import EventRow, Fault, Severity
-from core.runtime.home import home_directory, set_trust_marker, trust_marker
+from core.runtime.home import home_directory, set_trust_marker, trust_marker, unnamed_session_directory
+from core.runtime.home import sessions_root as sessions_root
 from core.runtime.masking import mask_text
 from core.runtime.session_use import is_in_use
 from core.runtime.strategy.files import copy_files, files_beside
@@ -473,11 +474,6 @@ def is_alive(pid: int, marker: str) -> bool:
         return False
 
 
-def sessions_root() -> Path:
-    """Where sessions live: `TRADETUI_HOME`, else the user's state directory; resolved, as a `Session` is."""
-    return (home_directory() / "sessions").resolve()
-
-
 _SESSION_PORTS = range(20_000, 32_768)
 """Below those that Linux hands out by itself (`ip_local_port_range`)."""
 
@@ -518,7 +514,7 @@ def create_session(
     roster in place of those of a single machine.
     """
     if directory is None:
-        directory = sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
+        directory = unnamed_session_directory()
     session = Session(directory.resolve())
     strategies, beside = _strategy_code(settings)
     was_there = os.path.lexists(directory)
@@ -701,5 +697,5 @@ async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
             raise SessionError(
                 f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s"
             )
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(0.02)
     return True

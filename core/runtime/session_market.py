@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from decimal import Decimal
+from pathlib import Path
 
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
@@ -15,6 +16,16 @@ from core.market.symbols import resolve_symbol
 from core.model.rules import RULES_OF_SYMBOL_SPELLING
 from core.runtime.session import Session
 from core.runtime.settings import Settings, parse_holdings
+
+_shared: dict[Path, MarketData] = {}
+"""The recorded market that a supervisor loaded for the processes that it forks, by session directory."""
+
+
+def share_market(session: Session) -> None:
+    """Load a session's recorded market once, for this process and its forks. Raises as `market_data`."""
+    settings = session.settings(to_run=True)
+    if not settings.market:
+        _shared[session.directory] = market_data(session, settings)
 
 
 def live_market(session: Session) -> LiveMarket:
@@ -33,6 +44,8 @@ def market_data(session: Session, settings: Settings, *, with_steps: bool = Fals
 
     Raises MarketDataError.
     """
+    if session.directory in _shared:
+        return _shared[session.directory]
     if not settings.market:
         return load_market(settings.data, session.instruments(), settings.data_reading)
     market = live_market(session)

@@ -157,6 +157,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
 
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
+    from core.launch import early_supervisor
     from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
     from core.runtime.session import active_sessions, stop_session
     from core.strategy.load import check_strategies
@@ -173,6 +174,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
     running = next(filter(_goes_on, active_sessions()), None) if wants_running else None
     is_new = not attaching and running is None
     if not is_new:
+        early_supervisor.discard()
         session = running or running_session(arguments.session)
         if is_tour:
             _must_have_own_venue(session.settings())
@@ -329,7 +331,7 @@ async def _show(
         table_directory=session.directory / "tables" if isinstance(session, Session) else None,
     )
     app.guide.is_wanted, app.guide.is_new_session = tour, is_new
-    tune_garbage_collection(SCREENS)
+    tune_garbage_collection(SCREENS, collect=False)
     loop = asyncio.get_running_loop()
 
     def refuse(sentence: str) -> None:

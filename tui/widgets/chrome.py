@@ -321,6 +321,8 @@ class StartupPanel(Panel):
             out = [(), (Part("  starting …", "strong"),), ()]
             if not snapshot.nodes:
                 words = plain(snapshot.phase) or "waiting for the swarm"
+                if words == "starting":  # the supervisor has reported nothing of its own yet
+                    words = "waiting for the supervisor to load the code, kernels and prices"
                 out.append((Part(f"  {words}", "muted"),))
             elif "compiling" in snapshot.phase:
                 out += [(Part(f"  {plain(snapshot.phase)}", "muted"),), ()]

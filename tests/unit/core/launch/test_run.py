@@ -11,7 +11,7 @@ import pytest
 from core.launch import run
 
 
-def polls_until_settled(ordered: int, told: list[tuple[int, int, int]]) -> int:
+def polls_until_settled(ordered: int, told: list[tuple[int, int, int]], results: Any = None) -> int:
     """How often it asks before it ends: cycles ordered so much, and `told` are the totals sent, filled and rejected."""
     asked = 0
 
@@ -20,9 +20,9 @@ def polls_until_settled(ordered: int, told: list[tuple[int, int, int]]) -> int:
         sent, filled, rejected = told[min(asked, len(told) - 1)]
         asked += 1
         totals = {"orders_sent_total": sent, "orders_filled_total": filled, "orders_rejected_total": rejected}
-        return SimpleNamespace(cycles=[SimpleNamespace(orders_sent=ordered)], results=None, **totals)
+        return SimpleNamespace(cycles=[SimpleNamespace(orders_sent=ordered, step=0)], results=results, **totals)
 
-    asyncio.run(run._settle(SimpleNamespace(snapshot=snapshot)))  # type: ignore[arg-type]
+    asyncio.run(run._settle(SimpleNamespace(snapshot=snapshot, ask_gateway_to_report=lambda: None)))
     return asked
 
 
@@ -31,3 +31,10 @@ def test_it_waits_for_orders_under_way_and_for_none_that_nobody_sent(monkeypatch
     monkeypatch.setattr(run, "SETTLE_S", float("inf"))
     assert polls_until_settled(0, [(0, 0, 0)]) >= 2
     assert polls_until_settled(2, [(0, 0, 0), (0, 0, 0), (0, 0, 0), (2, 1, 0), (2, 1, 1)]) >= 6
+
+
+def test_it_ends_at_once_only_when_the_gateway_has_reported_every_decided_order(monkeypatch):
+    monkeypatch.setattr(run, "POLL_S", 0.0)
+    booked = SimpleNamespace(orders_open=0, step=0)
+    assert polls_until_settled(2, [(1, 1, 0), (2, 1, 0), (2, 2, 0)], booked) == 3
+    assert polls_until_settled(2, [(1, 1, 0)], booked) >= 2

@@ -35,7 +35,7 @@ def test_the_recorder_outlives_the_gateway_whose_last_orders_it_records(
     monkeypatch.setattr(Supervisor, "_stop_stage", note)
     supervisor = stopped_supervisor(tmp_path)
     asyncio.run(supervisor._stop_children())
-    assert stages == [[f"node-{k}" for k in range(4)], ["gateway"], ["recorder"], ["venue"]]
+    assert stages == [[f"node-{k}" for k in range(4)], ["gateway"], ["recorder", "venue"]]
     stages.clear()
     supervisor = stopped_supervisor(tmp_path, recording_mb_max=0, venue_address="wss://127.0.0.1:1/")
     asyncio.run(supervisor._stop_children())

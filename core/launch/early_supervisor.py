@@ -1,0 +1,128 @@
+"""Starts a supervisor before its session exists, so that it imports on one core while the command uses another.
+
+The early supervisor touches nothing until the command writes a byte to its standard input, and exits if that pipe
+closes instead. Both sides import this module first, so it must stay light.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from core.runtime.home import sessions_root, unnamed_session_directory
+from core.runtime.module_command import ONE_THREAD, module_command
+
+
+class EarlySupervisor(NamedTuple):
+    """A supervisor that waits to run the session in `directory`. `started_ns` is Unix time."""
+
+    directory: Path
+    owned: bool
+    process: subprocess.Popen[bytes]
+    started_ns: int
+
+    def release(self) -> None:
+        """Let it run the session."""
+        assert self.process.stdin is not None
+        with contextlib.suppress(BrokenPipeError):  # its end is reported like that of any supervisor
+            os.write(self.process.stdin.fileno(), b"\n")
+        if not self.owned:
+            self.process.stdin.close()
+
+
+_waiting: EarlySupervisor | None = None
+
+
+def launch(session: str | None, *, owned: bool) -> None:
+    """Start a supervisor for the session that the user named, or for a new one; not if the session exists already.
+
+    A failure here is not reported, because `start_swarm` then starts a supervisor itself and reports that one's.
+    """
+    global _waiting
+    with contextlib.suppress(OSError, RuntimeError):
+        if session and any((folder / session / "session.toml").exists() for folder in (Path(), sessions_root())):
+            return
+        # The directory is on the command line from the start, because that is how a supervisor is recognised.
+        directory = (Path(session) if session else unnamed_session_directory()).resolve()
+        process = subprocess.Popen(
+            module_command(__name__, str(directory), *(["--owned"] if owned else [])),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+            env=os.environ | ONE_THREAD,
+        )
+        _waiting = EarlySupervisor(directory, owned, process, time.time_ns())
+
+
+def may_be_running() -> bool:
+    """Guess cheaply whether a swarm runs here. The monitor would attach to it, and the imports would slow it down."""
+    with contextlib.suppress(OSError, RuntimeError):
+        for file in sessions_root().glob("*/swarm.json"):
+            with contextlib.suppress(OSError, ValueError, LookupError, TypeError, OverflowError):
+                state = json.loads(file.read_bytes())
+                if state["phase"] != "stopped":
+                    os.kill(state["supervisor_pid"], 0)
+                    return True
+    return False
+
+
+def planned_directory() -> Path | None:
+    """Return the directory in which the waiting supervisor expects its session."""
+    return None if _waiting is None else _waiting.directory
+
+
+def take(directory: Path, *, owned: bool) -> EarlySupervisor | None:
+    """Return the supervisor that waits for this session, if any. One that waits for another is ended."""
+    global _waiting
+    taken = _waiting
+    if taken is None or (taken.directory, taken.owned) != (directory, owned) or taken.process.poll() is not None:
+        discard()
+        return None
+    _waiting = None
+    return taken
+
+
+def discard() -> None:
+    """End the waiting supervisor, if there is one."""
+    global _waiting
+    if _waiting is not None:
+        with _waiting.process as process:
+            process.kill()
+        _waiting = None
+
+
+def _main() -> None:
+    gc.disable()  # until `tune_garbage_collection`
+    with tempfile.TemporaryFile() as output:  # there is no log yet
+        _redirect_output(output.fileno())
+        try:
+            from core.launch import processes
+
+            processes.preload()
+        finally:  # an error belongs in the log too
+            if not os.read(0, 1):
+                os._exit(0)
+            with Path(sys.argv[1], "log", "supervisor.log").open("ab") as log:
+                output.seek(0)
+                shutil.copyfileobj(output, log)
+                _redirect_output(log.fileno())
+    processes.run()
+
+
+def _redirect_output(file: int) -> None:
+    for stream in (sys.stdout, sys.stderr):
+        os.dup2(file, stream.fileno())
+
+
+if __name__ == "__main__":
+    _main()

@@ -1,0 +1,87 @@
+"""The script `tradetui` imports only what a command needs, and starts a supervisor only where one is needed."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from core.launch import early_supervisor
+from tests.support.paths import REPOSITORY
+from tui import entry
+from tui.cli import commands
+from tui.cli.overview import COMMANDS, overview
+
+IMPORTED = """
+import atexit, sys
+from tui.entry import main
+atexit.register(lambda: print("\\n", *{name.partition(".")[0] for name in sys.modules}))
+atexit.register = lambda function, *arguments: function
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "unwanted"),
+    [
+        pytest.param("--help", "pydantic rich asyncio numpy", marks=pytest.mark.slow),
+        pytest.param("sessions", "textual numba aiohttp", marks=pytest.mark.slow),
+        pytest.param(
+            "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",
+            "textual aioquic aiohttp websockets",
+            marks=pytest.mark.slow,
+        ),
+        pytest.param("run --cycles 1", "textual numba aiohttp", marks=pytest.mark.swarm),
+    ],
+)
+def test_a_command_does_not_import_what_it_does_not_need(words, unwanted):
+    command = [sys.executable, "-c", IMPORTED, *words.split()]
+    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, encoding="utf-8", check=True)
+    imported = set(done.stdout.splitlines()[-1].split())
+    assert "tui" in imported
+    assert imported & set(unwanted.split()) == set()
+
+
+def test_the_overview_names_exactly_the_flags_of_the_parser():
+    named = {word for word in overview().split() if word.startswith("-")}
+    assert named == set(commands.build_parser()._option_string_actions)
+
+
+@pytest.mark.slow
+def test_each_command_has_the_same_arguments_when_it_is_parsed_alone():
+    def help_of(parser, name):
+        (subcommands,) = parser._commands()
+        return subcommands.choices[name].format_help()
+
+    whole = commands.build_parser()
+    for name in COMMANDS:
+        assert help_of(commands._parser_of(commands._needed([name])), name) == help_of(whole, name)
+
+
+@pytest.mark.parametrize(
+    ("words", "is_running", "expected"),
+    [
+        ("", False, [(None, False)]),
+        ("", True, []),
+        ("--strategy a.py --watch", True, [(None, False)]),
+        ("--session=a tour", True, [("a", False)]),
+        ("run --cycles 1 --session a", True, [("a", True)]),
+        ("run --help", False, []),
+        ("--version", False, []),
+        ("attach", False, []),
+        ("--config a.toml backtest", False, []),
+        ("help run", False, []),
+    ],
+)
+def test_a_supervisor_is_started_early_only_for_a_new_swarm(monkeypatch, words, is_running, expected):
+    launched = []
+    monkeypatch.setattr(early_supervisor, "launch", lambda session, owned: launched.append((session, owned)))
+    monkeypatch.setattr(early_supervisor, "may_be_running", lambda: is_running)
+    monkeypatch.setattr(commands, "main", lambda: None)
+    monkeypatch.setattr("atexit.register", lambda *arguments: None)
+    monkeypatch.setattr("gc.set_threshold", lambda *thresholds: None)
+    monkeypatch.setenv("OPENBLAS_NUM_THREADS", "1")
+    monkeypatch.setattr(sys, "argv", ["tradetui", *words.split()])
+    entry.main()
+    assert launched == expected
