@@ -6,15 +6,19 @@ would have waited for otherwise.
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 from core.bench.rows import Row, row_of_pairs
+from core.client.recorder import recording_file
+from core.client.recording import SessionRecording
 from core.runtime.module_command import module_command
+from core.runtime.session import Session
 from kernels import cache
 
 START_TIMEOUT_S = 300
@@ -49,11 +53,15 @@ def _compile_seconds(kernel_cache: Path) -> float:
 
 
 def _first_cycle_s(kernel_cache: Path, session: Path) -> float:
-    result = session.with_suffix(".json")
-    flags = ("--cycles", "1", "--session", str(session), "--json", str(result))
-    _run(module_command("tui.cli.commands", "run", *flags), kernel_cache)
-    measured = json.loads(result.read_text(encoding="utf-8"))
-    return float(measured["startup_s"]) + float(measured["wall_s"])
+    began_ns = time.time_ns()
+    _run(module_command("tui.entry", "run", "--cycles", "1", "--session", str(session)), kernel_cache)
+    return first_cycle_s(session, began_ns)
+
+
+def first_cycle_s(session: Path, began_ns: int) -> float:
+    """Return the time from `began_ns` (Unix) to the end of a stopped session's first cycle. Raises RecordingError."""
+    with closing(SessionRecording(recording_file(Session(session)), read_only=True)) as recording:
+        return (recording.end_of_cycle_ns(1) - began_ns) / 1e9
 
 
 def _run(command: list[str], kernel_cache: Path) -> str:

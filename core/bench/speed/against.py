@@ -8,7 +8,6 @@ swarm's CPU time counts only during its own blocks.
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import platform
 import subprocess
@@ -21,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from core.bench.cycles import Against, Case, measure_case
+from core.bench.kernel_start import first_cycle_s
 from core.bench.rows import ROUNDS_MIN, Row, row_of_pairs
 from core.bench.speed.installation import Installation
 from core.runtime.session import SessionError
@@ -82,17 +82,16 @@ def start_rows(case: str, other: Installation) -> list[Row]:
 
 
 def _start_s(installation: Installation, *, cold: bool) -> tuple[float, float]:
-    """Return the time from starting the swarm to the end of its first cycle, and the time of the whole command."""
+    """Return the times from the start of the command to the end of its first cycle, and to its own end."""
     with tempfile.TemporaryDirectory(prefix="tradetui-start-") as name:
-        result, session, kernels = (Path(name) / part for part in ("result.json", "session", "kernels"))
+        session, kernels = Path(name) / "session", Path(name) / "kernels"
         kernels.mkdir(mode=0o700)
         environment = os.environ | ({cache.VARIABLE: str(kernels)} if cold else {})
-        flags = ("--cycles", "1", "--toggles", "optimised", "--session", str(session), "--json", str(result))
-        began_s = time.perf_counter()
+        flags = ("--cycles", "1", "--toggles", "optimised", "--session", str(session))
+        began_ns = time.time_ns()
         installation.run("tui.entry", "run", *flags, environment=environment)
-        command_s = time.perf_counter() - began_s
-        measured = json.loads(result.read_text(encoding="utf-8"))
-    return measured["startup_s"] + measured["wall_s"], command_s
+        command_s = (time.time_ns() - began_ns) / 1e9
+        return first_cycle_s(session, began_ns), command_s
 
 
 def against_rows(cases: Sequence[str], other: Installation, rounds: int, seconds: float) -> Iterator[list[Row]]:
