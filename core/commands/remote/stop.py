@@ -5,9 +5,6 @@ from __future__ import annotations
 from rich.console import Console
 from rich.text import Text
 
-from core.client.client import linked
-from core.client.remote.stop import stop_members
-from core.client.seats import MissingKeyError
 from core.runtime.consoles import print_error
 from core.runtime.plain_text import plain
 from core.runtime.session import Session, SessionError, stop_session
@@ -22,6 +19,8 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if not session.is_remote():
         console.print(f"{name}: {'stopped' if await stop_session(session) else 'was not running'}", highlight=False)
         return True
+    from core.client.seats import MissingKeyError  # These imports bring QUIC, which a local stop must not wait for.
+
     if not local:
         try:
             return await _stop_everywhere(session, console)
@@ -38,6 +37,9 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 
 
 async def _stop_everywhere(session: Session, console: Console) -> bool:
+    from core.client.client import linked
+    from core.client.remote.stop import stop_members
+
     async with linked(session, past_cycles=False) as client:
         left = await stop_members(client, lambda line: console.print(Text(plain(line))))
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
