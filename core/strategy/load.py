@@ -122,9 +122,9 @@ def _module_of(file: Path) -> types.ModuleType:
     return module
 
 
-def check_strategies(settings: Settings) -> None:
-    """Refuse before anything starts what no node could load, or parameters that there are not: raises ConfigError."""
-    with contextlib.closing(_checking(settings)) as steps:
+def check_strategies(settings: Settings, toggle_keys: str = "") -> None:
+    """Raise ConfigError if a node could not load the strategies, or they lack a parameter or a `toggle_keys` switch."""
+    with contextlib.closing(_checking(settings, toggle_keys)) as steps:
         for _ in steps:
             time.sleep(POLL_S)
 
@@ -136,8 +136,8 @@ async def check_strategies_async(settings: Settings) -> None:
             await asyncio.sleep(POLL_S)
 
 
-def _checking(settings: Settings) -> Generator[None, None, None]:
-    arguments = (settings.strategy_parameters, settings.market)
+def _checking(settings: Settings, toggle_keys: str = "") -> Generator[None, None, None]:
+    arguments = (settings.strategy_parameters, settings.market, toggle_keys)
     if not (sources := strategy_sources(settings.strategy)):
         _check(lambda _: None, "", *arguments)
         return
@@ -158,7 +158,7 @@ def _copied(sources: Sequence[StrategySource], folder: Path) -> list[StrategySou
     ]
 
 
-def _check(importing: Callable[[int], None], strategies: str, parameters: str, market: str) -> None:
+def _check(importing: Callable[[int], None], strategies: str, parameters: str, market: str, toggle_keys: str) -> None:
     sources, classes = strategy_sources(strategies), []
     for index, source in enumerate(sources):
         importing(index)
@@ -167,6 +167,11 @@ def _check(importing: Callable[[int], None], strategies: str, parameters: str, m
         except StrategyError as error:
             raise ConfigError(f"--strategy: {error}") from None
     check_classes(sources, classes, parameters, live=bool(market))
+    switches = sum(len(described(each, Switch)) for each in classes)
+    if missing := [key for key in list(SWITCH_OF_KEY)[switches:] if key in toggle_keys]:
+        raise ConfigError(
+            f"--strategy: no switch has the toggle key `{missing[0]}`; docs/strategy.md shows how to add one"
+        )
 
 
 def check_classes(

@@ -127,6 +127,7 @@ def add_experiment_command(commands: Commands) -> None:
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     from core.analysis.bootstrap import REPLICATES_MIN
     from core.commands.experiment import experiment_keys, run_experiments
+    from core.launch.start import check_data
     from core.strategy.load import check_strategies
 
     if arguments.replicates is not None and arguments.replicates < REPLICATES_MIN:
@@ -148,7 +149,9 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     try:
         keys = [experiment_keys(word, settings) for word in keys]
         if session is None:
-            check_strategies(settings)
+            check_strategies(settings, "".join(keys))
+            if not settings.market:  # creating the session checks a live market
+                check_data(settings)
         broke_off = asyncio.run(run_experiments(settings, session, keys, arguments.replicates, arguments.json, console))
     except ValueError as error:
         raise ConfigError(str(error)) from None

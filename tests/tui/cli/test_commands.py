@@ -306,6 +306,8 @@ def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple
         (("b", "batchng"), "there is no toggle 'batchng'; did you mean batching?"),
         (("q",), "there is no toggle 'q'; use baseline, optimised, batching (b)"),
         (("t",), "add --strategy FILE"),
+        (("t", "--strategy", "docs/examples/moving_averages.py"), "no switch has the toggle key `t`"),
+        (("b", "--data", "missing.csv"), "--data missing.csv"),
         (("b,batching",), "distinct toggle keys"),
         (("",), "distinct toggle keys"),
         (("m=raft",), "set the current value with --toggles"),
