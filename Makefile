@@ -13,8 +13,10 @@ $(if $(wildcard $(READY)),$(shell $(BIN)/python -I -c '$(RUNS_THIS)' 2>/dev/null
 BASELINE := tests/baseline.json
 BASELINE_RUN = $(BIN)/tradetui run --cycles 320 --toggles optimised --session
 SCRATCH := .compare
+# Most swarms are paced and need less than a core. Tests with the same `xdist_group` share a fixture, so they share a worker.
+SIDE_BY_SIDE := -n 3 --dist loadgroup
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
-COMPUTING := tests/unit/kernels tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
+COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
 .PHONY: run test check check-lint check-waiting check-computing lint kernels compare baseline bench docs screenshots \
@@ -35,15 +37,14 @@ check: $(TESTS_READY)
 check-lint:
 	MAKEFLAGS= $(BIN)/python .ci/when-idle $(MAKE) lint
 
-# Swarms run one at a time, because each needs every core at some moments.
 check-waiting: kernels
-	$(BIN)/pytest -q --durations=25 -m "swarm and not prove"
+	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not prove"
 	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "not (swarm or prove)" $(addprefix --ignore=,$(COMPUTING))
 
 # Their output is printed at the end, so that it does not mix with that of the other tests.
 check-computing: kernels
-	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -m "not (swarm or prove)" \
-		--timeout=900 $(COMPUTING) 2>&1); status=$$?; echo "$$output"; exit $$status
+	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -n logical -m "not (swarm or prove)" \
+		--timeout=2400 $(COMPUTING) 2>&1); status=$$?; echo "$$output"; exit $$status
 
 kernels: $(READY)
 	$(BIN)/tradetui doctor --warm
@@ -95,8 +96,10 @@ prove:
 
 $(PROVE_TARGETS): $(TESTS_READY) kernels
 
+# The soak tests run alone, because some count every step that a swarm misses.
 prove-swarms:
-	$(PROVE) -m swarm $(THE_REST)
+	$(PROVE) $(SIDE_BY_SIDE) -m "swarm and not prove" $(THE_REST); status=$$?; \
+		$(PROVE) -m "swarm and prove" $(THE_REST) && exit $$status
 
 prove-hosts:
 	$(PROVE) -m "" $(HOSTS)
