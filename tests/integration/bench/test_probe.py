@@ -24,7 +24,6 @@ def test_a_run_that_the_probe_did_not_time_is_no_result() -> None:
         cost.measure(cost.Run("coroutines", 20, 10, 1, 5, cost.NAMED))
 
 
-@pytest.mark.prove
 def test_every_row_has_a_place_on_the_benchmark_page() -> None:
     rows = [row for case in cost.CASES.values() for row in case(6, 0.1, cost.has_otel())]
     (section,) = (section for section in SECTIONS if section.heading == "The probe")

@@ -18,10 +18,11 @@ import pytest
 from tests.support.processes.browser import CHROMIUM, browser_page
 from tests.support.sessions.recorded import recorded_session
 
-pytestmark = [pytest.mark.prove, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 
 @pytest.mark.skipif(CHROMIUM is None, reason="no Chromium on this machine")
+@pytest.mark.slow
 def test_the_report_needs_no_network(tmp_path: Path) -> None:
     report = Path(os.environ.get("TRADETUI_REPORT", tmp_path / "report.html"))
     if "TRADETUI_REPORT" not in os.environ:

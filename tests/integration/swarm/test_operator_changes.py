@@ -61,7 +61,6 @@ async def narrowed(swarm: RunningSwarm, order_notional_max: float) -> None:
     await until(lambda: shown().limits["order_notional_max"] == order_notional_max, 60, "the monitor shows it")
 
 
-@pytest.mark.prove
 def test_a_switch_outlives_its_leader_and_a_change_of_members_and_limits_are_obeyed_in_both_modes(
     tmp_path: Path,
 ) -> None:

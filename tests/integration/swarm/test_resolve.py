@@ -20,7 +20,7 @@ from core.venue.process import ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
 
 
 async def resolve(swarm: RunningSwarm, *arguments: str) -> subprocess.CompletedProcess[str]:
