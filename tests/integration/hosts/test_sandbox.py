@@ -88,7 +88,7 @@ async def linger() -> None:
     await asyncio.sleep(600)
 
 
-@pytest.mark.prove
+@pytest.mark.slow
 def test_nothing_outlives_a_killed_caller() -> None:
     interfaces = socket.if_nameindex()
     script = f"from {__name__} import in_sandbox, linger; in_sandbox(linger)"
@@ -102,7 +102,6 @@ def test_nothing_outlives_a_killed_caller() -> None:
     assert [each for each in left if each.status() != psutil.STATUS_ZOMBIE] == []
 
 
-@pytest.mark.prove
 def test_a_network_is_refused_outside_a_sandbox() -> None:
     with pytest.raises(RuntimeError, match="in_sandbox"):
         Network()

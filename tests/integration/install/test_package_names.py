@@ -96,7 +96,6 @@ def test_an_editable_installation_runs_the_checkout_beside_another_kernels(tmp_p
     assert Path(run([python, "-c", program], **outside(tmp_path)).strip()).samefile(REPOSITORY / "tui")
 
 
-@pytest.mark.prove
 def test_a_type_checker_sees_the_tradetui_package(python: Path, tmp_path: Path) -> None:
     program = "from tradetui import Market\nreveal_type(Market([[1.0]]).step)"
     mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "-c", program]

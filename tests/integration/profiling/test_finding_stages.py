@@ -215,10 +215,9 @@ def test_the_function_that_the_loop_calls_is_the_best_candidate(tmp_path: Path, 
 
 
 @pytest.mark.prove
-@pytest.mark.parametrize(
-    ("kind", "seconds"), [("direct", 0.3), ("plain", 5), ("rare", 8), ("tasks", 5), ("threads", 5)]
-)
+@pytest.mark.parametrize(("kind", "seconds"), [("direct", 5), ("plain", 5), ("rare", 8), ("tasks", 5), ("threads", 5)])
 def test_every_stage_above_5_percent_is_found_within_3_points(tmp_path: Path, kind: str, seconds: float) -> None:
+    """Each run is long enough that a preemption between the probe's clock and the program's own is a small part."""
     with finding(tmp_path, SOURCE, Config(cycles=(f"bot:{kind}",)), [kind, str(seconds)]) as (probed, _):
         probed.finish()
     true_s: Counter[str] = Counter()
@@ -229,4 +228,6 @@ def test_every_stage_above_5_percent_is_found_within_3_points(tmp_path: Path, ki
     measured = measured_shares(probed)
     print({name: (round(share, 3), round(measured.get(name, 0), 3)) for name, share in true.items()})
     assert len(true) >= 2
+    if kind == "direct":
+        assert {span.first_cycle for span in probed.spans.values()} == {probed.spans["bot:direct"].first_cycle}
     assert {name: measured.get(name) for name in true} == pytest.approx(true, abs=0.03)

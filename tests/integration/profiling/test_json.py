@@ -122,14 +122,12 @@ def test_the_session_serves_the_commands_for_recordings_and_no_others(profile, c
         assert "is a profiled program" in errors
 
 
-@pytest.mark.prove
 def test_without_a_cycle_the_loops_body_is_suggested_first(profile, tmp_path):
     code, _, errors = profile("--", *write_bot(tmp_path, "run(1_500)"))
     assert code == 0
     assert errors.splitlines()[1].startswith("  --cycle bot:Bot.step ")
 
 
-@pytest.mark.prove
 def test_the_probe_enters_through_uv_run_and_a_console_script(profile, tmp_path, monkeypatch):
     uv("--version")
     write_bot(tmp_path, "")
@@ -142,7 +140,6 @@ def test_the_probe_enters_through_uv_run_and_a_console_script(profile, tmp_path,
     assert result_in(tmp_path)["cycles"] == 3
 
 
-@pytest.mark.prove
 def test_every_cycle_of_a_fast_loop_is_counted(profile, tmp_path):
     bot = write_bot(tmp_path, "for _ in range(500_000): score(20)")
     assert profile("--cycle", "bot:score", "--", *bot) == (0, "", "")

@@ -100,7 +100,6 @@ def test_a_program_that_fails_at_start_shows_its_error_and_exit_code(folder):
         shows(screen, "no configuration")
 
 
-@pytest.mark.prove
 def test_the_program_outlives_its_monitors_and_passes_on_its_exit_code(folder):
     bot = write_bot(folder, "run_until('end'); print('finished'); sys.exit(5)")
     session = Session(folder / "session")
@@ -129,7 +128,6 @@ def test_the_program_outlives_its_monitors_and_passes_on_its_exit_code(folder):
         shows(screen, "bot:fetch")
 
 
-@pytest.mark.prove
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
 def test_the_program_outlives_its_collector(folder, number):
     bot = write_bot(folder, "run_until('end'); print('finished')")

@@ -55,7 +55,6 @@ def test_each_signal_arrives_once_and_a_fatal_one_ends_the_command_too(command, 
     assert result_in(tmp_path)["spans"]["bot:Bot.step"]["count"] > 0
 
 
-@pytest.mark.prove
 def test_the_program_finishes_unchanged_when_the_command_is_killed(command, tmp_path):
     command.kill()
     command.wait()
