@@ -307,7 +307,7 @@ def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple
         (("q",), "there is no toggle 'q'; use baseline, optimised, batching (b)"),
         (("t",), "add --strategy FILE"),
         (("t", "--strategy", "docs/examples/moving_averages.py"), "no switch has the toggle key `t`"),
-        (("b", "--data", "missing.csv"), "--data missing.csv"),
+        (("b", "--data", "missing.csv"), "missing.csv: no file"),
         (("b,batching",), "distinct toggle keys"),
         (("",), "distinct toggle keys"),
         (("m=raft",), "set the current value with --toggles"),
