@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import takewhile
 from typing import Any, NoReturn, TypeAlias
@@ -19,6 +19,8 @@ from tui.cli.settings_flags import SETTINGS_GROUP
 class CommandParser(argparse.ArgumentParser):
     """Subcommands get parsers of this class too."""
 
+    groups: Mapping[str, Sequence[str]] = {}
+    """Subcommands by the heading under which the help lists them. By default they share one heading."""
     is_top_level = False
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
@@ -57,9 +59,11 @@ class CommandParser(argparse.ArgumentParser):
         )
         formatter.add_text(self.description)
         for action in self._commands():
-            formatter.start_section("commands")
-            formatter.add_arguments(action._get_subactions())
-            formatter.end_section()
+            helps = {each.dest: each for each in action._get_subactions()}
+            for heading, names in (self.groups or {"commands": tuple(helps)}).items():
+                formatter.start_section(heading)
+                formatter.add_arguments([helps[name] for name in names])
+                formatter.end_section()
         hidden = [*settings, *self._commands()]
         for group in self._action_groups:
             formatter.start_section(group.title)
