@@ -16,7 +16,6 @@ from tests.support.hosts.network import Network, inside
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.paths import REPOSITORY
 
-
 LISTEN = """
 import socket
 server = socket.socket(type=socket.SOCK_DGRAM); server.bind(("", 9)); server.settimeout(2); print(flush=True)
