@@ -1,16 +1,15 @@
 """Record what a release offers to programs, and find what the working tree no longer offers.
 
-Covers Python names, class members, parameters, commands, flags, settings and the exchange's routes. Run this file with
-the interpreter of an installed release to write that release's snapshot: `python interface.py 0.2-interface.json.xz`.
+Covers Python names, class members, parameters, commands, flags, settings and the exchange's routes.
+See README.md for how to write a release's snapshot.
 """
 
 from __future__ import annotations
 
 import argparse
 import ast
-import dataclasses
 import enum
-import importlib.util
+import importlib
 import inspect
 import json
 import lzma
@@ -21,12 +20,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from .workloads import require_installed
+
 PACKAGES = ("core", "net", "tui", "kernels", "tradetui")
-BENCHMARKS = "core.bench"  # measures the product, and is not part of its interface
+PUBLIC_MODULES = ("tradetui", "tradetui.probe")
+"""The other packages are internal, except for the names in the snapshots of releases 0.1 and 0.2."""
 REQUIRED = "<required>"
 COMPUTED = "<computed>"  # a default that is not a plain value, or that depends on the machine
 MACHINE_DEPENDENT = ("jobs", "processes")
 POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
+OPERATORS = ("__getitem__", "__len__")
 VARIADIC = ("VAR_POSITIONAL", "VAR_KEYWORD")
 
 Parameters = list[list[str]]
@@ -40,7 +43,7 @@ def read(path: Path) -> Snapshot:
 
 def record() -> Snapshot:
     """Describe the installed release."""
-    return {"python": {name: describe_module(name) for name in _modules()}, **_tables()}
+    return {"python": {name: describe_module(name) for name in PUBLIC_MODULES}, **_tables()}
 
 
 def breaks(snapshot: Snapshot) -> dict[str, str]:
@@ -56,61 +59,38 @@ def breaks(snapshot: Snapshot) -> dict[str, str]:
 # Python names
 
 
-def _modules() -> Iterator[str]:
-    for package in PACKAGES:
-        if importlib.util.find_spec(package) is None:
-            continue
-        root = Path(importlib.import_module(package).__file__).parent
-        for file in sorted(root.rglob("*.py")):
-            name = ".".join((package, *file.relative_to(root).with_suffix("").parts)).removesuffix(".__init__")
-            if not name.startswith(BENCHMARKS) and "._" not in name:
-                yield name
-
-
 def describe_module(name: str) -> dict[str, Parameters | None]:
-    """Return the public names and class members that a module defines, with the parameters of callable ones."""
+    """Return the names in a module's `__all__` and the members of its classes, with the parameters of callable ones."""
     module = importlib.import_module(name)
-    defined = {*_defined(ast.parse(inspect.getsource(module) or "").body), *getattr(module, "__all__", ())}
     described: dict[str, Parameters | None] = {}
-    for public in sorted(each for each in defined if not each.startswith("_") and hasattr(module, each)):
+    for public in module.__all__:
         value = getattr(module, public)
         described[public] = _parameters(value)
-        if inspect.isclass(value) and value.__module__ == name:
-            for member in sorted(_members(value)):
+        if inspect.isclass(value):
+            for member in _members(value):
                 described[f"{public}.{member}"] = _parameters(getattr(value, member, None))
     return described
 
 
-def _defined(body: list[ast.stmt]) -> Iterator[str]:
-    for statement in body:
-        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            yield statement.name
-        elif isinstance(statement, ast.Assign | ast.AnnAssign):
-            for target in getattr(statement, "targets", None) or [statement.target]:
-                yield from (node.id for node in ast.walk(target) if isinstance(node, ast.Name))
-
-
 def _members(cls: type) -> set[str]:
-    """Return the public methods, properties, constants and declared fields that our own classes give `cls`."""
-    ours = [base for base in cls.__mro__ if base.__module__.partition(".")[0] in (*PACKAGES, cls.__module__)]
-    names = {name for base in ours for name in vars(base) if hasattr(cls, name)}
-    if dataclasses.is_dataclass(cls):
-        names |= {field.name for field in dataclasses.fields(cls)}
-    return {name for name in names if not name.startswith("_")}
+    """Return the public methods, properties, constants and instance attributes that our own classes give `cls`."""
+    names = {name for base in _our_bases(cls) for name in vars(base) if hasattr(cls, name)} | _instance_attributes(cls)
+    return {name for name in names if not name.startswith("_") or name in OPERATORS}
 
 
-def _is_instance_attribute(cls: Any, name: str) -> bool:
-    """Tell whether instances have `name` although the class does not: it is a field, or a method assigns it."""
-    if not inspect.isclass(cls):
-        return False
-    if any(name in vars(base).get("__annotations__", ()) for base in cls.__mro__):
-        return True
-    return any(
-        isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node) == f"self.{name}"
-        for base in cls.__mro__
-        if base.__module__.partition(".")[0] in PACKAGES
+def _our_bases(cls: type) -> list[type]:
+    return [base for base in cls.__mro__ if base.__module__.partition(".")[0] in (*PACKAGES, cls.__module__)]
+
+
+def _instance_attributes(cls: type) -> set[str]:
+    """Return the declared fields of `cls`, and the attributes that its methods assign."""
+    declared = {name for base in _our_bases(cls) for name in inspect.get_annotations(base)}
+    return declared | {
+        node.attr
+        for base in _our_bases(cls)
         for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(base))))
-    )
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"
+    }
 
 
 def _parameters(value: Any) -> Parameters | None:
@@ -152,7 +132,8 @@ def module_breaks(name: str, names: dict[str, Parameters | None]) -> dict[str, s
             value = operator.attrgetter(path)(module)
         except AttributeError:
             owner, _, member = path.partition(".")
-            if released is not None or not _is_instance_attribute(getattr(module, owner, None), member):
+            cls = getattr(module, owner, None)
+            if released is not None or not inspect.isclass(cls) or member not in _instance_attributes(cls):
                 found[f"{name}.{path}"] = "removed"
             continue
         if released is None:
@@ -237,4 +218,6 @@ def table_breaks(released: dict[str, str], current: dict[str, str]) -> dict[str,
 
 
 if __name__ == "__main__":
-    Path(sys.argv[1]).write_bytes(lzma.compress(json.dumps(record(), indent=0, sort_keys=True).encode()))
+    require_installed(sys.argv[1])
+    snapshot = json.dumps(record(), indent=0, sort_keys=True).encode()
+    Path(__file__).with_name(f"{sys.argv[1]}-interface.json.xz").write_bytes(lzma.compress(snapshot))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import inspect
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -75,31 +74,46 @@ def test_nothing_of_a_release_is_removed_or_changed(release: str) -> None:
     assert accepted <= found.keys(), "an accepted difference no longer exists"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("release", [release for release in RELEASES if release not in ("0.1", "0.2")])
+@pytest.mark.parametrize(
+    ("module", "source"), [("tradetui", "core.strategy.tradetui"), ("tradetui.probe", "core.probe.probe")]
+)
+def test_the_sources_of_the_public_package_keep_its_names(release: str, module: str, source: str) -> None:
+    """The installed `tradetui` package is a copy of these files, which an edit does not update."""
+    names = interface.read(FOLDER / f"{release}-interface.json.xz")["python"][module]
+    assert interface.module_breaks(source, names) == {}
+
+
 RELEASED = """
+__all__ = ["LIMIT", "Desk"]
 LIMIT = 3
+INTERNAL = 4
 
 class Desk:
-    def __init__(self, name, size=1, *, fee=0.5): ...
+    def __init__(self, name, size=1, *, fee=0.5):
+        self.orders = []
+    def __len__(self): ...
     def send(self, order): ...
 """
 
 
 @pytest.fixture
-def breaks_after(monkeypatch: pytest.MonkeyPatch) -> Callable[[str, str], dict[str, str]]:
+def breaks_after(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[[str, str], dict[str, str]]:
     """Return a function that edits the module above and compares it with its earlier self."""
 
-    def load(source: str) -> None:
+    def load(source: str, file: Path) -> None:
+        file.write_text(source, encoding="utf-8")
         module = ModuleType("desk")
+        module.__file__ = str(file)
         exec(source, vars(module))
         monkeypatch.setitem(sys.modules, "desk", module)
 
     def compare(old: str, new: str) -> dict[str, str]:
-        load(RELEASED)
-        with monkeypatch.context() as patch:
-            patch.setattr(inspect, "getsource", lambda module: RELEASED)
-            described = interface.describe_module("desk")
+        load(RELEASED, tmp_path / "released.py")
+        described = interface.describe_module("desk")
         assert old in RELEASED
-        load(RELEASED.replace(old, new))
+        load(RELEASED.replace(old, new), tmp_path / "edited.py")
         return interface.module_breaks("desk", described)
 
     return compare
@@ -110,6 +124,9 @@ def breaks_after(monkeypatch: pytest.MonkeyPatch) -> Callable[[str, str], dict[s
     [
         ("def send", "def submit", {"desk.Desk.send": "removed"}),
         ("LIMIT", "MAXIMUM", {"desk.LIMIT": "removed"}),
+        ("self.orders", "self.sent", {"desk.Desk.orders": "removed"}),
+        ("__len__", "count", {"desk.Desk.__len__": "removed"}),
+        ("INTERNAL", "HIDDEN", {}),
         ("name, size=1", "name, venue='', size=1", {"desk.Desk(size)": "moved"}),
         ("size=1, *", "*, size=1", {"desk.Desk(size)": "moved"}),
         ("size=1", "size=2", {"desk.Desk(size)": "default changed from 1 to 2"}),
