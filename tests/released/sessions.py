@@ -1,6 +1,6 @@
 """Write small sessions with an installed release, and note what that release reads from them.
 
-Run it with the release's interpreter: `python sessions.py 0.2` writes `0.2-NAME.tar.xz` and `0.2.json` here.
+See README.md for how to write `RELEASE-NAME.tar.xz` and `RELEASE.json`.
 """
 
 from __future__ import annotations
@@ -9,12 +9,19 @@ import hashlib
 import json
 import os
 import re
+import signal
+import sqlite3
 import subprocess
 import sys
 import tarfile
 import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
+
+import duckdb
 
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
@@ -22,18 +29,9 @@ from core.report.node_book import replay_node
 from core.runtime.session import Session
 from core.state.snapshot import take_snapshot
 
-TRADETUI = str(Path(sys.executable).with_name("tradetui"))
-STRATEGY = """import numpy as np
+from .workloads import PROFILE_FLAGS, TRADETUI, live_flags, local_exchange, require_installed, write_sources
 
-from tradetui import Market, Strategy, parameter
-
-
-class Trend(Strategy):
-    steps = parameter(3, low=2, high=50)
-
-    def signals(self, market: Market) -> np.ndarray:
-        return np.where(market.closes[:, -1] >= market.closes[:, -self.steps], 1.0, -1.0)
-"""
+TIMEOUT_S = 120
 
 
 def log_summary(session: Session) -> dict[str, Any]:
@@ -66,24 +64,88 @@ def files_summary(session: Session) -> dict[str, Any]:
     }
 
 
-def _tradetui(*words: str) -> str:
-    return subprocess.run([TRADETUI, *words], check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
+def export_summary(folder: Path, columns: dict[str, list[str]] | None = None) -> dict[str, Any]:
+    """Describe the tables that `tradetui export` wrote to `folder`: all of them, or the given columns of each."""
+    summary = {}
+    with duckdb.connect() as database:
+        for name in columns or sorted(file.stem for file in folder.glob("*.parquet")):
+            table = database.read_parquet(str(folder / f"{name}.parquet"))
+            chosen = columns[name] if columns else table.columns
+            rows = table.select(", ".join(f'"{column}"::VARCHAR' for column in chosen)).fetchall()
+            digest = hashlib.sha256("".join(sorted(map(json.dumps, rows))).encode()).hexdigest()
+            summary[name] = {"rows": len(rows), "sha256": digest, "columns": " ".join(chosen)}
+    return summary
 
 
-def _run(name: str, *words: str) -> None:
-    _tradetui("run", "--cycles", "12", "--toggles", "optimised", "--session", name, *words)
+def report_summary(report: dict[str, Any]) -> dict[str, Any]:
+    """Pick the measurements from the result of `tradetui report --json`, and leave out its wording and estimates."""
+    spans = {span["name"]: round(span["inclusive_ms"], 6) for span in report["ranking"]}
+    tries = [{key: each[key] for key in ("old", "new", "calls", "equal", "ratio")} for each in report.get("tries", ())]
+    return {"cycles": report["summary"]["cycles"], "inclusive_ms": spans, "tries": tries}
 
 
-def _run_live(name: str) -> None:
-    command = [TRADETUI, "exchange", "--bar", "1s"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as exchange:
+def _tradetui(command: str) -> str:
+    return subprocess.run([TRADETUI, *command.split()], check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
+
+
+def _json_result(command: str) -> Any:
+    _tradetui(f"{command} --json result.json")
+    return json.loads(Path("result.json").read_text(encoding="utf-8"))
+
+
+def _run_with_takeover(name: str) -> None:
+    """Freeze the active gateway until the standby has sent orders, so that both journals hold some."""
+    command = f"run --cycles 12 --pace 1/s --toggles optimised --gateways 2 --session {name}"
+    with subprocess.Popen([TRADETUI, *command.split()]) as run:
+        _wait_until(lambda: _has_orders(Path(name, "gateway")))
+        processes = json.loads(Path(name, "swarm.json").read_text(encoding="utf-8"))["processes"]
+        gateway = next(process["pid"] for process in processes if process["name"] == "gateway")
+        os.kill(gateway, signal.SIGSTOP)
         try:
-            address = next(
-                found[0] for line in exchange.stdout if (found := re.search(r"http://127\.0\.0\.1:\d+", line))
-            )
-            _run(name, "--market", "binance:AAPL,KO", "--market-address", address)
+            _wait_until(lambda: _has_orders(Path(name, "gateway-1")))
         finally:
-            exchange.terminate()
+            os.kill(gateway, signal.SIGCONT)
+    assert run.returncode == 0
+
+
+def _has_orders(gateway: Path) -> bool:
+    address = f"file:{gateway}/orders.sqlite?mode=ro"
+    with suppress(sqlite3.OperationalError), closing(sqlite3.connect(address, uri=True)) as journal:
+        return journal.execute("SELECT count(*) FROM orders").fetchone()[0] > 0
+    return False
+
+
+def _wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, "a gateway sent no order"
+        time.sleep(0.1)
+
+
+def _write_sessions() -> None:
+    run = "run --toggles optimised --session"
+    _tradetui(f"{run} recorded --cycles 24")  # A report needs 20 cycles after the warm-up.
+    _tradetui(f"{run} strategy --cycles 12 --strategy trend.py")
+    with local_exchange() as port:
+        _tradetui(f"{run} live --cycles 12 {live_flags(port)}")
+    _run_with_takeover("gateways")
+    _tradetui(f"profile {PROFILE_FLAGS} --session program --json result.json -- python bot.py")
+
+
+def _read(session: Session) -> dict[str, Any]:
+    name = session.directory.name
+    _tradetui(f"export {name} {name}-export")
+    read = {"export": export_summary(Path(f"{name}-export"))}
+    if name in ("recorded", "program"):
+        read["report"] = report_summary(_json_result(f"report {name}"))
+    if session.is_program:
+        return read
+    return log_summary(session) | {
+        "equity": re.search(r"equity ([\d,.]+), profit", _tradetui(f"pnl {name}"))[1],
+        "files": files_summary(session),
+        "verified": _json_result(f"verify {name}")["counts"],
+        **read,
+    }
 
 
 def _packed(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
@@ -99,18 +161,18 @@ def main(release: str) -> None:
     with tempfile.TemporaryDirectory(prefix="tradetui-") as folder:
         os.chdir(folder)
         os.environ["TRADETUI_HOME"] = f"{folder}/home"
-        Path("trend.py").write_text(STRATEGY, encoding="utf-8")
-        _run("recorded")
-        _run("strategy", "--strategy", "trend.py")
-        _run_live("live")
-        for name in ("recorded", "strategy", "live"):
+        os.environ["PATH"] = f"{Path(TRADETUI).parent}{os.pathsep}{os.environ['PATH']}"  # to record a bare `python`
+        write_sources(Path(folder))
+        _tradetui("doctor --warm")
+        _write_sessions()
+        for name in ("recorded", "strategy", "live", "gateways", "program"):
             session = Session(Path(folder, name))
-            equity = re.search(r"equity ([\d,.]+), profit", _tradetui("pnl", name))[1]
-            expected[name] = log_summary(session) | {"equity": equity, "files": files_summary(session)}
+            expected[name] = _read(session)
             with tarfile.open(target / f"{release}-{name}.tar.xz", "w:xz") as archive:
                 archive.add(session.directory, ".", filter=_packed)
     (target / f"{release}.json").write_text(json.dumps(expected, indent=2) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":
+    require_installed(sys.argv[1])
     main(sys.argv[1])

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
+from core.client.recorder import recording_file
+from core.client.recording import SessionRecording
+from core.client.replay import Replay
+from core.commands.export import export_recording
 from core.commands.pnl import show_performance
 from core.report.node_book import replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError
 from core.state.snapshot import restore_snapshot, take_snapshot
-from tests.released.sessions import STRATEGY, files_summary, log_summary
+from tests.released.sessions import export_summary, files_summary, log_summary, report_summary
+from tests.released.workloads import STRATEGY, TRADETUI
 
 RELEASED = Path(__file__).parent
 EXPECTED = {
@@ -25,7 +32,12 @@ EXPECTED = {
 }
 
 
-@pytest.fixture(params=sorted(EXPECTED))
+def having(key: str) -> list[str]:
+    """Return the sessions from which their release read `key`."""
+    return sorted(name for name, expected in EXPECTED.items() if key in expected)
+
+
+@pytest.fixture(params=having("state_hash"))
 def name(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
@@ -54,12 +66,38 @@ def test_a_log_replays_to_the_state_of_then(name: str, session: Session) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in EXPECTED if "files" in EXPECTED[name]])
+@pytest.mark.parametrize("name", having("files"))
 def test_recording_events_and_market_are_read_whole(name: str, session: Session) -> None:
     assert files_summary(session) == EXPECTED[name]["files"]
 
 
-@pytest.mark.parametrize("name", ["0.2-strategy"])
+@pytest.mark.slow
+@pytest.mark.parametrize("name", having("export"))
+def test_an_export_has_the_same_values_in_every_released_column(name: str, session: Session, tmp_path: Path) -> None:
+    expected = EXPECTED[name]["export"]
+    export_recording(session.directory, tmp_path / "export", Console(quiet=True))
+    columns = {table: summary["columns"].split() for table, summary in expected.items()}
+    assert export_summary(tmp_path / "export", columns) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", having("export"))
+def test_a_replay_reaches_every_cycle(name: str, session: Session) -> None:
+    with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+        replay = Replay(recording, speed=0)
+        replay.seek(replay.last_ns)
+        assert len(replay.snapshot().cycles) == EXPECTED[name]["export"]["cycles"]["rows"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", having("report"))
+def test_a_report_has_the_same_measurements(name: str, session: Session, tmp_path: Path) -> None:
+    result = tmp_path / "report.json"
+    subprocess.run([TRADETUI, "report", session.directory, "--json", result], check=True)
+    assert report_summary(json.loads(result.read_text(encoding="utf-8"))) == EXPECTED[name]["report"]
+
+
+@pytest.mark.parametrize("name", [name for name in EXPECTED if name.endswith("-strategy")])
 def test_the_copy_of_the_strategy_is_used_where_the_original_is_gone(session: Session) -> None:
     (source,) = session.strategies()
     assert source.file.read_text(encoding="utf-8") == STRATEGY
@@ -69,6 +107,7 @@ def test_the_copy_of_the_strategy_is_used_where_the_original_is_gone(session: Se
 def test_its_orders_and_its_money_are_found(name: str, session: Session, capsys: pytest.CaptureFixture[str]) -> None:
     verdict = verify(session)
     assert verdict.is_clean, verdict.findings
+    assert verdict.counts.items() >= EXPECTED[name].get("verified", {}).items()
     show_performance(session, Console(width=200))
     assert f"equity {EXPECTED[name]['equity']}, profit" in capsys.readouterr().out
 
