@@ -1,7 +1,6 @@
-"""Record the JSON fields and metric names that a release produces, by running its commands and a small swarm.
+"""Record the JSON fields and metric names that a release produces, by running its commands and small swarms.
 
-Run this file with the interpreter of an installed release to write that release's snapshot:
-`python outputs.py 0.2-outputs.json.xz`.
+See README.md for how to write a release's snapshot.
 """
 
 from __future__ import annotations
@@ -11,69 +10,127 @@ import json
 import lzma
 import os
 import re
+import shlex
 import socket
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-TRADETUI = str(Path(sys.executable).with_name("tradetui"))
+from .workloads import PROFILE_FLAGS, TRADETUI, live_flags, local_exchange, require_installed, write_sources
+
 NODES = 4
-TIMEOUT_S = 150
-SWEEP = 'cycles = 12\nreplicates = 2\n[settings]\ntoggles = "optimised"\n[factors]\nbatch_max = [20, 256]\n'
-QUICK = {
-    "verify": ["session"],
-    "report": ["session"],
-    "compare": ["session", "session", "--print-only"],
-    "risk": ["--steps", "20"],
-    "sim": ["--seeds", "1", "--family", "raft", "--events", "200", "--jobs", "1"],
+TIMEOUT_S = 900
+"""Ends a recording that hangs. In a test, pytest's shorter timeout applies first."""
+SWEEP_FILE = 'cycles = 12\nreplicates = 2\n[settings]\ntoggles = "optimised"\n[factors]\nbatch_max = [20, 256]\n'
+BACKTEST = "backtest --strategy trend.py --from 2020-01-01 --until 2020-06-01"
+
+# Each table maps a result's name to the command that writes it. Later commands read the sessions of earlier ones.
+ON_A_SESSION = {
+    "verify": "verify session",
+    "report": "report session",
+    "compare": "compare session session --print-only",
 }
-LONG = {"experiment": ["b", "--replicates", "6", "--toggles", "optimised"], "sweep": ["sweep.toml"]}
-KEYED_BY_DATA = re.compile(r"(\.cycles_under_captions|\.link_round_trip_ms|^sim .*\.counts)$")
+WITHOUT_A_SWARM = {
+    "risk": "risk --steps 20",
+    "sim": "sim --seeds 1 --family raft --events 200 --jobs 1",
+    "backtest": BACKTEST,
+    "backtest --grid": f"{BACKTEST} --grid steps=2/5 --processes 1",
+    "bench": "bench wire --rounds 6",  # Every benchmark writes its file with the same function.
+}
+ON_A_PROGRAM = {
+    "profile": f"profile {PROFILE_FLAGS} --session program -- {shlex.quote(sys.executable)} bot.py",
+    "report (program)": "report program",
+    "compare (program)": "compare program program --print-only",
+}
+EXPERIMENT = {"experiment": "experiment b --replicates 6 --toggles optimised"}
+SWEEP = {"sweep": "sweep sweep.toml"}
+KEYED_BY_DATA = re.compile(
+    r"(\.cycles_under_captions|\.link_round_trip_ms|\.slowest_cycles\[\]\.own_ms|^sim .*\.counts|^bench .*\.settings)$"
+)
 """Objects whose keys are not field names, but depend on what happened in the run."""
 
 
 def session_outputs(folder: Path) -> dict[str, Any]:
-    """Run a short session in `folder`. Return its HTTP responses and the JSON results of the quick commands."""
+    """Run a short session in `folder`. Return its HTTP responses and the JSON results of the commands that read it."""
     subprocess.run([TRADETUI, "doctor", "--warm"], check=True, capture_output=True)  # reports need compiled kernels
     port = _free_ports()
-    words = ["--cycles", "120", "--pace", "40/s", "--toggles", "optimised", "--session", "session"]
-    with _start(folder, "run", words, TRADETUI_HTTP_PORT=str(port)) as process:
+    command = "run --cycles 120 --pace 40/s --toggles optimised --session session"
+    with _start(folder, "run", command, TRADETUI_HTTP_PORT=str(port)) as process:
         try:
-            pages = _pages(process, folder / "session", port)
-        finally:
+            pages = _pages(process, folder, port)
             result = _result(process, folder, "run")
-    return pages | {"run --json": result} | command_outputs(folder, QUICK)
+        finally:
+            process.terminate()
+    return pages | {"run --json": result} | command_outputs(folder, ON_A_SESSION)
 
 
-def command_outputs(folder: Path, commands: dict[str, list[str]]) -> dict[str, Any]:
+def live_outputs(folder: Path) -> dict[str, Any]:
+    """Trade on a local exchange that halts an instrument. Return the results that need a running exchange or swarm."""
+    with local_exchange(_environment(folder)) as exchange:
+        port, run = _free_ports(), f"run --toggles optimised {live_flags(exchange)}"
+        with _start(folder, "endless", f"{run} --cycles 100000 --gateways 2", TRADETUI_HTTP_PORT=str(port)) as process:
+            try:
+                _pages(process, folder, port)
+                outputs = command_outputs(folder, {"exchange inject": f"exchange inject --port {exchange} halt KO"})
+                outputs |= _status_with_halt(folder)
+                outputs |= {f"{name} (live)": page for name, page in _pages(process, folder, port).items()}
+            finally:
+                process.terminate()
+        commands = {
+            "run (live)": f"{run} --cycles 2",
+            "sessions": "sessions",
+            "exchange status": f"exchange status --port {exchange}",
+        }
+        return outputs | command_outputs(folder, commands)
+
+
+def _status_with_halt(folder: Path) -> dict[str, Any]:
+    """Return the result of `tradetui status`, as soon as it lists the halted instrument."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while time.monotonic() < deadline:
+        # Exit codes 1 and 3 describe the swarm, which a busy machine can leave without a leader for a moment.
+        status = _result(_start(folder, "status", "status"), folder, "status", exit_codes=(0, 1, 3))
+        if status["instruments"]:
+            return {"status --json": status}
+    raise AssertionError("tradetui status did not list the halted instrument")
+
+
+def command_outputs(folder: Path, commands: dict[str, str]) -> dict[str, Any]:
     """Run each command in `folder`, and return the JSON results."""
-    (folder / "sweep.toml").write_text(SWEEP, encoding="utf-8")
-    return {f"{name} --json": _result(_start(folder, name, words), folder, name) for name, words in commands.items()}
+    write_sources(folder)
+    (folder / "sweep.toml").write_text(SWEEP_FILE, encoding="utf-8")
+    return {f"{name} --json": _result(_start(folder, name, line), folder, name) for name, line in commands.items()}
 
 
-def _start(folder: Path, command: str, words: list[str], **variables: str) -> subprocess.Popen[bytes]:
-    with (folder / f"{command}.log").open("wb") as log:
+def _environment(folder: Path) -> dict[str, str]:
+    return os.environ | {"TRADETUI_HOME": str(folder / "home")}
+
+
+def _start(folder: Path, name: str, command: str, **variables: str) -> subprocess.Popen[bytes]:
+    ours, separator, program = command.partition(" -- ")
+    with (folder / f"{name}.log").open("wb") as log:
         return subprocess.Popen(
-            [TRADETUI, command, *words, "--json", f"{command}.json"],
+            [TRADETUI, *ours.split(), "--json", f"{name}.json", *shlex.split(separator + program)],
             cwd=folder,
-            env=os.environ | {"TRADETUI_HOME": str(folder / "home"), **variables},
+            env=_environment(folder) | variables,
             stdout=log,
             stderr=log,
         )
 
 
-def _result(process: subprocess.Popen[bytes], folder: Path, command: str) -> Any:
+def _result(process: subprocess.Popen[bytes], folder: Path, name: str, exit_codes: tuple[int, ...] = (0,)) -> Any:
     try:
         process.wait(TIMEOUT_S)
     finally:
         process.terminate()
-    assert process.returncode == 0, (folder / f"{command}.log").read_text(encoding="utf-8")
-    return json.loads((folder / f"{command}.json").read_text(encoding="utf-8"))
+    assert process.returncode in exit_codes, (folder / f"{name}.log").read_text(encoding="utf-8")
+    return json.loads((folder / f"{name}.json").read_text(encoding="utf-8"))
 
 
 def _free_ports() -> int:
@@ -86,12 +143,12 @@ def _free_ports() -> int:
             return port
 
 
-def _pages(process: subprocess.Popen[bytes], session: Path, port: int) -> dict[str, Any]:
-    """Return the three pages of every node, as soon as the swarm trades."""
+def _pages(process: subprocess.Popen[bytes], folder: Path, port: int) -> dict[str, Any]:
+    """Return the three pages of every node, as soon as the only swarm under `folder` trades."""
     deadline = time.monotonic() + TIMEOUT_S
     while process.poll() is None and time.monotonic() < deadline:
-        with suppress(OSError):
-            token = (session / "keys" / "http.token").read_text(encoding="utf-8").strip()
+        with suppress(OSError, StopIteration):
+            token = next(folder.rglob("keys/http.token")).read_text(encoding="utf-8").strip()
             nodes = range(port, port + NODES)
             statuses = [json.loads(_get(node, "/status", token)) for node in nodes]
             if any(status["cycles_total"] for status in statuses):
@@ -104,7 +161,8 @@ def _pages(process: subprocess.Popen[bytes], session: Path, port: int) -> dict[s
                     "GET /metrics": {name: {label: 0} if label else 0 for name, label in metrics if label != "reason"},
                 }
         time.sleep(0.1)
-    raise AssertionError("the nodes did not respond over HTTP")
+    logs = "".join(log.read_text(encoding="utf-8") for log in folder.glob("*.log"))
+    raise AssertionError(f"the nodes did not respond over HTTP\n{logs}")
 
 
 def _get(port: int, path: str, token: str) -> str:
@@ -145,7 +203,26 @@ def shape_breaks(released: Any, current: Any, path: str) -> Iterator[str]:
         yield f"{path}: type changed"
 
 
+RECORDERS: dict[str, Callable[[Path], dict[str, Any]]] = {
+    "session": session_outputs,
+    "live": live_outputs,
+    "experiment": partial(command_outputs, commands=EXPERIMENT),
+    "sweep": partial(command_outputs, commands=SWEEP),
+    "program": partial(command_outputs, commands=ON_A_PROGRAM),
+    "without a swarm": partial(command_outputs, commands=WITHOUT_A_SWARM),
+}
+"""Independent parts of a snapshot. Each takes an empty folder, and returns its outputs by name."""
+
+
+def main(release: str) -> None:
+    outputs: dict[str, Any] = {}
+    for record in RECORDERS.values():
+        with tempfile.TemporaryDirectory() as folder:
+            outputs |= record(Path(folder))
+    snapshot = json.dumps(shape(outputs), indent=0).encode()
+    Path(__file__).with_name(f"{release}-outputs.json.xz").write_bytes(lzma.compress(snapshot))
+
+
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
-        outputs = session_outputs(Path(temporary)) | command_outputs(Path(temporary), LONG)
-    Path(sys.argv[1]).write_bytes(lzma.compress(json.dumps(shape(outputs), indent=0).encode()))
+    require_installed(sys.argv[1])
+    main(sys.argv[1])

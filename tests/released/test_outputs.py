@@ -8,29 +8,24 @@ from typing import Any
 import pytest
 
 from tests.released.interface import read
-from tests.released.outputs import LONG, command_outputs, session_outputs, shape, shape_breaks
+from tests.released.outputs import RECORDERS, shape, shape_breaks
+
+SNAPSHOTS = sorted(Path(__file__).parent.glob("*-outputs.json.xz"))
+MARKS = {"program": pytest.mark.slow, "without a swarm": pytest.mark.slow}
 
 
-def breaks(outputs: dict[str, Any]) -> list[str]:
-    snapshots = sorted(Path(__file__).parent.glob("*-outputs.json.xz"))
-    assert len(snapshots) >= 2
-    return [
-        f"{path.name}: {found}"
-        for path in snapshots
+@pytest.mark.parametrize("part", [pytest.param(part, marks=MARKS.get(part, pytest.mark.swarm)) for part in RECORDERS])
+def test_results_and_http_responses_keep_their_fields(part: str, tmp_path: Path) -> None:
+    outputs = RECORDERS[part](tmp_path)
+    snapshots = {path.name: read(path) for path in SNAPSHOTS}
+    assert outputs.keys() <= set().union(*snapshots.values()), "no release recorded an output of this name"
+    breaks = [
+        f"{file}: {found}"
+        for file, snapshot in snapshots.items()
         for name, output in outputs.items()
-        for found in shape_breaks(read(path).get(name), shape(output), name)
+        for found in shape_breaks(snapshot.get(name), shape(output), name)
     ]
-
-
-@pytest.mark.swarm
-def test_http_responses_and_results_of_a_session_keep_their_fields(tmp_path: Path) -> None:
-    assert breaks(session_outputs(tmp_path)) == []
-
-
-@pytest.mark.swarm
-@pytest.mark.prove
-def test_results_of_experiments_and_sweeps_keep_their_fields(tmp_path: Path) -> None:
-    assert breaks(command_outputs(tmp_path, LONG)) == []
+    assert not breaks, "\n".join(breaks)
 
 
 @pytest.mark.parametrize(
