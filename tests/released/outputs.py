@@ -48,7 +48,8 @@ ON_A_PROGRAM = {
     "report (program)": "report program",
     "compare (program)": "compare program program --print-only",
 }
-EXPERIMENT = {"experiment": "experiment b --replicates 6 --toggles optimised"}
+# Without batching a cycle takes seven times the processor time, so the experiment is on serialization.
+EXPERIMENT = {"experiment": "experiment s --replicates 6 --toggles optimised"}
 SWEEP = {"sweep": "sweep sweep.toml"}
 KEYED_BY_DATA = re.compile(
     r"(\.cycles_under_captions|\.link_round_trip_ms|\.slowest_cycles\[\]\.own_ms|^sim .*\.counts|^bench .*\.settings)$"
