@@ -1,7 +1,7 @@
 """A swarm that release 0.2 spread by hand is upgraded under load, one process at a time.
 
 The old release comes from this repository's history, or from the checkout that `OLD_RELEASE` names. To see the pauses:
-`pytest -s -m prove tests/integration/hosts/test_upgrade.py`
+`pytest -s tests/integration/hosts/test_upgrade.py`
 """
 
 from __future__ import annotations
@@ -109,9 +109,8 @@ async def upgrade(folder: Path, release: Path, toggles: str) -> None:
 
             steps.append(("standby", time.time()))
             standby = Session(folder / "standby")
-            request = join(operator, standby, "gateway", **own)
+            await admit(operator, join(operator, standby, "gateway", **own), "", 0, quiet)
             processes.start("gateway-1", standby, "gateway")
-            await admit(operator, request, "", 0, quiet)
             states = ["active", "standby"]
             await until(lambda: [each.state for each in client.snapshot().gateways] == states, PATIENCE_S, "a standby")
             await orders_arrive(exchange, "with a standby")

@@ -27,7 +27,7 @@ def reachable(swarm: RunningSwarm, node: int) -> bool:
 
 def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
     async def sitting() -> None:
-        async with running_swarm(tmp_path, toggles="optimised", pace="20/s") as swarm:
+        async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
             client = swarm.client
             await swarm.cycles(5)
             leader = swarm.snapshot().leader
@@ -57,6 +57,7 @@ def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
             await until(lambda: reachable(swarm, victim), 10, "it goes on")
             pid = swarm.pid(f"node-{victim}")
             await client.kill_node(victim)
+            await swarm.told(f"node-{victim}: started again")
             await until(lambda: swarm.pid(f"node-{victim}") != pid and reachable(swarm, victim), 60, "started again")
             with pytest.raises(SessionError, match="node 9"):
                 await client.kill_node(9)

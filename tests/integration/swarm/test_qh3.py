@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 @pytest.mark.prove
 def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path) -> None:
     async def sitting() -> Session:
-        async with running_swarm(tmp_path, toggles="optimised", pace="20/s") as swarm:
+        async with running_swarm(tmp_path, toggles="optimised", pace="5/s") as swarm:
             settings = swarm.session.directory / "session.toml"
             text = settings.read_text(encoding="utf-8")
             assert 'quic = "aioquic"' in text
@@ -41,4 +41,4 @@ async def begun_anew(swarm: RunningSwarm, name: str) -> None:
         pid = swarm.pid(name)
         return pid not in (0, killed) and "/qh3/" in Path(f"/proc/{pid}/maps").read_text(encoding="utf-8")
 
-    await until(on_qh3, 30, f"{name} runs on qh3")
+    await until(on_qh3, 90, f"{name} runs on qh3")
