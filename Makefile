@@ -123,7 +123,9 @@ lock:
 	$(LOCK) --group dev --constraint requirements.lock --output-file requirements-tests.lock \
 		$$(sed -n 's/^\([a-z0-9.-]*\)==.*/--no-emit-package \1/p' requirements.lock)
 
-$(READY): requirements.lock pyproject.toml core/own_packages.py
+# The Python files are copied into the environment: see `force-include` in pyproject.toml.
+$(READY): requirements.lock pyproject.toml core/own_packages.py core/strategy/lazy_package.py core/strategy/tradetui.py \
+		core/probe/probe.py
 	@PYTHON="$(PYTHON)" .ci/install
 
 $(TESTS_READY): requirements-tests.lock $(READY)
