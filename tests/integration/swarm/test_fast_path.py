@@ -19,7 +19,6 @@ from tests.support.processes.swarm import running_swarm, until
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 
 
-@pytest.mark.prove
 def test_a_swarm_on_the_fast_path_survives_its_leader_a_switch_and_a_liar(tmp_path: Path) -> None:
     culprit = 2
 

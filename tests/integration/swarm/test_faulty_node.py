@@ -23,7 +23,6 @@ def texts(swarm: RunningSwarm) -> list[str]:
     return [alert.text for alert in alerts(snapshot, snapshot.taken_ns)]
 
 
-@pytest.mark.prove
 def test_every_honest_node_keeps_proof_of_an_equivocation_and_the_monitor_names_the_culprit(tmp_path: Path) -> None:
     culprit, honest = 2, [0, 1, 3]
 

@@ -162,7 +162,6 @@ def test_many_lost_gateways_double_no_order_and_lose_no_fill(tmp_path: Path) -> 
     asyncio.run(kill_and_check(tmp_path, KILLS))
 
 
-@pytest.mark.prove
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("toggles", ["optimised", "m=raft"])
 def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeover(tmp_path: Path, toggles: str) -> None:
@@ -196,7 +195,6 @@ def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeove
     check_books(asyncio.run(work()))
 
 
-@pytest.mark.prove
 @pytest.mark.timeout(240)
 def test_under_older_rules_a_lost_journal_halts_trading_until_the_rules_are_upgraded(tmp_path: Path) -> None:
     async def work() -> Session:
@@ -217,7 +215,6 @@ def test_under_older_rules_a_lost_journal_halts_trading_until_the_rules_are_upgr
     check_books(asyncio.run(work()))
 
 
-@pytest.mark.prove
 @pytest.mark.timeout(240)
 def test_the_rules_are_upgraded_while_orders_are_open(tmp_path: Path) -> None:
     async def work() -> Session:
