@@ -79,6 +79,7 @@ def test_other_layouts_are_read_by_pycapnp(kind: type, data: st.DataObject) -> N
     assert decode(head + body) == message
 
 
+@pytest.mark.slow
 @given(array=rows(), codec=st.sampled_from(CODECS))
 @settings(max_examples=100, deadline=None)
 def test_record_arrays_survive_every_codec(array: np.ndarray, codec: CodecKind) -> None:

@@ -90,6 +90,7 @@ def test_bounds_never_exceed_the_computed_distance_by_a_single_bit(case: tuple[R
     assert (lower_bounds(windows[0], patterns, band) <= distances).all()
 
 
+@pytest.mark.slow
 def test_bounds_are_tight_enough_to_prune() -> None:
     walks = np.random.default_rng(0).standard_normal((400, 64)).cumsum(axis=1)
     rows = z_normalise(walks)

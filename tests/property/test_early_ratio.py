@@ -18,6 +18,7 @@ from tests.support.recorded.noise import recorded_ms
 TIMES = st.lists(st.floats(0.01, 10_000.0), min_size=1, max_size=40)
 
 
+@pytest.mark.slow
 @given(TIMES, TIMES, st.floats(0.01, 100.0))
 def test_a_ratio_keeps_to_its_units_and_to_its_direction(before: list[float], after: list[float], scale: float) -> None:
     found = early_ratio(before, after)

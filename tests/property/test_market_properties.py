@@ -46,6 +46,7 @@ def test_a_feed_is_where_it_is_whatever_path_took_it_there(kind: str, path: list
     assert differences(wandered, direct) == []
 
 
+@pytest.mark.slow
 @given(kind=st.sampled_from(KINDS), steps=st.sets(st.integers(0, 31), min_size=1))
 @settings(max_examples=60, deadline=None)
 def test_no_event_is_drained_twice_or_left_out(kind: str, steps: set[int]) -> None:

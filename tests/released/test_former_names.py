@@ -26,6 +26,7 @@ def run(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([sys.executable, *words], capture_output=True, text=True, encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_old_paths_of_net_work_without_core() -> None:
     code = "import sys, net.batch, net.raft; print(net.raft.RaftCore.__name__, 'core' in sys.modules)"
     assert run("-c", code).stdout == "RaftCore False\n"

@@ -74,6 +74,7 @@ class Cluster:
         return {self.nodes[node].entries() for node in among}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_values_spread_to_everybody_through_loss(seed: int) -> None:
     cluster = Cluster(seed)
@@ -87,6 +88,7 @@ def test_values_spread_to_everybody_through_loss(seed: int) -> None:
     assert not any(core.refused for core in cluster.nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_both_sides_of_a_partition_agree_on_the_newest_once_it_heals(seed: int) -> None:
     cluster = Cluster(seed)

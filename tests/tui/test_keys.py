@@ -109,6 +109,7 @@ def test_a_key_of_tables_leads_to_a_row_where_none_is_chosen():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_escape_closes_messages_first():
     async def body(app, client, pilot):
         await pilot.press("down")

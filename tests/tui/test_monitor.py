@@ -729,6 +729,7 @@ def test_resizing_through_every_layout_leaves_whole_lines():
     drive(SIZES[0], body)
 
 
+@pytest.mark.slow
 def test_text_from_other_processes_cannot_move_the_cursor():
     async def session():
         app, client = monitor()

@@ -81,6 +81,7 @@ def test_the_arrows_step_from_the_frozen_picture():
     asyncio.run(session())
 
 
+@pytest.mark.slow
 def test_looking_back_says_where_it_ends_and_what_goes_further():
     async def body(app, client, pilot):
         await pilot.press("home")

@@ -56,6 +56,7 @@ async def try_network() -> dict[str, object]:
     return found | {"healed": arriving("a", "b"), "routes": routes("a")}
 
 
+@pytest.mark.slow
 def test_links_are_cut_one_way_and_lead_nowhere_else() -> None:
     assert in_sandbox(try_network) == {
         "cut": 0,
@@ -76,6 +77,7 @@ async def try_host(logs: Path) -> bytes:
     return await host.tradetui("sessions")
 
 
+@pytest.mark.slow
 def test_a_host_has_a_disk_and_a_clock_of_its_own(tmp_path: Path) -> None:
     assert b"400 d" in in_sandbox(try_host, tmp_path)
 

@@ -186,6 +186,7 @@ def test_a_peer_of_an_earlier_release_may_open_a_stream_for_each_message() -> No
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 @pytest.mark.parametrize("before", [False, True])
 def test_orders_keep_their_order_when_multiplexing_is_switched(before: bool) -> None:
@@ -239,6 +240,7 @@ def test_broadcast_encodes_once_and_reaches_everybody(monkeypatch: pytest.Monkey
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 @each_library
 def test_the_lower_id_dials_and_an_operator_always_does() -> None:
     async def scenario() -> None:

@@ -59,6 +59,7 @@ async def breaks_off(venue: Venue, trader: Trader, monkeypatch: pytest.MonkeyPat
         venue.server.publish()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
 def test_a_venue_that_cannot_journal_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, protocol: str) -> None:
     async def work() -> None:

@@ -106,6 +106,7 @@ def test_every_screen_has_a_table_where_a_row_can_be_chosen_and_opened(size):
     drive(size, body)
 
 
+@pytest.mark.slow
 def test_sorting_shows_the_largest_whatever_row_was_chosen():
     async def body(app, client, pilot):
         await pilot.press("end", *["down"] * 9, "greater_than_sign", "greater_than_sign", "greater_than_sign")
@@ -226,6 +227,7 @@ def test_the_palette_saves_the_table_that_lies_on_top(tmp_path):
     assert [file.name.rsplit("-", 2)[0] for file in tmp_path.iterdir()] == ["orders-denied-decisions"]
 
 
+@pytest.mark.slow
 def test_what_is_typed_right_behind_the_slash_belongs_to_the_filter():
     async def body(app, client, pilot):
         for name in ("slash", *"qKb", "enter"):  # as a terminal hands on what came at once

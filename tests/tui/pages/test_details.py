@@ -162,6 +162,7 @@ def test_enter_in_the_life_cycle_of_orders_opens_the_denied_decisions():
     drive(SIZES[1], body)
 
 
+@pytest.mark.slow
 def test_an_order_that_nobody_can_tell_of_shows_what_the_table_knows_and_why():
     async def body(app, client, pilot):
         order = client.session.orders[0]

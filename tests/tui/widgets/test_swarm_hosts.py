@@ -15,6 +15,7 @@ HOSTS |= {"gateway": "10.77.0.101:23100", "gateway-1": "10.77.0.102:23100"}
 GATEWAYS = (GatewayRow(100, "gateway", "active", 1), GatewayRow(101, "gateway-1", "away", 0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_each_member_is_shown_with_its_host(size: tuple[int, int]) -> None:
     async def body(app, client, pilot) -> None:

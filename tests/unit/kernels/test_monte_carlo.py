@@ -48,6 +48,7 @@ def test_generator_gives_the_published_numbers(counter: tuple[int, ...], key: tu
     assert " ".join(f"{int(number):08x}" for number in numbers) == published
 
 
+@pytest.mark.slow
 def test_shocks_are_standard_normal_and_independent() -> None:
     shocks = np.empty((12, 200_000), np.float32)
     _shocks(np.uint64(3), 0, shocks)

@@ -191,6 +191,7 @@ def test_a_mark_of_other_sources_counts_for_nothing_in_a_directory_that_the_user
     assert python(asked, env | {"PYTHONPATH": str(copy)}, copy) == "False"
 
 
+@pytest.mark.slow
 def test_child_takes_over_its_parents_directory(home: Path) -> None:
     code = "import kernels, os, subprocess, sys; print(os.environ['NUMBA_CACHE_DIR'], flush=True);"
     code += f"subprocess.run([sys.executable, '-c', {CHOSEN!r}], check=True)"

@@ -41,6 +41,7 @@ def test_a_report_is_masked(session):
     assert "letmein" not in json.dumps([to_dict(make_report(evidence, {})), under_what(evidence)])
 
 
+@pytest.mark.slow
 def test_a_replay_is_masked(session):
     with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         snapshot = recording.snapshot(recording.span_ns()[1], 1, 10, 0)

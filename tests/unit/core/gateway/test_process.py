@@ -104,6 +104,7 @@ def test_a_gateway_with_a_full_disk_leaves_the_job_to_the_other_until_it_has_roo
     asyncio.run(work())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("jump_s", "ends"), [(0, False), (3, True), (-3_600, True)])
 def test_a_jump_of_the_clock_ends_the_term(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jump_s: int, ends: bool

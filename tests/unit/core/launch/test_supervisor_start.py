@@ -108,6 +108,7 @@ def test_the_other_nodes_and_the_recorder_start_without_a_damaged_node(
     assert sum(event.source == "node-1" for event in session.read_events()[0]) == 1, "it is not restarted"
 
 
+@pytest.mark.slow
 def test_a_start_that_fails_still_runs_the_recorder_for_on_alert(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

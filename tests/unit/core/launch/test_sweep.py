@@ -141,6 +141,7 @@ def test_a_sweep_that_was_broken_off_goes_on_and_runs_nothing_twice(tmp_path):
     assert set(FIGURES) >= {"cycle_ms_p50", "cycles_per_s"}
 
 
+@pytest.mark.slow
 def test_a_run_that_failed_is_said_and_tried_again(tmp_path):
     spec, path = read_spec(written(tmp_path)), tmp_path / "out.duckdb"
     file = SweepFile(path, spec)
@@ -152,6 +153,7 @@ def test_a_run_that_failed_is_said_and_tried_again(tmp_path):
     file.close()
 
 
+@pytest.mark.slow
 def test_a_run_on_numpy_kernels_is_not_compared_with_compiled_ones(tmp_path):
     spec = read_spec(written(tmp_path))
     file = SweepFile(tmp_path / "out.duckdb", spec)

@@ -59,6 +59,7 @@ def test_a_new_feed_has_only_its_warm_up(data: MarketData) -> None:
         _ = feed.bars
 
 
+@pytest.mark.slow
 def test_every_step_of_two_laps(data: MarketData) -> None:
     feed = Feed(data)
     for number in range(2 * feed.steps_per_lap):

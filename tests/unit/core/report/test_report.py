@@ -64,6 +64,7 @@ def test_all_three_accountings_add_up(report):
         assert row.inclusive_ms >= row.exclusive_ms - 1e-9
 
 
+@pytest.mark.slow
 def test_the_eight_steps_and_what_is_untimed_sum_to_the_mean_cycle(report):
     steps = report.profile.steps
     assert [step.name for step in steps] == [*STEPS, "untimed"]

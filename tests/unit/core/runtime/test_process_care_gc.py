@@ -34,6 +34,7 @@ asyncio.run(sitting())
 """
 
 
+@pytest.mark.slow
 def test_what_was_frozen_is_not_reported_as_leaked_at_the_end() -> None:
     code = "import duckdb; from core.runtime.process_care import *; duckdb.connect().close(); tune_garbage_collection()"
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)

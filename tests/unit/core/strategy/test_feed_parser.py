@@ -13,6 +13,7 @@ def feed(title: str, entities: str = "") -> bytes:
     return f"<!DOCTYPE rss [\n{entities}\n]>\n<rss version='2.0'><channel>{item}</channel></rss>".encode()
 
 
+@pytest.mark.slow
 def test_ordinary_entities_are_expanded():
     assert parse_titles(feed("&co; rises", '<!ENTITY co "Coca-Cola">')) == ["Coca-Cola rises"]
 

@@ -144,6 +144,7 @@ def test_a_task_that_kills_every_worker_ends(monkeypatch: pytest.MonkeyPatch) ->
         workers.close()
 
 
+@pytest.mark.slow
 def test_library_is_what_it_says(library: MinedLibrary) -> None:
     inside, outside = _samples(SMALL)
     assert library.patterns.shape == (len(library.members), 16)

@@ -129,6 +129,7 @@ def test_rss_file_is_read_in_the_background_and_tagged(tmp_path: Path) -> None:
     assert (found[-1].text, found[-1].step) == ("News at last", 6)
 
 
+@pytest.mark.slow
 def test_a_feed_that_cannot_be_read_is_an_event_and_no_more(tmp_path: Path) -> None:
     feed = RssHeadlines(str(tmp_path / "missing.xml"), ("GE",), interval_s=0.05)
     events: list[str] = []

@@ -91,6 +91,7 @@ def test_the_library_never_looks_past_its_rows(name: str, horizon: int) -> None:
     assert differences(ours, build_library(spoilt, count=EVERY_WINDOW, horizon=horizon)) == []
 
 
+@pytest.mark.slow
 def test_the_look_ahead_test_sees_a_row_too_many(stocks: MarketData) -> None:
     """Mutation: a library that takes one row of the live part."""
     spoilt = spoilt_after(stocks, stocks.layout.library_rows - 1)

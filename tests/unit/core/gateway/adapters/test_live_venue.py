@@ -145,6 +145,7 @@ def test_orders_go_to_the_exchange_that_their_prices_come_from(
             confirm_live(chosen, live=True, ask=never)
 
 
+@pytest.mark.slow
 def test_no_gateway_of_a_live_market_connects_to_another_exchange(tmp_path: Path) -> None:
     """The prices are of an exchange on this machine, the venue has a name that nobody can ever have."""
 

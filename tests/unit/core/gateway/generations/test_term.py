@@ -81,6 +81,7 @@ class Appointed:
         assert self.log.apply(payload).problem == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tells_trades", [True, False])
 @pytest.mark.parametrize("journal", ["kept", "lost", "restored", "damaged"])
 def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(

@@ -121,6 +121,7 @@ def has_caught_up(cluster: Cluster) -> bool:
     return node is not None and other is not None and node.commit_index == other.commit_index
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("extra", [0, 1], ids=["garbage", "another length"])
 def test_a_first_chunk_from_a_liar_neither_stops_a_checkpoint_nor_puts_the_blame_on_others(extra: int) -> None:
     cluster, first = waiting_for_a_checkpoint()

@@ -119,6 +119,7 @@ def test_nothing_is_asked_before_the_exchange_wants_it(tmp_path: Path, way: str)
     trade(tmp_path, exchange, work)
 
 
+@pytest.mark.slow
 def test_questions_wait_for_the_next_interval_of_the_weight(tmp_path: Path) -> None:
     """The limit leaves room for one reconciliation a second; the gateway would do hundreds."""
     exchange = ScriptedExchange()
