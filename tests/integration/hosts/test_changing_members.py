@@ -33,7 +33,7 @@ from tests.support.processes.joined_hosts import (
 )
 from tests.support.processes.swarm import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+pytestmark = pytest.mark.swarm
 
 
 async def replace_everybody(folder: Path, toggles: str) -> None:

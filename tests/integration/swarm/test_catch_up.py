@@ -71,7 +71,7 @@ async def away(swarm: RunningSwarm, node: int, lose_disk: bool) -> None:
     await until(is_back, 60, f"node {node} goes on from a snapshot ({swarm.events()[-8:]})")
 
 
-@pytest.mark.parametrize("mode", ["raft", pytest.param("bft", marks=pytest.mark.prove)])
+@pytest.mark.parametrize("mode", ["raft", "bft"])
 def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_path: Path, mode: str) -> None:
     async def run() -> None:
         # It is started again when it is wanted, not by itself.
@@ -89,7 +89,6 @@ def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_
     asyncio.run(run())
 
 
-@pytest.mark.prove
 def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tmp_path: Path) -> None:
     """Two in each mode. In the end a node joins that knows none of the members, of a log whose beginning is gone."""
 

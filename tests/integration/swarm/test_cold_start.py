@@ -10,7 +10,6 @@ from kernels.warm import KERNELS
 from tests.support.processes.swarm import running_swarm, until
 
 
-@pytest.mark.prove
 @pytest.mark.swarm
 def test_trading_does_not_wait_for_the_compiler(tmp_path, monkeypatch):
     cache = tmp_path / "kernels"

@@ -12,7 +12,7 @@ from core.model.records import Fault
 from core.runtime.session import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+pytestmark = pytest.mark.swarm
 
 
 def lag(swarm: RunningSwarm, node: int) -> int:

@@ -17,7 +17,6 @@ IPV6_ONLY = ("unshare", "--map-root-user", "--net", "sh", "-c", SETUP, "sh")
 
 @pytest.mark.slow
 @pytest.mark.swarm
-@pytest.mark.prove
 def test_a_swarm_trades_without_ipv4(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if not shutil.which("unshare") or subprocess.run([*IPV6_ONLY, "true"], check=False).returncode:
         pytest.skip("needs unshare, ip, IPv6 and permission to create a network namespace")

@@ -90,7 +90,6 @@ def test_a_stop_waits_for_the_venues_word_on_what_is_on_the_wire(tmp_path: Path)
     assert recorded == ended, "the recording has the end of every order"
 
 
-@pytest.mark.prove
 def test_a_killed_session_has_orders_in_doubt_until_it_is_started_again(tmp_path: Path) -> None:
     session = create_session(load_settings(**FAR_AWAY), tmp_path / "session")
 

@@ -35,7 +35,7 @@ def environment_of(swarm: RunningSwarm, name: str) -> bytes:
 
 
 @pytest.mark.swarm
-@pytest.mark.parametrize("protocol", ["binance", pytest.param("ccxt", marks=pytest.mark.prove)])
+@pytest.mark.parametrize("protocol", ["binance", "ccxt"])
 def test_keys_stay_with_the_gateway(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, protocol: str) -> None:
     """Another venue on loopback: no `--live` is wanted. ccxt at the session's own venue, through its REST interface."""
     if protocol == "ccxt":

@@ -11,7 +11,7 @@ from core.model.toggles import BASELINE, OPTIMISED
 from core.tracing.stacks import flame
 from tests.support.processes.swarm import running_swarm
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+pytestmark = pytest.mark.swarm
 
 
 def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: Path) -> None:

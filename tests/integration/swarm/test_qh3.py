@@ -14,7 +14,6 @@ from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 
 
-@pytest.mark.prove
 def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path) -> None:
     async def sitting() -> Session:
         async with running_swarm(tmp_path, toggles="optimised", pace="5/s") as swarm:

@@ -27,7 +27,7 @@ class Hold(Strategy):
 """
 
 
-@pytest.mark.parametrize("toggles", ["baseline", pytest.param("optimised", marks=pytest.mark.prove)])
+@pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 def test_everybody_shows_the_same_equity_drawdown_and_counts(tmp_path: Path, toggles: str) -> None:
     strategy, data = tmp_path / "hold.py", tmp_path / "bump.csv"
     strategy.write_text(HOLD, encoding="utf-8")

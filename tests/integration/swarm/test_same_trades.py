@@ -110,7 +110,7 @@ async def swarm_orders(
     return venue_orders(swarm.session)
 
 
-@pytest.mark.parametrize("toggles", [pytest.param("baseline", marks=pytest.mark.prove), "optimised"])
+@pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
     settings, steps = written(tmp_path, KINDS), 40 if toggles == "baseline" else 100
     expected = backtest_orders(settings, steps, has_stops=True)
@@ -118,7 +118,6 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
     assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
 
 
-@pytest.mark.prove
 def test_vetoes_that_follow_the_commit_leave_the_trades_of_the_backtest(tmp_path: Path) -> None:
     settings = written(tmp_path, KINDS)
     unlimited = backtest_orders(settings, 100, has_stops=True)
