@@ -21,6 +21,7 @@ SETTLE_MS: Final = PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
 """Time for a request that arrived just before its deadline to become visible to lookups."""
 FIRST_PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 30.0
+STOPPING_PAUSE_S_MAX: Final = 1.0
 """The pause between two lookups of an order doubles up to this, because lookups count against rate limits."""
 LOOKUPS_AT_ONCE: Final = 64
 NO_DEADLINES: Final = (
@@ -58,6 +59,7 @@ class DoubtWatch:
         self._on_error = on_error
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._wake = asyncio.Event()
+        self._pause_max_s = PAUSE_S_MAX
         self._turns = asyncio.Semaphore(LOOKUPS_AT_ONCE)
 
     @property
@@ -113,6 +115,11 @@ class DoubtWatch:
         woken, self._wake = self._wake, asyncio.Event()
         woken.set()
 
+    def hurry(self) -> None:
+        """Look every order up now and at short intervals, because the usual pause can outlast a gateway that stops."""
+        self._pause_max_s = STOPPING_PAUSE_S_MAX
+        self.wake()
+
     async def stop(self) -> None:
         tasks = list(self._tasks.values())
         for task in tasks:
@@ -137,7 +144,7 @@ class DoubtWatch:
                 failure = text
             if self._in_doubt(name) is not None:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(min(pause_s, left_s)):
+                    async with asyncio.timeout(min(pause_s, left_s, self._pause_max_s)):
                         await wake.wait()
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
         del self._tasks[name]

@@ -140,7 +140,7 @@ class Gateway(Generic[CertificateT]):
         self._is_stopping = True
         self._placement.expire_queued("the gateway stops")
         self._placement.commit()
-        self.doubts.wake()  # The pause after a failed lookup can be longer than `timeout_s`.
+        self.doubts.hurry()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._placement.settled()

@@ -135,8 +135,9 @@ def test_only_the_venue_s_clock_and_a_successful_lookup_end_a_doubt(tmp_path: Pa
     trade(tmp_path, work)
 
 
-def test_a_stopping_gateway_repeats_a_failed_lookup_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stopping_gateway_repeats_failed_lookups_soon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("core.gateway.doubts.FIRST_PAUSE_S", 30.0)
+    monkeypatch.setattr("core.gateway.doubts.STOPPING_PAUSE_S_MAX", 0.05)
 
     async def work(exchange: ScriptedExchange, trader: FakeTrader) -> None:
         await trader.gateway.start()
@@ -145,8 +146,12 @@ def test_a_stopping_gateway_repeats_a_failed_lookup_at_once(tmp_path: Path, monk
         trader.gateway.inherit([initialise(order)])
         await trader.gateway.reconciler.run(frozenset)
         await until(lambda: trader.errors)
-        exchange.methods["time"] = lambda params: {"serverTime": order.deadline_ms + HOUR_MS}
-        assert await trader.gateway.drain(10) == []
+        answers = [failing(503, -1008)] * 2
+        exchange.methods["time"] = lambda params: (
+            answers.pop()(params) if answers else {"serverTime": order.deadline_ms + HOUR_MS}
+        )
+        assert await trader.gateway.drain(20) == []
+        assert not answers
         assert order_of(trader).state is S.EXPIRED
 
     trade(tmp_path, work)
