@@ -22,10 +22,11 @@ class CommandParser(argparse.ArgumentParser):
     groups: Mapping[str, Sequence[str]] = {}
     """Subcommands by the heading under which the help lists them. By default they share one heading."""
     is_top_level = False
+    _words: Sequence[str] = ()
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
         """Parse like argparse, but report an unknown flag before any missing argument."""
-        words = sys.argv[1:] if args is None else list(args)
+        words = self._words = sys.argv[1:] if args is None else list(args)
         commands = {name for action in self._commands() for name in action.choices}
         for word in takewhile(lambda word: word != "--" and word not in commands, words):
             name = word.partition("=")[0]
@@ -35,12 +36,13 @@ class CommandParser(argparse.ArgumentParser):
         return super().parse_known_args(words, namespace)
 
     def _get_option_tuples(self, option_string: str) -> Any:
-        """Leave an ambiguous abbreviation to a subcommand that has a flag of exactly that name."""
+        """Leave an ambiguous abbreviation to the chosen subcommand, if that has a flag which begins with it."""
         found = super()._get_option_tuples(option_string)
-        below = (parser for action in self._commands() for parser in action.choices.values())
-        return (
-            [] if len(found) > 1 and any(option_string in parser._option_string_actions for parser in below) else found
+        chosen = (
+            parser for action in self._commands() for name, parser in action.choices.items() if name in self._words
         )
+        flags = (flag for parser in chosen for flag in parser._option_string_actions)
+        return [] if len(found) > 1 and any(flag.startswith(option_string) for flag in flags) else found
 
     def error(self, message: str) -> NoReturn:
         """Print a one-line error and exit with code 2."""

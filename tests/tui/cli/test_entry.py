@@ -59,6 +59,11 @@ def test_each_command_has_the_same_arguments_when_it_is_parsed_alone():
         assert help_of(commands._parser_of(commands._needed([name])), name) == help_of(whole, name)
 
 
+def test_an_abbreviation_that_is_unique_in_its_command_is_accepted():
+    parser = commands._parser_of(["join"])
+    assert parser.parse_args(["join", "-", "--venue", "k"]) == parser.parse_args(["join", "-", "--venue-keys", "k"])
+
+
 @pytest.mark.parametrize(
     ("words", "is_running", "expected"),
     [
