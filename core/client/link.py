@@ -535,7 +535,7 @@ class SwarmLink:
 
     async def _follow(self) -> None:
         """Follow what the place tells beside the nodes."""
-        failure = ""
+        failure, was_starting = "", False
         while True:
             try:
                 told = self._place.read_news()
@@ -545,9 +545,10 @@ class SwarmLink:
             else:
                 failure = ""
                 self._news.phase = "stopping" if self._is_stopping else told.phase
-                if told.ready and not self._ready and self._endpoint is not None:
+                if told.ready and was_starting and self._endpoint is not None:
                     for peer in self._dialled:  # QUIC would repeat a lost first packet only after up to a second
                         self._endpoint.hurry(peer)
+                was_starting = not told.ready
                 self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
             is_starting = not (self._ready or self.is_remote) and time.monotonic() < self._connecting_s + STARTING_S
