@@ -14,7 +14,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,17 +22,17 @@ from core.runtime.module_command import ONE_THREAD, module_command
 
 
 class EarlySupervisor(NamedTuple):
-    """A supervisor that waits to run the session in `directory`. `started_ns` is Unix time."""
+    """A supervisor that waits to run the session in `directory`."""
 
     directory: Path
     owned: bool
     process: subprocess.Popen[bytes]
-    started_ns: int
+    is_named: bool
 
     def release(self) -> None:
-        """Let it run the session."""
+        """Let the supervisor run the session."""
         assert self.process.stdin is not None
-        with contextlib.suppress(BrokenPipeError):  # its end is reported like that of any supervisor
+        with contextlib.suppress(BrokenPipeError):  # its exit is reported like that of any supervisor
             os.write(self.process.stdin.fileno(), b"\n")
         if not self.owned:
             self.process.stdin.close()
@@ -45,7 +44,7 @@ _waiting: EarlySupervisor | None = None
 def launch(session: str | None, *, owned: bool) -> None:
     """Start a supervisor for the session that the user named, or for a new one; not if the session exists already.
 
-    A failure here is not reported, because `start_swarm` then starts a supervisor itself and reports that one's.
+    A failure here is not reported, because `start_swarm` then starts a supervisor itself and reports its failure.
     """
     global _waiting
     with contextlib.suppress(OSError, RuntimeError):
@@ -61,7 +60,7 @@ def launch(session: str | None, *, owned: bool) -> None:
             start_new_session=True,
             env=os.environ | ONE_THREAD,
         )
-        _waiting = EarlySupervisor(directory, owned, process, time.time_ns())
+        _waiting = EarlySupervisor(directory, owned, process, bool(session))
 
 
 def may_be_running() -> bool:
@@ -77,8 +76,8 @@ def may_be_running() -> bool:
 
 
 def planned_directory() -> Path | None:
-    """Return the directory in which the waiting supervisor expects its session."""
-    return None if _waiting is None else _waiting.directory
+    """Return the directory in which the waiting supervisor expects a session that the user did not name."""
+    return None if _waiting is None or _waiting.is_named else _waiting.directory
 
 
 def take(directory: Path, *, owned: bool) -> EarlySupervisor | None:

@@ -7,10 +7,12 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
+import signal
 import sys
 from pathlib import Path
 from typing import NoReturn
 
+from core.gateway.adapters.live_venue import take_leave_away
 from core.launch import supervisor
 from core.launch.forking import Forking
 from core.launch.process import run_supervised
@@ -59,13 +61,24 @@ def preload() -> None:
         KernelSwitch()
 
 
-def _begin() -> Forking | str | None:
-    """Load what the processes share, then call `Forking.begin`."""
+def _load_market(session: Session) -> None:
+    """Load the market for the forks. A request to stop waits for that, so that unpacked copies are removed."""
     from core.runtime.session_market import share_market
 
-    preload()
+    stops: list[int] = []
+    previous = signal.signal(signal.SIGTERM, lambda number, _: stops.append(number))
     with contextlib.suppress(Exception):  # each process then tries for itself, and reports the error
-        share_market(Session(Path(sys.argv[1])))
+        share_market(session)
+    signal.signal(signal.SIGTERM, previous)
+    if stops:
+        take_leave_away(session)
+        signal.raise_signal(signal.SIGTERM)
+
+
+def _begin() -> Forking | str | None:
+    """Load what the processes share, then call `Forking.begin`."""
+    preload()
+    _load_market(Session(Path(sys.argv[1])))
     tune_garbage_collection(collect=False)  # a collection would write to the pages that all share
     return Forking.begin()
 

@@ -86,9 +86,8 @@ async def run_cycles(
     """
     settings = settings.model_copy(update={"cycles": cycles})
     session = new_session(settings, session_directory, traded, console)
+    began_s = time.time()
     started = start_swarm(settings, owned=True, session=session, live=live)
-    status = session.read_swarm()
-    began_s = time.time() if status is None else status.started_ns / 1e9
     # The swarm starts meanwhile.
     from core.client.client import SwarmClient
     from core.client.recorder import complete_recording
@@ -141,7 +140,7 @@ async def run_cycles(
 
 
 async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console) -> RunOutcome:
-    """began_s: Unix time at which the supervisor was started."""
+    """began_s: Unix time at which the session was handed to the supervisor."""
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=remarks(console), transient=True) as progress:
         task = progress.add_task("starting", total=cycles)

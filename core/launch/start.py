@@ -91,9 +91,8 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     early = early_supervisor.take(session.directory, owned=owned)
     process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process
     if session.running() is None:  # it has some seconds of imports before it, and can be stopped from now on
-        started_ns = time.time_ns() if early is None else early.started_ns
         try:
-            session.write_swarm(SupervisorStatus(process.pid, started_ns, "starting", False))
+            session.write_swarm(SupervisorStatus(process.pid, time.time_ns(), "starting", False))
         except OSError:  # a full disk: the command ends by that, and nobody would know of a swarm that goes on
             process.terminate()
             raise

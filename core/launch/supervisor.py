@@ -363,7 +363,7 @@ class Supervisor:
 
     async def _stop_children(self) -> None:
         """Nodes first, once there is a recorder to hear their last words; then the gateway, which waits for the orders
-        on the wire; last the recorder, which has heard what became of them, and the venue, which has answered them.
+        on the wire; then the recorder, which has heard what became of them, and the venue together.
 
         All are kept alive until their turn comes.
         """

@@ -32,7 +32,7 @@ from core.market.sql import connect
 
 DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360
-"""Memory per row when a swarm starts: about six processes read the recording at once, each using 60 bytes."""
+"""Memory per row when a swarm starts without forking: six processes read the recording at once, 60 bytes each."""
 _PACKAGE: Final = "package"
 _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
     "us-stocks": (

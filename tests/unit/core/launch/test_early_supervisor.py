@@ -36,7 +36,12 @@ def test_one_that_waits_for_something_else_is_ended(tmp_path, name, owned):
     process = early_supervisor._waiting.process
     assert early_supervisor.take(tmp_path / name, owned=owned) is None
     assert process.returncode is not None
-    assert early_supervisor.planned_directory() is None
+    assert early_supervisor._waiting is None
+
+
+def test_a_guessed_name_never_decides_where_a_session_is_stored(tmp_path):
+    early_supervisor.launch(str(tmp_path / "guessed"), owned=True)
+    assert new_session(Settings()).directory.parent == sessions_root()
 
 
 def test_an_unnamed_session_is_created_where_the_supervisor_expects_it(monkeypatch):
@@ -51,7 +56,7 @@ def test_none_is_started_for_a_session_that_exists():
     session = new_session(Settings())
     for name in (session.directory.name, str(session.directory)):
         early_supervisor.launch(name, owned=False)
-        assert early_supervisor.planned_directory() is None
+        assert early_supervisor._waiting is None
 
 
 def test_a_running_swarm_is_noticed_and_a_damaged_status_is_not():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -67,3 +68,22 @@ def test_no_process_is_forked_from_one_that_has_a_venues_keys(monkeypatch: pytes
     monkeypatch.setenv(KEY_VARIABLE, "key")
     processes.main()
     assert begun == [None]
+
+
+STOPPED_WHILE_LOADING = """
+import signal, sys
+from pathlib import Path
+from core.launch import processes
+from core.runtime import session_market
+from core.runtime.session import Session
+
+session_market.share_market = lambda session: (signal.raise_signal(signal.SIGTERM), print("loaded", flush=True))
+processes._load_market(Session(Path(sys.argv[1])))
+print("went on")
+"""
+
+
+@pytest.mark.slow
+def test_a_stop_while_the_market_loads_ends_the_supervisor_afterwards(tmp_path):
+    ended = subprocess.run([sys.executable, "-c", STOPPED_WHILE_LOADING, tmp_path], capture_output=True)
+    assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, b"loaded\n")
