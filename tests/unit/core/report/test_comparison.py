@@ -100,7 +100,7 @@ def test_a_span_that_took_nothing_and_is_expensive_now_is_a_slowdown():
     assert (gone.slowdown, word(gone)) == (False, "faster")
 
 
-@pytest.mark.filterwarnings("error::RuntimeWarning")
+@pytest.mark.filterwarnings("error")
 def test_a_span_that_ran_in_just_over_half_of_the_cycles_has_a_finite_interval():
     before, after = drawn_own_ms(60, 1), drawn_own_ms(60, 2)
     before[:29, 4] = after[:29, 4] = 0.0
