@@ -211,6 +211,7 @@ def test_a_record_may_be_shorter_than_its_tree():
     view = view_of(program)
     assert "weighted_average" in text_of(SlowestPanel().rows(view, 80, 1))
     assert "weighted_average" in text_of(cycle_rows(view, 80, view.slowest[0]))
+    assert all("calls" in text_of(cycle_rows(view, width, view.slowest[0])) for width in range(1, 50))
     assert "It has not run" in text_of(stage_rows(view, 80, "found later"))
 
 

@@ -104,7 +104,7 @@ def cycle_rows(view: View, width: int, record: CycleRecord) -> list[Row]:
         text += f"; CPU time {duration(record.cpu_ms)}"
     if record.run_queue_ms is not None:
         text += f"; {duration(record.run_queue_ms)} waiting for a CPU"
-    name = min(NAME_CELLS_MAX, width - 42)
+    name = max(len("stage"), min(NAME_CELLS_MAX, width - 42))
     rows = [*wrapped(f"{text}.", width), (), (Part(f"{'stage':<{name}}  calls  running      own share", "muted"),)]
     table = span_table([record])
     whole = shares(table)
