@@ -70,7 +70,7 @@ def text_of(rows) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("size", [(80, 24), pytest.param((120, 40), marks=pytest.mark.prove)])
+@pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 def test_every_screen_of_a_candle_bot_is_as_it_was_looked_at(size):
     program = FakeProgram().advance(240)
 

@@ -51,7 +51,6 @@ async def is_filled(swarm: RunningSwarm, symbol: str) -> None:
 
 
 @pytest.mark.swarm
-@pytest.mark.prove
 @pytest.mark.parametrize(
     ("toggles", "fault", "state"),
     [

@@ -99,7 +99,7 @@ def test_worker_processes_find_the_same(cross: Backtester) -> None:
     assert one == two
 
 
-@pytest.mark.prove
+@pytest.mark.slow
 def test_dask_workers_find_the_same(cross: Backtester, tmp_path: Path) -> None:
     with dask_cluster(tmp_path) as (address, _):
         found = search(cross, cross.period(), GRID, scheduler=address)[1]

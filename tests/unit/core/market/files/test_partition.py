@@ -132,8 +132,8 @@ def run(code: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.prove
 @pytest.mark.skipif(sys.platform != "linux", reason="RLIMIT_DATA bounds memory on Linux alone")
+@pytest.mark.slow
 def test_a_panel_larger_than_memory_is_mined_within_it(tmp_path: Path) -> None:
     path = tmp_path / "large.parquet"
     write_panel(path)
