@@ -172,8 +172,8 @@ def disturb(program: FakeProgram, monkey: random.Random) -> None:
     program.advance(monkey.randint(0, 20))
 
 
-@pytest.mark.prove
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.slow
 def test_a_monkey_on_a_profiled_program(seed, tmp_path):
     async def session() -> None:
         monkey, program = random.Random(seed), FakeProgram()

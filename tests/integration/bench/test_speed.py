@@ -12,7 +12,7 @@ from core.bench.speed.calls import count_calls
 from core.bench.speed.installation import Installation
 from core.commands.bench.speed import _open_exchange
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 
 
 def test_every_process_of_a_swarm_reports_its_calls() -> None:

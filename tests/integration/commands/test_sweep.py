@@ -61,7 +61,6 @@ def test_two_by_two_by_two_here_and_on_dask_with_a_worker_killed(tmp_path: Path)
     there.close()
 
 
-@pytest.mark.prove
 def test_a_run_ends_with_whoever_started_it(tmp_path: Path) -> None:
     """The starter is killed while the run trades; the run stops its swarm and goes."""
     path = tmp_path / "spec.toml"

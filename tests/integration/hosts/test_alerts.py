@@ -23,7 +23,7 @@ from tests.support.processes.joined_hosts import PATIENCE_S, THIS_RELEASE, Proce
 from tests.support.processes.swarm import running_swarm, until
 from tests.support.processes.webhook import Response, Webhook, webhook
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+pytestmark = pytest.mark.swarm
 
 OUTAGE_S = 120
 QUIET = {"toggles": "optimised", "pace": "1/s"}
@@ -125,6 +125,7 @@ async def losses_with_two_recorders(folder, hook):
         assert sum(words in text for text in hook.texts()) == 1, words
 
 
+@pytest.mark.prove
 def test_a_halt_outlasts_two_minutes_of_429_and_503_and_a_killed_recorder(tmp_path):
     with webhook() as hook:
         asyncio.run(outage_of_the_webhook(tmp_path, hook))

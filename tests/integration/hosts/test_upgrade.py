@@ -35,7 +35,7 @@ from tests.support.processes.joined_hosts import (
 )
 from tests.support.processes.swarm import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove]
+pytestmark = pytest.mark.swarm
 
 OLD_COMMIT = "3c4e57e"
 CREATE = """

@@ -74,7 +74,6 @@ def test_paper_orders_follow_a_new_lot_and_tick_and_leave_dust_alone(tmp_path: P
     assert verdict.is_clean, verdict.findings
 
 
-@pytest.mark.prove
 @pytest.mark.swarm
 def test_a_new_lot_and_the_commissions_fractions_outlast_a_lost_journal(tmp_path: Path) -> None:
     async def sitting() -> Session:
@@ -104,7 +103,6 @@ def test_a_new_lot_and_the_commissions_fractions_outlast_a_lost_journal(tmp_path
     assert verdict.is_clean, verdict.findings
 
 
-@pytest.mark.prove
 @pytest.mark.swarm
 def test_a_stopped_session_resumes_after_a_new_lot_and_a_removal(tmp_path: Path) -> None:
     async def sitting() -> Session:

@@ -180,7 +180,7 @@ async def catch_up(folder: Path, mode: str, decisions: int) -> None:
         await cluster.until(all_alike, 60, "all five nodes hold the same decisions in the same order")
 
 
-@pytest.mark.parametrize("mode", [pytest.param("RAFT", marks=pytest.mark.prove), "BFT"])
+@pytest.mark.parametrize("mode", ["RAFT", "BFT"])
 def test_nodes_far_behind_catch_up_by_snapshot_while_decisions_are_made(tmp_path: Path, mode: str) -> None:
     asyncio.run(catch_up(tmp_path / "cluster", mode, 5_000))
 
@@ -219,7 +219,6 @@ def runs(statuses: dict[int, dict[str, Any]], mode: str) -> bool:
     return {status["mode"] for status in statuses.values()} == {mode}
 
 
-@pytest.mark.prove
 def test_the_bench_measures_and_leaves_no_process(tmp_path: Path) -> None:
     file = tmp_path / "consensus.json"
     cases = cases_of(["RAFT", "BFT"], [4], [1], [1], [True])

@@ -214,7 +214,6 @@ def test_the_function_that_the_loop_calls_is_the_best_candidate(tmp_path: Path, 
         assert {each.name for each in finder.candidates() if not each.calls} == {"bot:run", "bot:main"}
 
 
-@pytest.mark.prove
 @pytest.mark.parametrize(("kind", "seconds"), [("direct", 5), ("plain", 5), ("rare", 8), ("tasks", 5), ("threads", 5)])
 def test_every_stage_above_5_percent_is_found_within_3_points(tmp_path: Path, kind: str, seconds: float) -> None:
     """Each run is long enough that a preemption between the probe's clock and the program's own is a small part."""

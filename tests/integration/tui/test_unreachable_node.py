@@ -33,7 +33,6 @@ def test_the_limits_add_up_to_less_than_two_seconds() -> None:
 
 
 @pytest.mark.swarm
-@pytest.mark.prove
 @pytest.mark.timeout(300)
 def test_an_unreachable_node_is_shown_within_two_seconds_and_comes_back_by_itself(tmp_path: Path) -> None:
     async def sitting() -> None:

@@ -18,7 +18,7 @@ from tests.support.processes.browser import CHROMIUM, answers, browser_page, fre
 from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 from tests.support.tui.terminal import Terminal
 
-pytestmark = [pytest.mark.swarm, pytest.mark.prove, pytest.mark.xdist_group("watching")]
+pytestmark = [pytest.mark.swarm, pytest.mark.xdist_group("watching")]
 HERE = {"PYTHONPATH": str(REPOSITORY)}
 SETTLE_S = 8.0
 

@@ -112,7 +112,7 @@ def test_warming_loads_all_that_trading_calls() -> None:
     assert python(f"{warm}{TRADE}{new}", dict(os.environ)) == "[]"
 
 
-@pytest.mark.prove
+@pytest.mark.slow
 def test_warming_leaves_nothing_to_compile_and_a_second_process_only_loads(home: Path) -> None:
     env = environment(home)
     first = subprocess.run(

@@ -57,6 +57,6 @@ def test_a_quarter_of_a_million_objects_wait_at_most() -> None:
     assert prod(SCREENS) <= 250_000
 
 
-@pytest.mark.prove
+@pytest.mark.slow
 def test_a_sitting_of_changing_screens_leaves_less_that_waits() -> None:
     assert most_objects("screens") < 0.7 * most_objects("seldom")

@@ -109,7 +109,7 @@ def test_a_lap_ends_flat(tmp_path: Path) -> None:
     assert end.reasons[Reason.END_OF_LAP] > 10
 
 
-@pytest.mark.prove
+@pytest.mark.slow
 def test_orders_over_the_whole_live_segment(tmp_path: Path) -> None:
     whole = replay(tmp_path, 0, load_market("us-stocks").layout.steps_per_lap)
     print(f"orders a cycle {np.mean(whole.orders):.2f}, 5th percentile {np.percentile(whole.orders, 5):.0f},"
