@@ -100,7 +100,7 @@ async def swarm_orders(
     async with running_swarm(folder, **flags) as swarm:
         if rough:
             swarm.kill(f"node-{swarm.client.cycles[-1].leader}")
-        await until(lambda: swarm.last_cycle >= steps, 120, "the last step")
+        await until(lambda: swarm.last_cycle >= steps, 60 + 3 * steps, "the last step")
         await swarm.rest()
         if rough:
             assert any(each.term != swarm.client.cycles[0].term for each in swarm.client.cycles), "killed too late"
