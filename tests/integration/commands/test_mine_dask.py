@@ -43,7 +43,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.mark.swarm
-@pytest.mark.prove
 def test_data_larger_than_a_workers_memory_is_read_by_each_and_gives_the_same_library(
     cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -22,7 +22,7 @@ from tests.support.hosts.network import inside
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.swarm import HostedSwarm, session_of
 
-pytestmark = [pytest.mark.prove, pytest.mark.swarm, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 
 KILLS = int(os.environ.get("KILLS", "10"))
 SETTLE_S = 3.0

@@ -95,7 +95,6 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
     assert set(installed) - set(pinned) <= {"pip"}  # what venv itself brings
 
 
-@pytest.mark.prove
 @pytest.mark.swarm
 def test_a_clone_trades_whatever_was_released_since(tmp_path):
     checkout, index = tmp_path / "checkout", tmp_path / "index"

@@ -68,7 +68,6 @@ def environment(tmp_path: Path) -> dict[str, str]:
 
 
 @pytest.mark.swarm
-@pytest.mark.prove
 # Without this file the processor has another name, so all kernels are compiled again.
 @pytest.mark.parametrize("readable", ["/proc/cpuinfo", ""])
 def test_a_swarm_trades_and_syncs_fully(readable: str, environment: dict[str, str], tmp_path: Path) -> None:

@@ -68,7 +68,6 @@ async def kill_often(swarm: RunningSwarm, presses: int) -> list[int]:
     return after
 
 
-@pytest.mark.prove
 @pytest.mark.parametrize("toggles", ["optimised", "b,m=bft,p"])
 def test_no_order_leaves_after_fifty_presses(tmp_path: Path, toggles: str) -> None:
     async def work() -> Session:

@@ -25,7 +25,6 @@ from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 
 pytestmark = [
     pytest.mark.swarm,
-    pytest.mark.prove,
     pytest.mark.timeout(300),
     pytest.mark.skipif(CHROMIUM is None, reason="no Chromium on this machine"),
 ]
