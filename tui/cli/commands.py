@@ -16,8 +16,7 @@ from core.runtime.settings import ConfigError
 from tui.cli.completion import add_completion_command
 from tui.cli.help import add_help_command
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
-from tui.cli.overview import COMMANDS, DESCRIPTION, USAGE
-from tui.cli.overview import GROUPS as GROUPS
+from tui.cli.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
 from tui.cli.parser import CommandParser, Commands
 from tui.cli.profile import profile_with_monitor
 
@@ -78,7 +77,7 @@ def _needed(words: list[str]) -> Collection[str]:
 
 def _parser_of(needed: Collection[str]) -> argparse.ArgumentParser:
     parser = CommandParser(prog="tradetui", description=DESCRIPTION, usage=USAGE)
-    parser.is_top_level = True
+    parser.is_top_level, parser.groups = True, GROUPS
     parser.add_argument(
         "--version",
         action="version",
