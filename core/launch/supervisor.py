@@ -178,7 +178,8 @@ class Supervisor:
                 if self._stopping.is_set():
                     break
                 self._say(f"starting {group}")
-                self._watch(members)
+                # A node dials those with higher numbers, and waits 0.2 s for each that is not listening yet.
+                self._watch(members[::-1] if group == "nodes" else members)
                 await self._until_stopped(self._all_ready(members))
                 times.append((group, time.time()))
             if not self._stopping.is_set():
