@@ -13,10 +13,10 @@ from core.runtime.settings import load_settings
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 
 
-@pytest.mark.prove
 def test_the_timers_of_a_running_swarm_go_off_and_on_again(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
-    settings = load_settings(toggles="optimised", recording_mb_max=0)
+    # With the default library the steps are so short that one preemption in another step outweighs all of DTW.
+    settings = load_settings(toggles="optimised", recording_mb_max=0, pattern_count=20_000)
     work = bench_timers(settings, 1, 5, 3.0, tmp_path / "timers.json", Console(quiet=True))
     rows = {row.name: row for row in asyncio.run(work)}
     assert rows["timers.spans_per_cycle"].ours > 29
