@@ -29,7 +29,6 @@ venue_latency_ms = [0, 1]
 """
 
 
-@pytest.mark.prove
 def test_two_by_two_by_two_here_and_on_dask_with_a_worker_killed(tmp_path: Path) -> None:
     pytest.importorskip("distributed", reason="Dask is not installed: pip install '.[mining]'")
     path = tmp_path / "spec.toml"

@@ -185,7 +185,6 @@ def test_nodes_far_behind_catch_up_by_snapshot_while_decisions_are_made(tmp_path
     asyncio.run(catch_up(tmp_path / "cluster", mode, 5_000))
 
 
-@pytest.mark.prove
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("mode", ["RAFT", "BFT"])
 def test_nodes_a_hundred_thousand_decisions_behind_catch_up(tmp_path: Path, mode: str) -> None:

@@ -127,7 +127,6 @@ def test_vetoes_that_follow_the_commit_leave_the_trades_of_the_backtest(tmp_path
     assert asyncio.run(swarm_orders(tmp_path, settings, 100, "optimised,m=raft", rough=True, vetoes=True)) == expected
 
 
-@pytest.mark.prove
 @pytest.mark.parametrize("kind", KINDS)
 def test_two_swarms_with_all_toggles_off_and_two_with_all_on_trade_like_the_backtest(tmp_path: Path, kind: str) -> None:
     settings, steps = written(tmp_path, (kind,)), 119
