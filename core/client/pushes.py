@@ -229,7 +229,8 @@ class SwarmNews:
         now = self._clock()
         reports = [self._with_reach(node, report, now) for node, report in sorted(self._nodes.items())]
         reachable = [report for report in reports if report.status.reachable]
-        newest = max(reachable or reports, key=_progress, default=None)
+        # A minority may lag, or be dead without having timed out yet. Its totals must not replace later ones.
+        newest = max(reachable if 2 * len(reachable) > len(reports) else reports, key=_progress, default=None)
         members = _members(newest if reachable else None)
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
         leader = _leader(reachable)

@@ -126,6 +126,18 @@ def test_a_log_is_compared_with_what_the_leader_had_when_it_spoke(heard: tuple[S
     assert {node.lag_entries for node in news.snapshot().nodes} == {None}, "and nobody's word while nobody leads"
 
 
+def test_totals_do_not_go_back_to_a_killed_node_when_the_others_stop(heard: tuple[SwarmNews, Clock]) -> None:
+    """A killed node counts as reachable until its link times out, but a stopping node closes its link at once."""
+    news, _ = heard
+    status = SESSION.snapshot().nodes[0]
+    later = replace(status, replica=replace(status.replica, commit_index=status.replica.commit_index + 500))
+    news.hear(0, Telemetry.STATUS, report(0, status=later, cycles_total=90_000, equity=123.0))
+    news.connected = {2}
+    assert (news.snapshot().cycles_total, news.snapshot().equity) == (90_000, 123.0)
+    news.connected = {1, 2, 3}
+    assert news.snapshot().equity != 123.0, "a majority outweighs what an absent node claimed"
+
+
 def test_a_lost_link_is_shown_at_once(heard: tuple[SwarmNews, Clock]) -> None:
     news, _ = heard
     news.connected.discard(1)
