@@ -28,30 +28,30 @@ _SPAN: Final = {"from": "start", "until": "stop"}
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """Parsed from text such as `dates=day-first,without=NVDA`. Empty: the files decide."""
+    """Parsed `data_reading` options, such as `dates=day-first,without=NVDA`. Unset options are inferred from files."""
 
     exact: bool = False
     dates: str = ""
     decimal: str = ""
     gaps: str = "shared"
-    """`shared`: the times at which every instrument has a price; `carry`: all times, with the last price."""
+    """`shared` keeps the times at which every instrument has a price; `carry` keeps all times and forward-fills."""
     price: str = ""
-    """The column of prices, by its name in the file."""
+    """Name of the file's price column."""
     unit: float = 1.0
-    """What prices are multiplied by."""
+    """Factor by which prices are multiplied."""
     without: tuple[str, ...] = ()
     """Instruments to leave out."""
     start: datetime | None = None
     stop: datetime | None = None
-    """Only the rows from `start` on and before `stop` are read."""
+    """Only rows with `start <= time < stop` are read."""
     timezone: tzinfo | None = None
-    """The zone of times that have neither an offset nor a zone; None: UTC."""
+    """Time zone of timestamps that have neither an offset nor a zone; None means UTC."""
     layout: str = ""
     """Whether columns named like `C` or `LOW` are tickers (`wide`) or parts of a bar (`long`)."""
 
 
 def parse_choices(text: str) -> Choices:
-    """Raises ValueError that names a bad part."""
+    """Parse the `data_reading` setting. Raises ValueError, naming the invalid option."""
     if text.strip() == EXACT:
         return Choices(exact=True)
     choices = Choices()
@@ -96,7 +96,7 @@ def _is_unit(text: str) -> bool:
 
 
 def _time(text: str) -> datetime | None:
-    """UTC where it has no offset."""
+    """Parse an ISO 8601 time, assuming UTC if it has no offset. Return None if the text is invalid."""
     try:
         time = datetime.fromisoformat(text)
     except ValueError:
@@ -110,15 +110,15 @@ STARTING_CASH: Final = 1_000_000.0
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Choices of ticks, lots and length that are made before the data is read."""
+    """Requirements for tick sizes, lot sizes and length that are fixed before the data is read."""
 
     cash: float = STARTING_CASH
     lots: Mapping[str, float] | None = None
-    """Smallest order by instrument; under an empty name that of all others."""
+    """Smallest order quantity by symbol. The empty key holds the default for all other symbols."""
     traded: Instruments | None = None
     """The instruments and units that an existing session has stored."""
     together: bool = False
-    """One tick and one lot for all, as release 0.1 had them."""
+    """Use one tick size and one lot size for all instruments, as release 0.1 did."""
     steps_min: int = STEPS_LEAST
     """Shorter data is refused. A backtest accepts less than a swarm, because it builds no pattern library."""
 
@@ -127,7 +127,7 @@ NOTHING_WANTED: Final = Wanted()
 
 
 def parse_lots(text: str) -> dict[str, float]:
-    """`BTCUSDT=0.00001,PEPEUSDT=1`, or `0.001` for every instrument. Raises ValueError that names a bad part."""
+    """Parse lot sizes: `BTCUSDT=0.00001,PEPEUSDT=1`, or `0.001` for every instrument. Raises ValueError if invalid."""
     found = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         name, _, size = part.rpartition("=")

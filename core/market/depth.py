@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 _SCAN = 256
-"""Levels looked at together while searching for the next best price."""
+"""Number of levels scanned at a time in the search for the next best price."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -21,23 +21,23 @@ class DepthBook:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DepthEvents:
-    """One instrument's depth in the order in which it is applied.
+    """One instrument's order book updates, in the order in which they are applied.
 
     An event sets the quantity of one level: `cell` is side * levels + level (side 0 bid, 1 ask), `level` an index into
     `prices`. The book is emptied before each event index in `resets` (a snapshot starts there).
     """
 
     prices: NDArray[np.int64]
-    """Ticks, int64 [levels], ascending: every price of the recording."""
+    """Every price in the recording, in ticks and ascending: int64 [levels]."""
     cell: NDArray[np.int64]
     lots: NDArray[np.int64]
     resets: NDArray[np.int64]
     ends: NDArray[np.int64]
-    """int64 [steps]: events applied once the row is over."""
+    """Cumulative number of events applied at the end of each row: int64 [steps]."""
 
 
 class BookState:
-    """The book of one instrument after some of its events."""
+    """One instrument's order book, rebuilt by applying its depth events in order."""
 
     def __init__(self, events: DepthEvents) -> None:
         self._events = events
@@ -48,10 +48,10 @@ class BookState:
         self._best_ask = self._levels
 
     def apply_to(self, stop: int) -> int:
-        """Apply every event up to index `stop` (exclusive) not yet applied; returns how many.
+        """Apply the pending events before index `stop`, and return their number.
 
-        One assignment over all of them is exact: each event sets a level, and where a level occurs more than once
-        numpy keeps the last value.
+        A single vectorised assignment is correct: each event sets a level, and if a level occurs more than once, numpy
+        keeps the last value.
         """
         start, self._applied = self._applied, stop
         resets = self._events.resets
@@ -74,14 +74,14 @@ class BookState:
         return stop - start
 
     def best(self) -> tuple[int, int]:
-        """Best bid and ask in ticks, 0 for an empty side."""
+        """Return the best bid and ask in ticks, with 0 for an empty side."""
         prices = self._events.prices
         bid = int(prices[self._best_bid]) if self._best_bid >= 0 else 0
         ask = int(prices[self._best_ask]) if self._best_ask < self._levels else 0
         return bid, ask
 
     def book(self, levels: int) -> DepthBook:
-        """At most `levels` of each side."""
+        """Return the best `levels` non-empty price levels of each side, or fewer if the book is shallower."""
         prices = self._events.prices
         bids = np.flatnonzero(self._lots[: self._best_bid + 1])[::-1][:levels]
         asks = self._best_ask + np.flatnonzero(self._lots[self._levels + self._best_ask :])[:levels]
@@ -91,7 +91,7 @@ class BookState:
         )
 
     def _highest_bid(self, level: int) -> int:
-        """The highest level at or below `level` with quantity, -1 if there is none."""
+        """Return the highest non-empty bid level at or below `level`, or -1 if there is none."""
         while level >= 0:
             low = max(0, level - _SCAN + 1)
             found = np.flatnonzero(self._lots[low : level + 1])
@@ -101,7 +101,7 @@ class BookState:
         return -1
 
     def _lowest_ask(self, level: int) -> int:
-        """The lowest level at or above `level` with quantity, the number of levels if there is none."""
+        """Return the lowest non-empty ask level at or above `level`, or the number of levels if there is none."""
         while level < self._levels:
             high = min(self._levels, level + _SCAN)
             found = np.flatnonzero(self._lots[self._levels + level : self._levels + high])

@@ -8,16 +8,16 @@ from net.bounded import shorten
 
 
 class MarketDataError(Exception):
-    """A recording that cannot be played. Raised while loading, before anything starts; the data is refused whole.
+    """A recording cannot be played. Raised during loading, before anything starts; the whole data set is refused.
 
-    `row` is the 1-based data row of the file (a CSV's header is not counted) or None where no single row is to blame;
-    `column` likewise.
+    `row` is the 1-based data row of the file (a CSV's header is not counted). `row` and `column` are None if the
+    problem is not in a single row or column.
     """
 
     def __init__(
         self, file: str | Path, problem: str, remedy: str, row: int | None = None, column: str | None = None
     ) -> None:
-        # All arguments go up, so that the error survives pickling between processes.
+        # Pass every argument to Exception, so that the error survives pickling between processes.
         super().__init__(str(file), problem, remedy, row, column)
         self.file = str(file)
         self.problem = problem

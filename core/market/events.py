@@ -15,7 +15,7 @@ from core.market.spec import MarketSpec
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Bars:
-    """What one row did to each instrument: int64 [n], ticks and lots. Without a trade the last close stands."""
+    """Each instrument's bar for one row: int64 [n], in ticks and lots. A row without trades repeats the last close."""
 
     open: NDArray[np.int64]
     high: NDArray[np.int64]
@@ -25,34 +25,34 @@ class Bars:
 
 
 class Events(Protocol):
-    """Every answer about rows before `stop` depends on events of those rows alone."""
+    """Row-by-row access to a recording's events. No result depends on events later than the requested rows."""
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
-        """Closes of rows first..stop-1 in ticks, int64 [rows, n]."""
+        """Return the closes of rows first..stop-1 in ticks, int64 [rows, n]."""
         ...
 
     def bars(self, row: int) -> Bars: ...
 
     def count(self, first: int, stop: int) -> int:
-        """Events of rows first..stop-1, depth apart (the books count theirs)."""
+        """Count the events of rows first..stop-1, except depth updates, which `BookState` counts."""
         ...
 
     def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Best recorded bid and ask at the end of a row in ticks, int64 [n], 0 where none."""
+        """Return the best recorded bid and ask at the end of a row: ticks, int64 [n], 0 if there is no quote."""
         ...
 
     @property
     def depth(self) -> tuple[DepthEvents, ...]:
-        """One per instrument, or empty where no depth is recorded."""
+        """Depth updates of each instrument; empty if no depth is recorded."""
         ...
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PanelEvents:
-    """One close per instrument and row, and where they are recorded the rest of its bar."""
+    """Events of a price table: one close per instrument and row, and the rest of each bar if it is recorded."""
 
     close: NDArray[np.int64]
-    """Ticks, int64 [steps, n]."""
+    """Closes in ticks, int64 [steps, n]."""
     rest: NDArray[np.int64] | None = None
     """int64 [steps, n, 4]: open, high and low in ticks, volume in lots."""
 
@@ -80,16 +80,16 @@ class PanelEvents:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Trades:
-    """One instrument's trades in file order. `ends` int64 [steps]: trades up to the end of each row, at least 1."""
+    """One instrument's trades in file order. `ends` (int64 [steps], >= 1) counts the trades up to each row's end."""
 
     price: NDArray[np.int64]
     lots: NDArray[np.int64]
     ends: NDArray[np.int64]
     ts_ns: NDArray[np.int64] | None = None
-    """Unix time of each, where it is known."""
+    """Unix time of each trade; None if unknown."""
 
     def bar(self, row: int) -> tuple[int, int, int, int, int]:
-        """Open, high, low and close in ticks, volume in lots."""
+        """Return a row's open, high, low and close in ticks, and its volume in lots."""
         start = int(self.ends[row - 1]) if row else 0
         stop = int(self.ends[row])
         if start == stop:
@@ -102,7 +102,7 @@ class Trades:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Quotes:
-    """One instrument's best quotes in ticks. `ends` int64 [steps]: quotes up to the end of each row."""
+    """One instrument's best quotes in ticks. `ends` (int64 [steps]) counts the quotes up to the end of each row."""
 
     bid: NDArray[np.int64]
     ask: NDArray[np.int64]
@@ -111,7 +111,7 @@ class Quotes:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TickEvents:
-    """Trades of each instrument; quotes and depth of every instrument or of none."""
+    """Events of a tick recording: each instrument's trades, plus quotes and depth for all instruments or none."""
 
     trades: tuple[Trades, ...]
     quotes: tuple[Quotes, ...] = ()
@@ -142,7 +142,7 @@ class TickEvents:
 
 @dataclass(frozen=True, slots=True)
 class QuoteAgreement:
-    """How often the rebuilt book's best prices were those of the recorded quote at the same update id."""
+    """How often the rebuilt book's best prices matched the recorded quote with the same update id."""
 
     symbol: str
     checks: int
@@ -151,7 +151,7 @@ class QuoteAgreement:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class MarketData:
-    """A checked recording. Immutable; a process loads it once and makes any number of feeds from it."""
+    """A validated, immutable recording. A process loads it once and creates any number of feeds from it."""
 
     spec: MarketSpec
     layout: Layout
@@ -159,22 +159,22 @@ class MarketData:
     """int64 [steps], Unix time at which each row is complete (for dates: midnight UTC of the date)."""
     events: Events
     agreement: tuple[QuoteAgreement, ...] = ()
-    """One per instrument that has both depth and quotes."""
+    """One entry for each instrument that has both depth and quotes."""
     understood: str = ""
-    """How the user's own files were read, in words."""
+    """A description, for the user, of how their files were interpreted."""
 
     def time_ns(self, row: int) -> int:
-        """When a row is complete; those of a live market go on behind `ts_ns`."""
+        """Return the Unix time at which a row is complete. A live market's rows continue past the end of `ts_ns`."""
         last = len(self.ts_ns) - 1
         return int(self.ts_ns[min(row, last)]) + max(0, row - last) * self.spec.step_ms * 1_000_000
 
     def times_ns(self, rows: NDArray[np.int64]) -> NDArray[np.int64]:
-        """`time_ns` of many rows."""
+        """Return `time_ns` for each of `rows`."""
         last = len(self.ts_ns) - 1
         times: NDArray[np.int64] = self.ts_ns[np.minimum(rows, last)]
-        times += np.maximum(0, rows - last) * self.spec.step_ms * 1_000_000  # of a copy
+        times += np.maximum(0, rows - last) * self.spec.step_ms * 1_000_000  # the indexing above made a copy
         return times
 
     def closes(self, first: int, stop: int) -> NDArray[np.float64]:
-        """Closes of rows first..stop-1, quote currency, float64 [n, rows], C order."""
+        """Return the closes of rows first..stop-1 in the quote currency: float64 [n, rows], C order."""
         return np.ascontiguousarray(self.spec.price(self.events.closes(first, stop)).T)

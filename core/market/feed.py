@@ -1,4 +1,4 @@
-"""Events in, steps out: a recording played step by step, lap after lap, never looking ahead."""
+"""Plays a recording step by step, without look-ahead, and starts a new lap when it reaches the end."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from core.market.depth import BookState, DepthBook
 from core.market.events import Bars, MarketData
 
 WINDOW_STEPS: Final = 64
-"""Length of a live window."""
+"""Default length, in steps, of the windows of recent closes that `Feed.windows` returns."""
 BOOK_LEVELS: Final = 20
 
 
@@ -21,36 +21,36 @@ class Step:
     """The market at the end of one trading step. Arrays are int64 [n] and read-only; prices in ticks."""
 
     number: int
-    """Counts from 0 over all laps."""
+    """Step number, counted from 0 across all laps."""
     lap: int
     position: int
-    """Within the lap, from 0."""
+    """Index of the step within its lap, from 0."""
     first_of_lap: bool
     last_of_lap: bool
     ts_ns: int
-    """Unix time of the recording at which the step is complete."""
+    """Unix time, in the recording, at which the step is complete."""
     close: NDArray[np.int64]
     best_bid: NDArray[np.int64]
-    """0 where no book is recorded, or where its side is empty."""
+    """Best bid; 0 if no book is recorded or the side is empty."""
     best_ask: NDArray[np.int64]
     volume: NDArray[np.int64]
-    """Lots traded within the step; 0 for a panel."""
+    """Lots traded within the step; 0 if the recording has no volumes."""
     events: int
-    """Drained by the call that returned this: a jump counts all it passed, a rebuild the warm-up as well, a call that
-    goes nowhere counts 0. The only field that depends on the path."""
+    """Number of events consumed by the `advance_to` call that returned this step, including skipped steps and any
+    repeated warm-up; 0 if the feed did not move. No other field depends on how the feed reached the step."""
 
 
 class Feed:
-    """Plays one recording. Two feeds at the same step are equal, whatever path took them there.
+    """Plays one recording. Two feeds at the same step have the same state, however they reached that step.
 
-    A new feed has drained the warm-up of lap 0 and no trading step.
+    A new feed has consumed the warm-up of lap 0, but no trading step.
     """
 
     def __init__(self, data: MarketData) -> None:
         self._data = data
         self._layout = data.layout
         self._columns = data.layout.history_rows
-        # Every close is written twice, one ring length apart, so that the latest closes always lie side by side.
+        # Every close is written twice, one ring length apart, so that the latest closes are always contiguous.
         self._ring = np.empty((len(data.spec.instruments), 2 * self._columns), dtype=np.float64)
         self._books: list[BookState] = []
         self._lap = 0
@@ -69,12 +69,12 @@ class Feed:
 
     @property
     def history_rows(self) -> int:
-        """Columns of `history`: HISTORY, fewer where the recording's live part is short, never under 64."""
+        """Number of columns in `history`: `HISTORY`, or fewer (at least 64) if the recording is short."""
         return self._columns
 
     @property
     def step(self) -> Step | None:
-        """Where the feed is; None before the first `advance_to`."""
+        """The current step; None before the first `advance_to`."""
         return self._step
 
     @property
@@ -93,7 +93,7 @@ class Feed:
         return self._latest(self._columns).copy()
 
     def windows(self, length: int = WINDOW_STEPS) -> NDArray[np.float64]:
-        """The last `length` closes of each instrument, as `history`: float64 [n, length].
+        """Return the last `length` columns of `history`: float64 [n, length].
 
         Raises ValueError for a length outside 1..history_rows.
         """
@@ -102,9 +102,9 @@ class Feed:
         return self._latest(length).copy()
 
     def book(self, instrument: int, levels: int = BOOK_LEVELS) -> DepthBook:
-        """The rebuilt order book of an instrument at the current step, at most `levels` of each side.
+        """Return an instrument's rebuilt order book at the current step, with at most `levels` levels per side.
 
-        Raises LookupError where the recording has no depth (its liquidity is modelled) or no such instrument.
+        Raises LookupError if the recording has no depth (its liquidity is modelled) or no such instrument.
         """
         if not self._books:
             raise LookupError(f"{self._data.spec.name} has no recorded order book depth")
@@ -113,10 +113,10 @@ class Feed:
         return self._books[instrument].book(levels)
 
     def advance_to(self, step: int) -> Step:
-        """Drain every event up to the end of a step, update books and bars.
+        """Consume every event up to the end of `step`, update the books and bars, and return the step.
 
-        A jump forward applies all that lies between. Going backward, or to another lap, starts again from that lap's
-        own warm-up, so that no price is carried across. Raises ValueError for a negative step.
+        A jump forward applies all events in between. A move backward or to another lap restarts from that lap's
+        warm-up, so that no price carries over. Raises ValueError for a negative step.
         """
         if step < 0:
             raise ValueError(f"step {step} is negative; steps count from 0")
@@ -129,7 +129,7 @@ class Feed:
         return self._step
 
     def read_again_from(self, step: int) -> None:
-        """The bars of a live market have changed from this step on: the next `advance_to` takes them anew."""
+        """Make the next `advance_to` reread the bars from `step` onward, because a live market has changed them."""
         self._row = min(self._row, self._layout.row_of(step) - 1)
 
     def _latest(self, length: int) -> NDArray[np.float64]:
@@ -137,9 +137,9 @@ class Feed:
         return self._ring[:, end - length : end]
 
     def _warm_up(self, lap: int) -> int:
-        """Forget everything, then drain the lap's warm-up rows; returns how many events that took.
+        """Reset the feed, consume the lap's warm-up rows, and return the number of events consumed.
 
-        A recorded book needs its snapshot, which may lie before the live part: its depth is applied from the start.
+        Depth is applied from the start of the recording, because a book's snapshot may be earlier than the warm-up.
         """
         self._lap = lap
         self._row = self._layout.library_rows - 1
@@ -149,13 +149,13 @@ class Feed:
         return self._drain(self._layout.first_trading_row - 1)
 
     def _drain(self, row: int) -> int:
-        """Apply the events of every row after the current one up to `row`; returns how many."""
+        """Apply the events after the current row, up to and including `row`, and return their number."""
         first = self._row + 1
         if first > row:
             return 0
         events = self._data.events
         drained = events.count(first, row + 1)
-        # Older closes would leave the ring again within this call.
+        # Skip older closes, which this same call would overwrite in the ring.
         kept = max(first, row + 1 - self._columns)
         closes = self._data.spec.price(events.closes(kept, row + 1))
         if kept == row:

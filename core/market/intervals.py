@@ -1,4 +1,4 @@
-"""The intervals of Binance Spot's klines, and where one begins.
+"""Binance Spot's kline intervals, and the opening times of klines.
 
 Source: Binance Spot API documentation, "Kline/Candlestick data": intervals, their letters and time zones.
 """
@@ -15,12 +15,12 @@ INTERVALS: Final = (
     *("1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w", "1M"),
 )
 _MONDAY_MS: Final = 4 * 86_400_000
-"""The first Monday after the beginning of 1970."""
+"""Unix time of the first Monday of 1970; weekly klines are aligned to it."""
 _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
 def length_ms(text: str) -> int:
-    """How long `15m`, `24h` or `1w` is. Raises ValueError."""
+    """Convert a duration such as `15m`, `24h` or `1w` to milliseconds. Raises ValueError if it is invalid."""
     found = re.fullmatch(r"(\d{1,9})(ms|[smhdw])", text)
     if found is None:
         raise ValueError(f"invalid duration {text!r}: expected a value such as 500ms, 10s, 5m, 24h or 1d")
@@ -28,7 +28,7 @@ def length_ms(text: str) -> int:
 
 
 def opening_ms(interval: str, time_ms: int, offset_ms: int = 0) -> int:
-    """When the kline began that a time is in; `offset_ms` is the time zone's."""
+    """Return the opening time of the kline that contains `time_ms`, in the time zone with UTC offset `offset_ms`."""
     local_ms = time_ms + offset_ms
     if interval == "1M":
         moment = _EPOCH + datetime.timedelta(milliseconds=local_ms)
@@ -40,14 +40,14 @@ def opening_ms(interval: str, time_ms: int, offset_ms: int = 0) -> int:
 
 
 def next_opening_ms(interval: str, opening: int, offset_ms: int = 0) -> int:
-    """When the kline after the one that began at `opening` begins."""
+    """Return the opening time of the kline that follows the one opened at `opening`."""
     if interval == "1M":
         return opening_ms(interval, opening + 32 * _MS["d"], offset_ms)
     return opening + length_ms(interval)
 
 
 def earlier_opening_ms(interval: str, opening: int, count: int, offset_ms: int = 0) -> int:
-    """When the kline began that is `count` before the one that began at `opening`."""
+    """Return the opening time of the kline `count` intervals before the one opened at `opening`."""
     if interval == "1M":
         for _ in range(count):
             opening = opening_ms(interval, opening - 1, offset_ms)
@@ -56,7 +56,7 @@ def earlier_opening_ms(interval: str, opening: int, count: int, offset_ms: int =
 
 
 def zone_offset_ms(text: str) -> int:
-    """A time zone such as `0`, `-1:00` or `05:45`. Raises ValueError outside -12:00 to +14:00."""
+    """Convert a UTC offset such as `0`, `-1:00` or `05:45` to ms. Raises ValueError outside -12:00 to +14:00."""
     found = re.fullmatch(r"([+-]?)(\d{1,2})(?::(\d{2}))?", text)
     if found is None:
         raise ValueError(f"invalid time zone {text!r}")

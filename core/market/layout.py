@@ -6,19 +6,19 @@ from dataclasses import dataclass
 from typing import Final
 
 HISTORY: Final = 252
-"""Warm-up rows of a lap, and closes of `Feed.history`, where the live part is long enough."""
+"""Number of warm-up rows in a lap, and of closes in `Feed.history`, if the recording is long enough."""
 SHORTEST_HISTORY: Final = 64
-"""Never fewer: one live window."""
+"""Minimum number of warm-up rows: one window of `WINDOW_STEPS`."""
 STEPS_LEAST: Final = 161
-"""The shortest recording: its library part holds one window of 64 steps and the return that followed."""
+"""Minimum rows of a recording: its pattern library part must hold one 64-step window and the return after it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """Rows of a recording, counted from 0.
+    """The division of a recording's rows, which are counted from 0.
 
-    `[0, library_rows)` is for the pattern library alone. The rest is live: `history_rows` of warm-up, then one
-    trading step a row. Step number s is lap s // steps_per_lap, position s % steps_per_lap.
+    Rows `[0, library_rows)` are reserved for the pattern library. The rest are played: `history_rows` of warm-up, then
+    one trading step per row. Step s is in lap s // steps_per_lap, at position s % steps_per_lap.
     """
 
     steps_total: int
@@ -34,15 +34,16 @@ class Layout:
         return self.steps_total - self.library_rows - self.history_rows
 
     def row_of(self, step: int) -> int:
-        """The row of a global step number, whichever lap it is in."""
+        """Return the row for a step number that is counted across all laps."""
         first = self.library_rows + self.history_rows
         return first + step % (self.steps_total - first)
 
 
 def layout_of(steps_total: int, steps_min: int = STEPS_LEAST) -> Layout:
-    """The first 40 % to the library; of the live rest at most half, and at most HISTORY rows, to the warm-up.
+    """Assign the first 40 % of the rows to the pattern library, and half of the rest to the warm-up.
 
-    Raises ValueError below `steps_min` rows. Below STEPS_LEAST, no row may be left to trade.
+    The warm-up is clamped to `SHORTEST_HISTORY`..`HISTORY` rows. Raises ValueError for fewer than `steps_min` rows.
+    With fewer than `STEPS_LEAST` rows, there may be no row left to trade.
     """
     if steps_total < steps_min:
         raise ValueError(f"the market data's {steps_total} steps are too few: at least {steps_min} are needed")

@@ -1,4 +1,4 @@
-"""Loading a recording: a shipped one by name, or the user's own by path; all of it is checked before any is used."""
+"""Loads a bundled recording by name, or the user's own by path, and validates all of it before any is used."""
 
 from __future__ import annotations
 
@@ -49,16 +49,17 @@ _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
 def load_market(
     source: str | Path, traded: Instruments | None = None, reading: str = "", wanted: Wanted = NOTHING_WANTED
 ) -> MarketData:
-    """A market by name (`us-stocks`, `futures-ticks`) or the path of the user's own recording.
+    """Load a bundled market by name (`us-stocks`, `futures-ticks`), or the user's own recording by path.
 
-    `traded` are the instruments and units that a session has stored; None: the data itself tells them.
-    `reading` is the setting `data_reading`, see `core.market.choices`; `wanted` is `Settings.wanted_units`.
+    `traded` holds the instruments and units that a session has stored; if None, they are derived from the data.
+    `reading` is the `data_reading` setting (see `core.market.choices`); `wanted` is `Settings.wanted_units`.
 
-    A path is a file or a folder: prices at times (one file, or one for each instrument), trades, or a capture's trades,
-    quotes and depth, whose files are named as `spot_btcusdt_trades.parquet`. `core.market.files.recognise` finds the
-    columns.
+    A path names a file or a folder with timestamped prices (one file, or one per instrument), trades, or a capture's
+    trades, quotes and depth, in files named like `spot_btcusdt_trades.parquet`. `core.market.files.recognise`
+    identifies the columns.
 
-    Raises MarketDataError that names file, row and column, or for data that no longer holds what is traded.
+    Raises MarketDataError for invalid data, naming the file, row and column, or if the data's symbols differ from
+    `traded`.
     """
     choices = parse_choices(reading)
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
@@ -99,7 +100,7 @@ def _load_recognised(
     connection: duckdb.DuckDBPyConnection, files: list[Path], recording: Recording, choices: Choices, scratch: Path
 ) -> MarketData:
     traded = recording.wanted.traded
-    # a session that traded the data before may open it where less memory is, and alone
+    # No row limit for an existing session: it may be reopened on a machine with less memory, and by a single process.
     rows_most = _rows_that_fit() if traded is None else sys.maxsize
     budget = UnpackBudget(sum(file.stat().st_size for file in files), stored=traded is not None)
     if traded is not None and not choices.layout and set(traded.symbols) <= set(map(_symbol_of, files)):
@@ -129,7 +130,7 @@ def _load_recognised(
 
 
 def _refuse_mixed_downloads(files: list[Path]) -> None:
-    """freqtrade keeps every timeframe of a pair, and its mark prices and funding rates, in one folder."""
+    """Refuse several series of one pair: freqtrade keeps all timeframes, mark prices and funding rates in a folder."""
     seen: dict[str, Path] = {}
     for file in files:
         found = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-[a-z_]+)?", stem(file))
@@ -141,14 +142,14 @@ def _refuse_mixed_downloads(files: list[Path]) -> None:
 
 
 def _named_by(file: Path, prices: Prices) -> Prices:
-    """Name the instrument of a file that has no column for it."""
+    """Name the instrument after the file if the file has no instrument column."""
     if prices.instrument is not None:
         return prices
     return replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
 
 
 def _symbol_of(file: Path) -> str:
-    """Return the file's name without what Binance's archives and freqtrade add to it."""
+    """Return the symbol in a file's name, without the suffixes that Binance's archives and freqtrade add."""
     name = stem(file)
     archived = re.fullmatch(r"([A-Z0-9]+)-(\d+[a-zA-Z]+|trades|aggTrades)-\d{4}-\d{2}(-\d{2})?", name)
     if archived is None and ".json" in file.suffixes:
@@ -166,9 +167,9 @@ def market_files(source: str | Path) -> list[Path]:
 
 
 def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tuple[Path, str] | None:
-    """The file of the user's own panel and the name of its time column; None where `source` is no panel.
+    """Return the file of the user's own panel and the name of its time column, or None if `source` is not a panel.
 
-    Raises MarketDataError as `load_market`.
+    Raises MarketDataError like `load_market`.
     """
     files = market_files(source)
     if len(files) > 1 or files[0].suffix.lower() not in FORMATS:
@@ -198,7 +199,7 @@ def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
 
 
 def _is_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], scratch: Path) -> bool:
-    """Files named like `es_trades.csv` may hold plain trades, and quotes alone are no capture."""
+    """Return whether the files are a capture. Quotes alone are not, nor are plain trades named like `es_trades.csv`."""
     parts = {file: named[1] for file in files if (named := capture_part(file))}
     if not parts or (len(parts) == len(files) and set(parts.values()) == {"quotes"}):
         return False
@@ -218,7 +219,7 @@ def _time_column(columns: set[str]) -> str:
 
 
 def verify_checksum(path: Path) -> None:
-    """Raise MarketDataError unless `SHA256SUMS` beside the file has its SHA-256."""
+    """Raise MarketDataError unless the file's SHA-256 matches its entry in the `SHA256SUMS` of the same folder."""
     sums = path.parent / "SHA256SUMS"
     remedy = "The installation is damaged; install tradetui again"
     if not path.is_file() or not sums.is_file():
@@ -232,7 +233,7 @@ def verify_checksum(path: Path) -> None:
 
 
 def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
-    """A panel or ticks, whichever the columns say."""
+    """Load a file as a panel or as ticks, depending on its column names."""
     columns = set(column_names(connection, path))
     if columns & {"price", "quantity"} and not columns & {"instrument", "close"}:
         return load_ticks(connection, path, recording)

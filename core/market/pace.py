@@ -14,11 +14,11 @@ class Pace:
     text: str
     """The pace as the user wrote it."""
     seconds_per_step: float
-    """0 plays as fast as the swarm can."""
+    """Interval between steps; 0 plays as fast as the swarm can."""
 
 
 def parse_pace(text: str) -> Pace:
-    """`max`, or steps a second such as `1/s`, `20/s`, `0.5/s`. Raises ValueError that names a bad value."""
+    """Parse `max`, or a rate in steps per second such as `20/s` or `0.5/s`. Raises ValueError if it is invalid."""
     cleaned = text.strip().lower()
     if cleaned == "max":
         return Pace(text=cleaned, seconds_per_step=0.0)

@@ -21,10 +21,11 @@ class Instrument:
 
 @dataclass(frozen=True, slots=True)
 class Instruments:
-    """What a session trades, and in which units, whatever later releases read in its data."""
+    """A session's instruments and units. They are stored, so that they stay fixed if a later release reads the data
+    differently."""
 
     symbols: tuple[str, ...]
-    """Positions, orders and the log number them in this order."""
+    """The index of a symbol here identifies its instrument in positions, orders and the log."""
     tick_size: float
     """This field and the following ones mean the same as in `MarketSpec`."""
     lot_size: float
@@ -38,10 +39,10 @@ class Instruments:
 
 @dataclass(frozen=True, slots=True)
 class MarketSpec:
-    """One recording as everybody else sees it.
+    """Describes a market to the rest of the system: its instruments, units and steps.
 
-    Each instrument has its tick and its lot. One lot at one tick is worth the same for all of them, a quantum: so cash
-    is exact, and an amount of money is always lots times ticks.
+    Each instrument has its own tick size and lot size, but their product, the quantum, is the same for all instruments.
+    An amount of money is therefore always lots times ticks, and cash is exact.
     """
 
     name: str
@@ -49,27 +50,27 @@ class MarketSpec:
     """For example `us-stocks: 20 instruments, 1 day per step`."""
     instruments: tuple[Instrument, ...]
     tick_size: float
-    """Quote currency per tick where all instruments share one, else NaN: see `tick_sizes`."""
+    """Quote currency per tick if all instruments share a tick size; otherwise NaN, and `tick_sizes` applies."""
     lot_size: float
-    """Units per lot where all instruments share one, else NaN: see `lot_sizes`."""
+    """Units per lot if all instruments share a lot size; otherwise NaN, and `lot_sizes` applies."""
     steps_total: int
-    """Rows of the recording, the pattern library's share and the warm-up included."""
+    """Number of rows in the recording, including those for the pattern library and the warm-up."""
     step_label: str
     """`day`, `hour`, `minute` or `second`."""
     has_depth: bool
-    """Order books are recorded; otherwise liquidity is modelled."""
+    """Whether order books are recorded. If not, liquidity is modelled."""
     source: str
     """Path of the recording, or `package` for a shipped one."""
     annualisation: float
-    """Steps a year."""
+    """Steps per year."""
     tick_sizes: tuple[float, ...] = ()
-    """By instrument; counts where `tick_size` is none."""
+    """Tick size of each instrument. A positive `tick_size` overrides the values passed here."""
     lot_sizes: tuple[float, ...] = ()
-    """By instrument; counts where `lot_size` is none."""
+    """Lot size of each instrument. A positive `lot_size` overrides the values passed here."""
     order_lots: tuple[int, ...] = ()
-    """By instrument: the quantity of an order is a multiple of so many lots; if not given, of one."""
+    """For each instrument, the number of lots that an order's quantity must be a multiple of; 1 by default."""
     step_ms: int = 0
-    """How long a step of a live market lasts; 0: it is recorded."""
+    """Duration of a step in a live market; 0 for a recorded market."""
 
     def __post_init__(self) -> None:
         _complete(self, len(self.instruments))
@@ -84,7 +85,7 @@ class MarketSpec:
 
     @property
     def quantum(self) -> float:
-        """Quote currency of one lot at one tick, of any instrument."""
+        """Value of one lot at a price of one tick, in the quote currency. It is the same for every instrument."""
         return _product(self.tick_sizes[0], self.lot_sizes[0])
 
     @property
@@ -93,25 +94,25 @@ class MarketSpec:
         return Instruments(self.symbols, *sizes, self.order_lots)
 
     def price(self, ticks: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Ticks to quote currency: any shape, or [..., n] where the instruments have ticks of their own.
+        """Convert ticks to the quote currency. Any shape works, but it must be [..., n] if tick sizes differ.
 
-        Exact to the last bit for the decimal that the ticks stand for.
+        Each result is the float64 nearest to the exact decimal price.
         """
         return scaled(ticks, self.tick_size) if self.tick_size > 0 else _scaled_each(ticks, self.tick_sizes)
 
     def quantity(self, lots: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Lots to units, as `price`."""
+        """Convert lots to units, with the same shapes and precision as `price`."""
         return scaled(lots, self.lot_size) if self.lot_size > 0 else _scaled_each(lots, self.lot_sizes)
 
 
 @lru_cache(maxsize=8)
 def _product(tick_size: float, lot_size: float) -> float:
-    """Exact to the last bit for the decimals that both stand for."""
+    """Multiply the sizes as decimals, and return the float nearest to the exact product."""
     return float(Decimal(str(tick_size)) * Decimal(str(lot_size)))
 
 
 def _complete(units: Instruments | MarketSpec, count: int) -> None:
-    """Give each instrument what was said of all, and say of all what each has."""
+    """Fill in the per-instrument sizes from a shared size, and the shared size (NaN if they differ) from those."""
     for one, each in (("tick_size", "tick_sizes"), ("lot_size", "lot_sizes")):
         shared = getattr(units, one)
         sizes = (shared,) * count if shared > 0 else getattr(units, each)
@@ -121,13 +122,13 @@ def _complete(units: Instruments | MarketSpec, count: int) -> None:
 
 
 def scaled(counts: NDArray[np.int64], unit: float) -> NDArray[np.float64]:
-    """Counts of a unit as the decimals that they stand for, any shape."""
+    """Return `counts * unit`, for any shape, avoiding the rounding error of a decimal unit such as 0.0001."""
     inverse = _inverse(unit)
     return np.asarray(counts * unit if inverse is None else counts / inverse, dtype=np.float64)
 
 
 def _scaled_each(counts: NDArray[np.int64], units: tuple[float, ...]) -> NDArray[np.float64]:
-    """`scaled` of counts [..., n], each instrument by its own unit."""
+    """Apply `scaled` to counts of shape [..., n], with a separate unit for each instrument."""
     divisors, factors = _divisors_and_factors(units)
     return np.asarray(counts / divisors * factors, dtype=np.float64)
 
@@ -141,26 +142,29 @@ def _divisors_and_factors(units: tuple[float, ...]) -> tuple[NDArray[np.float64]
 
 @lru_cache(maxsize=64)
 def _inverse(unit: float) -> int | None:
-    """How many of a unit make 1, where that is a whole number."""
-    # 2640 * 0.0001 is not 0.264, but 2640 / 10000 is: divide where the unit has a whole inverse.
+    """Return `1 / unit` if that is an integer, otherwise None."""
+    # 2640 * 0.0001 is not 0.264, but 2640 / 10000 is, so callers divide if the inverse is an integer.
     inverse = round(1.0 / unit)
     return inverse if inverse >= 1 and abs(inverse * unit - 1.0) < 1e-12 else None
 
 
 PLACES_MOST: Final = 8
-"""Decimals looked for in a user's numbers."""
+"""Maximum number of decimal places detected in a user's numbers."""
 
 
 def decimal_places(values: NDArray[np.float64], most: int) -> int | None:
-    """How many decimals the values need, at most `most`; None if they need more.
+    """Return the number of decimal places that the values need, or None if they need more than `most`.
 
-    values: float64 [n], finite. A value counts as exact when it is a decimal to within its own float64 rounding.
+    values: float64 [n], finite. A value counts as exact if it equals a decimal to within float64 rounding.
     """
     return next((places for places in range(most + 1) if _is_exact(values, places)), None)
 
 
 def exact_places(values: NDArray[np.float64]) -> NDArray[np.bool_]:
-    """Whether so many decimals, 0 to `PLACES_MOST`, are enough: bool [PLACES_MOST + 1], to be joined over parts."""
+    """Return bool [PLACES_MOST + 1], where item k is whether k decimal places represent all the values exactly.
+
+    Results for separate parts of the data can be combined with `&`.
+    """
     return np.array([_is_exact(values, places) for places in range(PLACES_MOST + 1)])
 
 
@@ -170,19 +174,19 @@ def _is_exact(values: NDArray[np.float64], places: int) -> bool:
 
 
 def tick_size_for(prices: NDArray[np.float64]) -> float:
-    """A tick for a user's prices: their own decimals, or 1/10,000 of the lowest price where they have no end.
+    """Choose a tick size for a user's prices: their last decimal place, if they have a limited number of places.
 
-    prices: float64 [n], finite and above 0. Adjusted prices often carry the full float64 fraction; a tick of at most
-    1/10,000 of the lowest price then keeps every return to about a basis point.
+    prices: float64 [n], finite and above 0. Adjusted prices often use the full float64 precision. The tick is then at
+    most 1/10,000 of the lowest price, which keeps every return accurate to about a basis point.
     """
     lowest, highest = float(prices.min()), float(prices.max())
     return _tick_of(decimal_places(prices, min(PLACES_MOST, _places_room(highest))), lowest, highest)
 
 
 def tick_size_of_parts(exact: NDArray[np.bool_], lowest: float, highest: float, bits: int = 45) -> float:
-    """`tick_size_for` of prices that were looked at in parts: what `exact_places` says of all, and the extremes.
+    """Choose a tick size like `tick_size_for`, from the prices' combined `exact_places` and their extremes.
 
-    No price has more ticks than `bits` can count.
+    Every price in ticks fits in `bits` bits.
     """
     found = np.flatnonzero(exact[: _places_room(highest, bits) + 1])
     return _tick_of(int(found[0]) if found.size else None, lowest, highest, bits)
@@ -201,7 +205,7 @@ def _tick_of(places: int | None, lowest: float, highest: float, bits: int = 45) 
 
 
 def lot_size_for(quantities: NDArray[np.float64]) -> float:
-    """A lot for a user's quantities: their own decimals, at most 8. quantities: float64 [n], finite."""
+    """Choose a lot size for a user's quantities (float64 [n], finite): their last decimal place, down to 1e-8."""
     places = decimal_places(quantities, PLACES_MOST)
     places = PLACES_MOST if places is None else places
     return float(f"1e-{places}") if places else 1.0

@@ -29,7 +29,7 @@ def identifier(name: str) -> str:
 
 
 def literal(text: str | Path) -> str:
-    """Quote a string, for the places where DuckDB takes no bound parameter."""
+    """Quote a string, for places where DuckDB does not accept a bound parameter."""
     return "'" + str(text).replace("'", "''") + "'"
 
 
@@ -39,7 +39,7 @@ def with_table(sql: str, table: str) -> str:
 
 
 def file_pattern(path: Path) -> str:
-    """Return the parameter that names exactly this file in `read_csv` and its kin, which expand `*`, `?` and `[`."""
+    """Return a pattern that matches only this file; readers such as `read_csv` expand `*`, `?` and `[`."""
     return glob.escape(str(path.absolute()))
 
 
@@ -85,7 +85,7 @@ def connect(
             connection.execute("SET temp_directory = ''")
         files = [spelling for path in reads for spelling in _spellings(path)]
         for path in map(Path.absolute, writes):
-            # COPY replaces an existing file by way of a temporary one with this name.
+            # COPY replaces an existing file through a temporary file with this name.
             files += [str(path), str(path.with_name(f"tmp_{path.name}"))]
         connection.execute(f"SET allowed_paths = {_list(files)}")
         # In Jupyter without ipywidgets the bar is already off, and DuckDB refuses any change of this setting.
@@ -105,7 +105,7 @@ def _is_on(connection: duckdb.DuckDBPyConnection, setting: str) -> bool:
 
 
 def _spellings(path: Path) -> set[str]:
-    """DuckDB checks both the escaped pattern and the file that it matches."""
+    """Return the path and its glob-escaped form: DuckDB checks both the pattern and the file that it matches."""
     return {str(path.absolute()), file_pattern(path)}
 
 

@@ -20,7 +20,7 @@ UNLISTED: Final = "not listed"
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """Least, most and step of a price or a quantity; 0 is no bound."""
+    """Minimum, maximum and step of a price or a quantity; 0 means no constraint."""
 
     least: Decimal = _NOTHING
     most: Decimal = _NOTHING
@@ -31,14 +31,14 @@ class Range:
         return cls(*(Decimal(str(row.get(name, 0))) for name in (least, most, step)))
 
     def holds(self, value: Decimal) -> bool:
-        """Whether a value is within the bounds and on a step."""
+        """Return whether `value` is within the bounds and a multiple of the step."""
         too_much = self.most and value > self.most
         return not (value < self.least or too_much or (self.step and value % self.step))
 
 
 @dataclass(frozen=True, slots=True)
 class PriceBand:
-    """How far a price may be from the average of the last minutes, as multiples of it; 0 is no bound."""
+    """Bounds on a price, as multiples of the recent average price; 0 means no bound."""
 
     least: Decimal = _NOTHING
     most: Decimal = _NOTHING
@@ -49,7 +49,7 @@ class PriceBand:
 
 @dataclass(frozen=True, slots=True)
 class SymbolRules:
-    """One row of exchangeInfo."""
+    """The order rules of one symbol, from its entry in `exchangeInfo`."""
 
     symbol: str
     status: str
@@ -66,7 +66,7 @@ class SymbolRules:
 
     @classmethod
     def of(cls, row: Mapping[str, Any]) -> SymbolRules:
-        """Raises KeyError, TypeError or ArithmeticError for what is no such row."""
+        """Parse a symbol's `exchangeInfo` entry. Raises KeyError, TypeError or ArithmeticError if it is malformed."""
         filters = {each["filterType"]: each for each in row["filters"]}
         worth = filters.get("NOTIONAL") or filters.get("MIN_NOTIONAL") or {}
         notional = Range.of(worth, "minNotional", "maxNotional", "")
@@ -97,17 +97,17 @@ class SymbolRules:
         )
 
     def in_orders_of(self, order_step: Decimal) -> SymbolRules:
-        """Return these rules with the smallest quantity step that is a multiple of both theirs and `order_step`."""
+        """Return a copy whose quantity step is the least common multiple of the current step and `order_step`."""
         times = (Fraction(self.quantity.step) / Fraction(order_step)).numerator or 1
         return replace(self, quantity=replace(self.quantity, step=order_step * times))
 
     def nearest_price(self, side: int, wanted: Decimal) -> Decimal:
-        """The price on the exchange's grid that is next to `wanted`, and no worse for who orders."""
+        """Round `wanted` to the exchange's price step: down for a buy (`side` > 0), up for a sell."""
         beyond = wanted % self.price.step if self.price.step else _NOTHING
         return wanted - beyond if side > 0 or not beyond else wanted - beyond + self.price.step
 
     def other_lots(self, order_step: Decimal) -> str:
-        """Why a session's orders, multiples of `order_step`, do not fit, in words; empty where they do."""
+        """Return an error message if `order_step` is not a multiple of the exchange's quantity step, otherwise ''."""
         step = self.quantity.step
         if not step or not order_step % step:
             return ""
@@ -118,18 +118,19 @@ class SymbolRules:
         )
 
     def fitted(self, side: int, quantity: Decimal, price: Decimal | None) -> tuple[Decimal, Decimal | None]:
-        """Quantity and price of an order as the exchange takes them: no larger and no worse than these.
+        """Fit an order's quantity and price to the rules, never increasing the quantity or worsening the price.
 
-        `price` None is a market order.
+        `price` is None for a market order.
         """
         if price is not None:
             price = self.nearest_price(side, price)
         return self.largest_quantity(quantity, price), price
 
     def largest_quantity(self, wanted: Decimal, price: Decimal | None) -> Decimal:
-        """The most of `wanted` that one order may have; where that is nothing, `wanted`, and `refusal` says why.
+        """Return the largest quantity up to `wanted` that the maximums and steps allow in one order.
 
-        What a market order (`price` None) is worth nobody knows yet.
+        If that is zero, return `wanted`, so that `refusal` reports the violated rule. The maximum notional is not
+        applied to a market order (`price` is None), whose value is not yet known.
         """
         bounds = (self.quantity,) if price is not None else (self.quantity, self.market_quantity)
         most = [each.most for each in bounds if each.most]
@@ -141,10 +142,10 @@ class SymbolRules:
         return found or wanted
 
     def refusal(self, side: int, quantity: Decimal, price: Decimal | None, average: Decimal | None = None) -> str:
-        """Which rule an order breaks, in words; empty: none. `price` None is a market order.
+        """Describe the first rule that an order violates, or return '' if it is valid.
 
-        `average`: the reference price, else the average of the last minutes; without it,
-        what depends on it is left to the exchange.
+        `price` is None for a market order. `average` is the reference price, or else the recent average price. If it is
+        None, the checks that need it are left to the exchange.
         """
         if self.status != TRADING:
             return f"{self.symbol} is not traded now ({self.status})"

@@ -11,7 +11,7 @@ def plain_symbol(name: str) -> str:
 
 
 def resolve_symbol(name: str, symbols: Collection[str]) -> str:
-    """Return the one of `symbols` that `name` means, or `name` itself if that is none or several of them."""
+    """Return the member of `symbols` that `name` matches, or `name` itself if it matches none or several."""
     if name in symbols:
         return name
     plain = plain_symbol(name)

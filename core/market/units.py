@@ -1,8 +1,9 @@
-"""Which tick and which lot each instrument of a recording gets.
+"""Chooses the tick size and lot size of each instrument in a recording.
 
-A lot at one tick is worth one quantum of money, the same for every instrument. Three bounds keep every amount within 64
-bits: no price has more than 2^36 ticks, the starting cash has at most 2^50 quanta, and a lot at the highest price costs
-at most a thousandth of that cash. They always leave a power of ten to choose: 2^36 * 1,000 * 10 is less than 2^50.
+One lot at a price of one tick is worth one quantum of money, the same for every instrument. Three bounds keep every
+amount within 64 bits: no price has more than 2^36 ticks, the starting cash has at most 2^50 quanta, and a lot at the
+highest price costs at most a thousandth of that cash. Some power of ten always satisfies all three, because 2^36 *
+1,000 * 10 is less than 2^50.
 """
 
 from __future__ import annotations
@@ -25,16 +26,16 @@ from core.market.symbols import resolve_symbol
 PRICE_BITS: Final = 36
 CASH_BITS: Final = 50
 LOTS_OF_CASH: Final = 1_000
-"""The starting cash buys at least so many lots of each instrument."""
+"""Minimum number of lots of each instrument that the starting cash must be able to buy."""
 _SHARED_BITS: Final = 30
-"""Instruments have one tick where none needs more bits in it."""
+"""Instruments share a tick size only if every price, in those ticks, fits in this many bits."""
 _TICKS_LEAST: Final = 100
-"""A price is at least so many ticks, also of an instrument whose recorded prices happen to be whole."""
+"""Minimum price in ticks, which keeps the tick fine even if an instrument's recorded prices are whole numbers."""
 
 
 @dataclass(frozen=True, slots=True)
 class PriceRange:
-    """What the tick of some prices depends on."""
+    """The properties of a set of prices that determine its tick size."""
 
     exact: NDArray[np.bool_]
     """See `exact_places`."""
@@ -43,7 +44,7 @@ class PriceRange:
 
     @classmethod
     def of(cls, prices: NDArray[np.float64]) -> PriceRange:
-        """float64 [n], finite and above 0."""
+        """Summarise `prices`: float64 [n], finite and above 0."""
         places = decimal_places(prices, PLACES_MOST)
         exact = np.arange(PLACES_MOST + 1) >= (PLACES_MOST + 1 if places is None else places)
         return cls(exact, float(prices.min()), float(prices.max()))
@@ -53,9 +54,9 @@ class PriceRange:
 
 
 def tick_sizes_for(every: PriceRange, each: Callable[[], Sequence[PriceRange]], count: int) -> tuple[float, ...]:
-    """A tick for each of `count` instruments: one for all where that suits them, else each by its own prices.
+    """Return a tick size for each of `count` instruments: a shared size if one suits them all, else individual sizes.
 
-    every: all their prices; `each` is asked only where it matters.
+    `every` covers the prices of all instruments. `each` returns a range per instrument, and is called only if needed.
     """
     shared = tick_size_of_parts(every.exact, every.lowest, every.highest)
     is_exact = bool(every.exact[_places(shared)]) if _places(shared) <= PLACES_MOST else False
@@ -84,11 +85,11 @@ def units_for(
     wanted: Wanted,
     may_be_coarser: Collection[str] = (),
 ) -> Instruments:
-    """Ticks with the lots that go with them.
+    """Choose lot sizes that give every instrument the same quantum, and return them with the given tick sizes.
 
-    highest: price of each instrument. recorded_lots: what the recorded quantities are counted in; 1 without them.
-    Raises ValueError for a smallest order that the cash is too large for, unless its symbol is in `may_be_coarser`: it
-    then gets the smallest multiple that can be represented.
+    `highest` holds each instrument's highest price. `recorded_lots` holds the unit of its recorded quantities, or 1 if
+    it has none. Raises ValueError if a chosen smallest order is too small to represent, given the starting cash. A
+    symbol in `may_be_coarser` instead gets the smallest multiple that can be represented.
     """
     steps = [Decimal(str(tick)) for tick in ticks]
     chosen = chosen_lots(symbols, wanted)
@@ -125,6 +126,6 @@ def chosen_lots(symbols: Sequence[str], wanted: Wanted) -> dict[int, float]:
 
 
 def _common_part(one: Decimal, other: Decimal) -> Decimal:
-    """The largest amount that both are whole multiples of."""
+    """Return the greatest common divisor of two decimals."""
     places = max(0, *(-int(each.as_tuple().exponent) for each in (one, other)))
     return Decimal(math.gcd(int(one.scaleb(places)), int(other.scaleb(places)))).scaleb(-places)

@@ -16,16 +16,17 @@ from core.market.layout import STEPS_LEAST
 _NAMED_MOST: Final = 5
 _SPLITS: Final = np.array([2, 3, 4, 5, 6, 7, 8, 10, 15, 20, 25, 30, 40, 50, 100], dtype=np.float64)
 _SPLIT_TOLERANCE: Final = 0.06
-"""A split comes with the day's own return."""
+"""Relative tolerance around a split ratio, because the jump also includes that day's return."""
 
 
 def rows_to_play(
     source: str, ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64], choices: Choices
 ) -> tuple[NDArray[np.int64], NDArray[np.int64], tuple[str, ...]]:
-    """The rows from the first by which all have traded: those that all share, or all with the last price carried.
+    """Select the rows to play, starting at the first row by which every instrument has traded.
 
-    close: int64 [rows, n], 0 where there is no price. Returns the rows, their closes, and what was done in words.
-    Raises MarketDataError where too few are left.
+    Depending on `choices.gaps`, keep only the rows with a price for every instrument, or keep all and forward-fill.
+    `close` is int64 [rows, n], with 0 for a missing price. Return the row indices, their closes, and notices for the
+    user. Raises MarketDataError if too few rows remain.
     """
     step, instrument = np.nonzero(close > 0)
     rows, said = steps_to_play(source, ts_ns, symbols, step, instrument, choices)
@@ -117,7 +118,7 @@ def steps_to_play(
 
 
 def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64]) -> list[str]:
-    """Jumps between two rows by a whole factor, as a split leaves them in raw prices: `NVDA on 2024-06-10 (1:10)`."""
+    """List the price jumps by a whole factor, which suggest unadjusted splits: `NVDA on 2024-06-10 (1:10)`."""
     found = []
     for index, symbol in enumerate(symbols):
         prices = close[:, index].astype(np.float64)
@@ -136,6 +137,6 @@ def day(ts_ns: np.int64 | int) -> str:
 
 
 def named(names: Sequence[str]) -> str:
-    """At most five of them."""
+    """Join the first five names with commas, and count the rest."""
     rest = len(names) - _NAMED_MOST
     return ", ".join(names[:_NAMED_MOST]) + (f" and {rest} more" if rest > 0 else "")

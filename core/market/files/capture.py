@@ -60,16 +60,16 @@ class _Parts:
 
 
 def capture_part(path: Path) -> tuple[str, str] | None:
-    """Symbol and part of a file named as `spot_btcusdt_trades.parquet`, None for another name."""
+    """Return the symbol and part in a file name like `spot_btcusdt_trades.parquet`, or None for any other name."""
     match = _NAME.fullmatch(path.stem)
     return (match["symbol"].upper(), match["part"].lower()) if match else None
 
 
 def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recording: Recording) -> MarketData:
-    """Trades of each symbol; quotes and depth of every symbol or of none.
+    """Load a capture: trades for each symbol, plus quotes and depth for all symbols or none.
 
-    Steps are all seconds from the first in which every symbol has traded to the last with a trade. Raises
-    MarketDataError.
+    There is one step per second, from the first second by which every symbol has traded to the last second with a
+    trade. Raises MarketDataError.
     """
     parts = _read_parts(connection, files, recording.source)
     tables = [part.trades for part in parts.values()]
@@ -116,7 +116,7 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
 
 
 def _read_parts(connection: duckdb.DuckDBPyConnection, files: list[Path], source: str) -> dict[str, _Parts]:
-    """Symbol to tables, symbols in alphabetical order, every column checked."""
+    """Read and validate each symbol's tables, and return them by symbol in alphabetical order."""
     found: dict[str, dict[str, Path]] = {}
     for path in sorted(files):
         named = capture_part(path)
@@ -170,7 +170,7 @@ def _read_symbol(connection: duckdb.DuckDBPyConnection, paths: dict[str, Path]) 
 
 
 def _check_rising(quotes: Table) -> None:
-    """Update ids only rise."""
+    """Raise MarketDataError unless the update ids are strictly increasing."""
     quotes.check_unique("u", quotes["u"], "update id")
     found = first_true(quotes["u"][1:] < quotes["u"][:-1])
     if found is not None:
@@ -198,5 +198,6 @@ def _quotes_of(table: Table, tick_size: float, ts_ns: NDArray[np.int64]) -> Quot
 
 
 def _ends(event_ts_ns: NDArray[np.int64], row_ts_ns: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Events strictly before the end of each row. Both int64 and sorted; returns int64 [rows]."""
+    """Count the events strictly before the end of each row. Both inputs are sorted int64; the result is int64
+    [rows]."""
     return np.searchsorted(event_ts_ns, row_ts_ns, side="left").astype(np.int64)

@@ -14,13 +14,13 @@ from core.market.files.limits import CELLS_PER_ROW_MAX
 from core.market.files.table import Table, first_true
 
 FIRST_UPDATE_ID: Final = "first_u"
-"""Column with an update's first id (the exchange's `U`), not in every capture. Without it the ids cannot show a gap,
-and it is found only where it leaves a crossed book or other best prices than the quotes'."""
+"""Optional column with an update's first id (the exchange's `U`). Without it, a gap in the updates is detected only if
+it causes a crossed book or best prices that differ from the quotes."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OrderedDepth:
-    """Depth in the order in which it is applied, and where each event came from."""
+    """Depth events in the order in which they are applied, with the source row of each event."""
 
     events: DepthEvents
     table: Table
@@ -29,16 +29,16 @@ class OrderedDepth:
 
 
 def depth_in_order(table: Table, units: tuple[float, float], ts_ns: NDArray[np.int64]) -> OrderedDepth:
-    """One symbol's depth, ready to apply. `units` are tick and lot size, `ts_ns` int64 [steps] the rows' ends.
+    """Sort one symbol's depth rows into the order in which they are applied.
 
-    Raises MarketDataError for no snapshot, update ids that go back or leave a gap, or a level that one update sets
-    twice.
+    `units` holds the tick size and the lot size; `ts_ns` (int64 [steps]) holds the end time of each row. Raises
+    MarketDataError if there is no snapshot, if update ids decrease or have a gap, or if an update sets a level twice.
     """
     _check_update_ids(table)
     row, resets = _application_order(table)
     if FIRST_UPDATE_ID in table.columns:
         _check_no_gap(table, row)
-    # An update that waited for its snapshot takes effect when the snapshot is there.
+    # An update received before its snapshot takes effect when the snapshot arrives.
     effective_ns = np.maximum.accumulate(table["ts_ns"][row])
     prices, level = np.unique(table.units("px", units[0])[row], return_inverse=True)
     cell = table["side"][row] * len(prices) + level
@@ -53,7 +53,7 @@ def depth_in_order(table: Table, units: tuple[float, float], ts_ns: NDArray[np.i
 
 
 def _check_update_ids(table: Table) -> None:
-    """Ids of updates never go back, nor do those of snapshots; no update sets a level twice."""
+    """Check that a snapshot exists, that update and snapshot ids never decrease, and that no id sets a level twice."""
     for snapshot in (0, 1):
         rows = np.flatnonzero(table["snap"] == snapshot)
         ids = table["u"][rows]
@@ -77,9 +77,9 @@ def _check_update_ids(table: Table) -> None:
 
 
 def _application_order(table: Table) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """File indices in the order in which they are applied, and the positions in it at which a snapshot starts.
+    """Return the file's row indices in application order, and the positions in that order at which snapshots start.
 
-    A snapshot is a run of snapshot rows. Updates before the first one wait for it.
+    A snapshot is a run of consecutive snapshot rows. Updates received before the first snapshot are applied after it.
     """
     snap = table["snap"] == 1
     starts = np.flatnonzero(snap & ~np.concatenate(([False], snap[:-1])))
@@ -103,7 +103,7 @@ def _application_order(table: Table) -> tuple[NDArray[np.int64], NDArray[np.int6
 
 
 def _check_no_gap(table: Table, row: NDArray[np.int64]) -> None:
-    """Each applied update starts at or before the id after the one that its predecessor (or snapshot) ended with."""
+    """Check that each update's first id is at most one more than the last id of the preceding update or snapshot."""
     reached = table["u"][row[:-1]]
     later = row[1:]
     starts = (table["snap"][later] == 0) & (table["u"][later] != reached)
@@ -115,10 +115,10 @@ def _check_no_gap(table: Table, row: NDArray[np.int64]) -> None:
 
 
 def check_books(symbol: str, depth: OrderedDepth, quotes: Table | None, tick_size: float) -> QuoteAgreement | None:
-    """Rebuild every book of the recording once: none may be crossed; compare its best prices with the quotes'.
+    """Replay all depth once, and count how often the book's best prices match the quotes. Return None without quotes.
 
-    A check is an update whose id the quotes have reached; the quote in force is the last one with an id not above the
-    update's. None without quotes. Raises MarketDataError for a crossed book.
+    Each update is compared with the last quote whose id is not greater than the update's, if there is one. Raises
+    MarketDataError for a crossed book.
     """
     update_ids = depth.table["u"][depth.row]
     group_ends = np.flatnonzero(np.diff(update_ids, append=update_ids[-1] + 1)) + 1

@@ -8,29 +8,29 @@ from typing import Final
 from core.market.errors import MarketDataError
 
 UNPACKED_BYTES_MAX: Final = 2_000_000_000
-"""Unpacked size of one compressed text file."""
+"""Maximum unpacked size of one compressed text file."""
 UNPACK_RATIO_MAX: Final = 100
-"""Unpacked size over size on disk. Real prices compress by a factor of 3 to 30."""
+"""Maximum ratio of unpacked size to size on disk. Real prices compress by a factor of 3 to 30."""
 UNPACKED_FREE_BYTES: Final = 128_000_000
-"""Up to this unpacked size, a market may have any ratio."""
+"""Unpacked size up to which `UNPACK_RATIO_MAX` does not apply."""
 LINE_BYTES_MAX: Final = 2_000_000
 COLUMNS_MAX: Final = 20_000
 NESTING_MAX: Final = 32
 VALUE_BYTES_MAX: Final = 1_000
-"""Length of an instrument's name, or of a time or number that Parquet stores as text."""
+"""Maximum length of an instrument's name, or of a time or number that Parquet stores as text."""
 INSTRUMENTS_MAX: Final = 65_535
-"""A decision's record numbers instruments in 16 bits."""
+"""A decision record stores the instrument's index in 16 bits."""
 CELLS_PER_ROW_MAX: Final = 30
-"""Steps times instruments, for each recorded row."""
+"""Maximum number of cells (steps times instruments) per recorded row."""
 CELLS_FREE: Final = 10_000_000
-"""Up to this many steps times instruments, a market may have any number of rows."""
+"""Number of cells up to which `CELLS_PER_ROW_MAX` does not apply."""
 
 
 class UnpackBudget:
-    """The bytes that the files of one market may still unpack to."""
+    """Limits the total unpacked size of one market's files."""
 
     def __init__(self, packed_bytes: int, *, stored: bool = False) -> None:
-        """`stored`: a session already trades these files, so only the ratio applies to them."""
+        """Set `stored` if an existing session trades these files; then only the ratio limit applies."""
         self.stored = stored
         self._packed_bytes = packed_bytes
         self._allowed_bytes = max(UNPACKED_FREE_BYTES, UNPACK_RATIO_MAX * packed_bytes)

@@ -1,4 +1,4 @@
-"""A panel: one close of each instrument on each date or at each time."""
+"""Loads a panel: a table with one close for each instrument and timestamp."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _UNITS_NS: Final = (
 
 
 def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording, time: str) -> MarketData:
-    """`time` (`date` or `ts_ns`), `instrument` and `close`, each value taken at its word. Raises MarketDataError."""
+    """Load the columns `time` (`date` or `ts_ns`), `instrument` and `close` literally. Raises MarketDataError."""
     kinds = {time: Kind.DATE if time == "date" else Kind.INTEGER, "instrument": Kind.TEXT, "close": Kind.FLOAT}
     table = read_table(connection, path, kinds)
     symbols = tuple(sorted(set(table["instrument"])))
@@ -45,7 +45,7 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
-    """Files of prices in any order as one panel, and what was left out of it. Raises MarketDataError."""
+    """Merge unsorted price files into a panel, and return it with notices of omitted data. Raises MarketDataError."""
     symbols = chosen_symbols(files, recording.source, choices)
     numbers = {symbol: place for place, symbol in enumerate(symbols)}
     tables = [_chosen(prices, symbols, numbers) for prices in files]
@@ -82,7 +82,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 def _rest_of_bars(
     table: Table, units: Instruments, row: NDArray[np.int64], instrument: NDArray[np.int64], close: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """int64 [steps, n, 4]: open, high, low in ticks, volume in lots; 0 where a bar cannot be."""
+    """Return int64 [steps, n, 4]: open, high and low in ticks (0 for an invalid bar), and volume in lots."""
     ticks, lots = np.array(units.tick_sizes)[instrument], np.array(units.lot_sizes)[instrument]
     rest = np.zeros((*close.shape, 4), np.int64)
     with np.errstate(invalid="ignore"):
@@ -90,7 +90,7 @@ def _rest_of_bars(
             table[name] / unit for name, unit in zip(_BARS, (ticks, ticks, ticks, lots), strict=True)
         )
         last = close[row, instrument]
-        # Rounded, a close may lie a tick outside its bar.
+        # After rounding, a close may lie one tick outside its bar.
         low, high = np.minimum(np.rint(low), last), np.maximum(np.rint(high), last)
         good = (low >= 1) & (low <= np.rint(first)) & (np.rint(first) <= high) & (high < _TICKS_MOST)
         traded = np.where((volume > 0) & (volume < _TICKS_MOST), volume, 0)
@@ -101,7 +101,7 @@ def _rest_of_bars(
 
 
 def _or_close(rest: NDArray[np.int64] | None, close: NDArray[np.int64]) -> NDArray[np.int64] | None:
-    """Where there is no bar, the close is all of it."""
+    """Fill in the open, high and low of each missing bar with its close, in place."""
     if rest is not None:
         lacking = rest[:, :, 0] == 0
         rest[lacking, :3] = close[lacking, None]
@@ -123,7 +123,7 @@ def _check_unique(table: Table, prices: Prices, keys: NDArray[np.int64]) -> None
 
 
 def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) -> Table:
-    """`time`, `instrument` (its place in `symbols`) and `price` of a file, without what is left out."""
+    """Return a file's `time`, `instrument` (index in `symbols`), `price` and bar columns for the chosen symbols."""
     table, rows = prices.table, prices.table.rows
     instrument = prices.numbered(numbers)
     columns: dict[str, NDArray[Any]] = {
@@ -151,7 +151,7 @@ def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) 
 
 
 def _joined(source: str, tables: Sequence[Table]) -> Table:
-    """Rows are counted through all files. Bars are whole where every file has them."""
+    """Concatenate the tables, keeping the columns that all of them have. Row numbers then run across all files."""
     shared = [name for name in tables[0].columns if all(name in table.columns for table in tables)]
     return Table(source, {name: np.concatenate([table[name] for table in tables]) for name in shared})
 
@@ -159,7 +159,7 @@ def _joined(source: str, tables: Sequence[Table]) -> Table:
 def _units_of(
     recording: Recording, symbols: Sequence[str], prices: NDArray[np.float64], instrument: NDArray[np.int64]
 ) -> Instruments:
-    """`instrument` int64 [n]: of each price."""
+    """Choose tick and lot sizes. `instrument` (int64 [n]) holds the instrument index of each price."""
 
     def each() -> list[PriceRange]:
         order = np.argsort(instrument, kind="stable")
@@ -187,7 +187,7 @@ def _finished(recording: Recording, units: Instruments, ts_ns: NDArray[np.int64]
 
 
 def _step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:
-    """The unit of the usual gap between rows, and the gap in words: `day`, `1 day`."""
+    """Describe the median interval between rows as a unit and a text, such as `day` and `1 day`."""
     gap = int(np.median(np.diff(ts_ns))) if len(ts_ns) > 1 else _NS_PER_DAY
     label, unit = next(((label, unit) for label, unit in _UNITS_NS if gap >= unit), _UNITS_NS[-1])
     count = max(1, round(gap / unit))

@@ -1,7 +1,7 @@
-"""A panel larger than memory as one memory-mapped array: closes by instrument, of which a reader takes what it needs.
+"""Converts a panel that is larger than memory into a memory-mapped array of closes by instrument.
 
-DuckDB sorts the recording by instrument and time within a bound on its memory, spilling to disk; one instrument at a
-time is then checked, counted in ticks and written. The numbers are those of `core.market.load.load_market`.
+DuckDB sorts the recording by instrument and time within a memory limit, spilling to disk. The instruments are then
+validated, rounded to ticks and written one at a time. The values equal those from `core.market.load.load_market`.
 """
 
 from __future__ import annotations
@@ -28,21 +28,20 @@ from core.market.sql import connect, input_file, output_file
 from core.market.units import PriceRange, tick_sizes_for
 
 SORT_BYTES_MAX: Final = 256_000_000
-"""Memory of the sort; what does not fit goes to disk."""
+"""Memory limit of the sort; the excess spills to disk."""
 CLOSES: Final = "closes.npy"
 _ABOUT: Final = "about.json"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Partitions:
-    """Closes of the library's part of a recording, on disk."""
+    """The on-disk closes of the rows that a recording reserves for the pattern library."""
 
     closes: NDArray[np.float64]
     """[instruments, rows], memory-mapped, read-only."""
     digest: str
-    """SHA-256 of shape and closes, shortened: two machines with the same recording have the same."""
+    """Truncated SHA-256 of the shape and the closes; equal on all machines that have the same recording."""
     symbols: tuple[str, ...]
-    """Names of the instruments."""
     span_ns: tuple[int, int]
     """Unix time of the first and of the last row."""
 
@@ -50,14 +49,14 @@ class Partitions:
 def write_partitions(
     closes: NDArray[np.float64], symbols: Sequence[str], span_ns: tuple[int, int], folder: Path
 ) -> None:
-    """Closes that are in memory, [instruments, rows], as partitions in an empty folder. Raises OSError."""
+    """Write in-memory closes, [instruments, rows], as partitions into an empty folder. Raises OSError."""
     out = _new_file(folder, *closes.shape)
     out[:] = closes
     _finish(out, symbols, span_ns, folder)
 
 
 def open_partitions(folder: Path) -> Partitions:
-    """What `write_partitions` or `partition_panel` left. Raises OSError or ValueError for anything else."""
+    """Open the output of `write_partitions` or `partition_panel`. Raises OSError or ValueError if it is invalid."""
     about = json.loads((folder / _ABOUT).read_text(encoding="utf-8"))
     first_ns, last_ns = about["span_ns"]
     closes = np.load(folder / CLOSES, mmap_mode="r")
@@ -65,9 +64,10 @@ def open_partitions(folder: Path) -> Partitions:
 
 
 def partition_panel(path: Path, time: str, folder: Path) -> None:
-    """The library's part of a panel file, whose time column is `time`, as partitions in an empty folder.
+    """Write the pattern library's rows of a panel file as partitions into an empty folder.
 
-    The rows may come in any order. Raises MarketDataError for what `load_market` refuses otherwise, OSError.
+    `time` names the time column, and the rows may be in any order. Raises MarketDataError for invalid data, like
+    `load_market`, or OSError.
     """
     config = {"memory_limit": f"{SORT_BYTES_MAX // 1_000_000}MB", "preserve_insertion_order": False, "threads": 1}
     with (
@@ -79,7 +79,7 @@ def partition_panel(path: Path, time: str, folder: Path) -> None:
 
 
 class _Panel:
-    """A panel file, sorted by instrument and time into another."""
+    """Sorts a panel file by instrument and time into a temporary file, and reads that one instrument at a time."""
 
     def __init__(self, source: Source, time: str, sorted_file: Path) -> None:
         self.path = source.path
@@ -129,13 +129,13 @@ class _Panel:
             raise MarketDataError(self.path, problem, "Correct or remove the invalid row", column="close")
 
     def keep_shared_times(self) -> None:
-        """From now on `each` gives only the times at which every instrument has a row, as trading plays them."""
+        """Restrict `each` to the times at which every instrument has a row, which are the times played in trading."""
         shared = f"SELECT t FROM {self._sorted} GROUP BY t HAVING count(*) = {len(self.symbols)}"
         self._run(f"CREATE TEMP TABLE shared AS {shared}")
         self._times = "AND t IN (FROM shared)"
 
     def each(self) -> Iterator[tuple[str, NDArray[np.int64], NDArray[np.float64]]]:
-        """Each instrument by name: its times, sorted, and closes."""
+        """Yield each instrument's name, sorted timestamps and closes, in order of name."""
         for name in self.symbols:
             sql = f"SELECT t, close FROM {self._sorted} WHERE instrument = ? {self._times} ORDER BY t"
             columns: dict[str, Any] = self._run(sql, name).fetchnumpy()

@@ -58,46 +58,46 @@ _NS_PER_YEAR: Final = 31_557_600_000_000_000
 _COUNT_BEYOND_ROWS: Final = 1_000_000
 _NOTES_MOST: Final = 20
 _SHEET_DAYS: Final = (29_221, 73_051)
-"""1980 and 2100 as spreadsheets count days."""
+"""The years 1980 and 2100 as spreadsheet serial day numbers."""
 _SHEET_DAYS_UNTIL_1970: Final = 25_569
 _UNITS: Final = {10**9: "seconds", 10**6: "milliseconds", 10**3: "microseconds", 1: "nanoseconds"}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Prices:
-    """One file's rows. Of a wide table there is one row for each price."""
+    """The rows read from one file. A wide table is converted to one row per price."""
 
     kind: Kind
     table: Table
     time: str
-    """The names of the table's columns."""
+    """Name of the time column in `table`. `instrument`, `price` and `quantity` are also column names."""
     instrument: str | None
-    """Its values are places in `symbols`: millions of names would take gigabytes."""
+    """This column holds indices into `symbols`, because millions of names would take gigabytes."""
     price: str
     quantity: str | None
     symbols: tuple[str, ...]
-    """Names in the instrument column, once per spelling. Without that column, the one name for all rows."""
+    """The names in the instrument column, once per spelling. Without that column, a single name for all rows."""
     said: tuple[str, ...]
-    """What a reader of the file may not expect."""
+    """Notices for the user about anything unexpected in how the file was read."""
     bars: tuple[str, ...] = ()
-    """Columns of a panel with open, high, low and, if the file has it, volume. Unreadable values are NaN."""
+    """Names of a panel's open, high, low and (if present) volume columns. Unreadable values in them are NaN."""
     may_be_local: bool = False
     """The times were read as UTC only because neither the file nor the user named a zone."""
     is_mid: bool = False
-    """Prices are the middle of bid and ask."""
+    """Whether the prices are midpoints of bid and ask."""
 
     def places(self, symbols: Sequence[str]) -> NDArray[np.int32]:
         """Return the index in `symbols` of each row's instrument, or -1 if it is absent."""
         return self.numbered({symbol: place for place, symbol in enumerate(symbols)})
 
     def numbered(self, numbers: Mapping[str, int]) -> NDArray[np.int32]:
-        """Return the number of each row's instrument, -1 where it has none."""
+        """Map each row's instrument to its value in `numbers`, or to -1 if it is absent."""
         own = np.array([numbers.get(symbol, -1) for symbol in self.symbols], np.int32)
         return np.full(len(self.table), own[0]) if self.instrument is None else own[self.table[self.instrument]]
 
 
 def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> list[str]:
-    """Every instrument of the files but those left out, sorted. Raises MarketDataError where none remains."""
+    """Return the files' sorted symbols, except those in `choices.without`. Raises MarketDataError if none remains."""
     found = sorted({symbol for prices in files for symbol in prices.symbols} - set(choices.without))
     check_instruments(source, len(found))
     if not found:
@@ -110,7 +110,7 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
 
 
 def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) -> Prices:
-    """Raises MarketDataError for what has no meaning, or two, or more than `rows_most` rows."""
+    """Read a file's rows. Raises MarketDataError if they are invalid, ambiguous or more than `rows_most`."""
     try:
         form = sheet.form or recognise(sheet.names, sheet.sample, choices.price, choices.layout)
         return _Reader(sheet, form, choices).read(rows_most)
@@ -120,14 +120,15 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) ->
         raise
     except (duckdb.Error, UnicodeDecodeError) as error:
         if "quoted new lines" in str(error) and sheet.beyond is not None and "parallel" not in sheet.scan:
-            # only one thread can read values with line breaks; the scan of a CSV file holds no name
+            # Values with line breaks need a single-threaded scan. `replace` is safe: a CSV scan contains no column or
+            # file name.
             alone = sheet.scan.replace("null_padding", "parallel = false, null_padding")
             return read_prices(replace(sheet, scan=alone), choices, rows_most)
         raise unreadable(sheet.label, error) from error
 
 
 def is_exact_panel(sheet: Sheet, time: str) -> bool:
-    """Whether its first rows are of the form in which a panel can be read in parts."""
+    """Return whether the first rows have the exact panel format that can be read in parts."""
     try:
         form = sheet.form or recognise(sheet.names, sheet.sample)
     except Unrecognised:
@@ -158,7 +159,7 @@ class _Reader:
         self._keep_span(time)
         self._check_rows(rows_most // len(form.prices))
         places = [place for place in (form.instrument, *form.prices, form.ask, form.quantity) if place is not None]
-        # the usual spelling first: it is the fastest, and most files have no other
+        # Try the common format first: it is the fastest to parse, and most files use no other.
         columns = self._columns(time[0], places, None)
         gaps = _has_gaps(columns)
         comma: bool | None = None
@@ -191,7 +192,7 @@ class _Reader:
         return self._long(Table(self._sheet.label, named, rows), comma)
 
     def _long(self, table: Table, comma: bool | None) -> Prices:
-        """Finish a table that has one price per row."""
+        """Build `Prices` from a table that has one price per row."""
         form, names, rows = self._form, self._sheet.names, table.rows
         price = names[form.prices[0]]
         if form.aside:
@@ -252,7 +253,7 @@ class _Reader:
             )
 
     def _check_lengths(self) -> None:
-        """Parquet stores a repeated text once, so a small file can hold gigabytes of it."""
+        """Refuse nested or overlong Parquet values: a repeated text is stored once, so it can expand to gigabytes."""
         form, sheet = self._form, self._sheet
         if sheet.is_text:
             return
@@ -273,7 +274,7 @@ class _Reader:
                 raise _too_long(sheet.names[place])
 
     def _skip_empty_adjusted(self) -> None:
-        """Take the raw closes if the column of adjusted closes has no value at all."""
+        """Use the unadjusted closes if the column of adjusted closes is entirely empty."""
         form, sheet = self._form, self._sheet
         if (
             not form.aside
@@ -287,7 +288,7 @@ class _Reader:
             self._form = replace(form, prices=form.aside[:1], aside=())
 
     def _keep_span(self, time: tuple[str, str]) -> None:
-        """Read no row outside the span that was chosen."""
+        """Restrict the scan to the rows within the chosen time span."""
         start, stop = self._choices.start, self._choices.stop
         if start is None and stop is None:
             return
@@ -297,11 +298,11 @@ class _Reader:
         tests, label = [], self._sheet.label
         for word, sign, bound in (("from", ">=", start), ("until", "<", stop)):
             if bound is not None:
-                # local times are cut exactly once they are in UTC
+                # Local times get a day's margin here, and are filtered exactly after conversion to UTC.
                 margin = (NS_PER_DAY if sign == "<" else -NS_PER_DAY) if self._has_zones else 0
                 tests.append(f"{column} {sign} {(_ns(bound) + margin) // unit}")
                 label += f" {word} {bound:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00")
-        # a row without a time is refused later, or is a note
+        # Keep rows without a time: they are later refused, or recognised as notes.
         scan = f"(SELECT * FROM {self._sheet.scan} WHERE ({' AND '.join(tests)}) IS NOT FALSE)"
         self._sheet = replace(self._sheet, scan=scan, label=label)
 
@@ -314,7 +315,7 @@ class _Reader:
         return outside
 
     def _check_rows(self, most: int) -> None:
-        # counting takes a while, and a row with a price has at least four bytes
+        # Counting is slow, so skip it for a small file: a row with a price takes at least four bytes.
         if self._sheet.is_text and self._sheet.size_bytes <= 4 * most:
             return
         stop = min(max(most, 0) + _COUNT_BEYOND_ROWS, sys.maxsize)
@@ -327,7 +328,7 @@ class _Reader:
     def _idle(
         self, columns: Sequence[Any], masks: Sequence[NDArray[np.bool_]], places: Sequence[int]
     ) -> NDArray[np.bool_]:
-        """Rows that say nothing: those that a spreadsheet leaves empty, notes, and a panel's without a price."""
+        """Mark the rows to skip: blank rows, trailing notes, and panel or quote rows without a price."""
         idle = np.zeros(len(columns[0]), np.bool_)
         if masks[0].any():
             idle |= np.logical_and.reduce(masks) | self._is_note(masks[0])
@@ -337,7 +338,7 @@ class _Reader:
             priceless = np.zeros_like(idle)
             for at in (1 + places.index(place) for place in prices):
                 values = np.ma.getdata(columns[at])
-                # a quote of 0 says that this side of the book is empty
+                # A quote of 0 means that this side of the book is empty.
                 priceless |= masks[at] | np.isnan(values) | ((values == 0) & (form.ask is not None))
             priceless &= ~idle
             if priceless.any():
@@ -349,7 +350,7 @@ class _Reader:
         return idle
 
     def _is_note(self, timeless: NDArray[np.bool_]) -> NDArray[np.bool_]:
-        """Which rows are what people and spreadsheets write below the last one, such as `Total` or a source."""
+        """Mark the notes below the last data row, such as `Total` or a source."""
         notes = np.zeros(len(timeless), np.bool_)
         first = len(timeless) - int(np.argmin(timeless[::-1]))
         if timeless.all() or len(timeless) - first > _NOTES_MOST:
@@ -364,13 +365,13 @@ class _Reader:
 
     def _scaled(self, prices: NDArray[np.float64]) -> NDArray[np.float64]:
         unit = self._choices.unit
-        # 1199750000000 / 10^9 is 1199.75 to the last bit, times 1e-9 it is not
+        # 1199750000000 / 10^9 is exactly 1199.75, but 1199750000000 * 1e-9 is not.
         return prices / round(1.0 / unit) if unit < 1.0 else prices * unit
 
     def _melted(
         self, columns: list[NDArray[Any]], masks: list[NDArray[np.bool_]], rows: NDArray[np.int64] | None
     ) -> Prices:
-        """A wide table as rows of time, instrument and price; an empty cell is no price."""
+        """Convert a wide table to rows of time, instrument and price, skipping empty cells."""
         times, closes = columns[0], np.column_stack(columns[1:])
         there = ~np.column_stack(masks[1:]) & ~np.isnan(closes)
         named = there.any(axis=0)
@@ -403,7 +404,7 @@ class _Reader:
         return [*self._fetch([time]), *cells.T]
 
     def _cells(self, places: Sequence[int]) -> str:
-        """SQL of a table with a row (`place`, `cell`) for each value at `places`, row after row.
+        """Return SQL for a table with one row (`place`, `cell`) per value in the columns `places`, in row-major order.
 
         DuckDB plans one expression per column in quadratic time, which takes minutes for thousands of instruments.
         """
@@ -425,14 +426,15 @@ class _Reader:
         except duckdb.ConversionException:
             if not sheet.is_text:
                 raise
-            # DuckDB 2 casts while it cuts the rows, and fails where TRY_CAST should give NULL; trim() keeps them apart
+            # DuckDB 2 casts while it splits the rows, and fails where TRY_CAST should give NULL. trim() separates the
+            # two steps.
             trimmed = ", ".join(f"trim({column}) AS {column}" for column in sheet.identifiers)
             found = sheet.query(with_table(sql, f"(SELECT {trimmed} FROM {{}})")).fetchnumpy()
         return [found[f"v{place}"] for place in range(len(expressions))]
 
     @cached_property
     def _instruments(self) -> tuple[tuple[str, ...], str]:
-        """The names in their column, and SQL of each row's place among them."""
+        """The sorted names in the instrument column, and SQL for the index of each row's name among them."""
         assert self._form.instrument is not None
         text = f"trim(CAST({self._sheet.identifiers[self._form.instrument]} AS VARCHAR))"
         distinct = f"SELECT DISTINCT left({text}, {VALUE_BYTES_MAX + 1}) FROM {{}} LIMIT {2 * INSTRUMENTS_MAX}"
@@ -442,21 +444,21 @@ class _Reader:
         return tuple(map(instrument_name, names)), _code(text, names)
 
     def _value(self, place: int, comma: bool | None) -> str:
-        """SQL of an instrument's place or a number; `comma` as `number` takes it, None: as SQL writes numbers."""
+        """Return SQL for the instrument index or the number in column `place`. See `_number` for `comma`."""
         if place == self._form.instrument:
             return self._instruments[1]
         return _number(self._sheet.identifiers[place], comma if self._sheet.types[place] == "VARCHAR" else None)
 
     @cached_property
     def _time_text(self) -> str:
-        """SQL of the time as the file spells it."""
+        """SQL for the time as it is written in the file."""
         places = (place for place in (self._form.time, self._form.clock) if place is not None)
         texts = [f"CAST({self._sheet.identifiers[place]} AS VARCHAR)" for place in places]
         return texts[0] if len(texts) == 1 else f"concat({texts[0]}, ' ', {texts[1]})"
 
     @cached_property
     def _is_wall_clock(self) -> bool:
-        """Whether times are read off a clock, unlike Unix times and plain dates."""
+        """Whether the times are wall-clock times, as opposed to absolute timestamps or plain dates."""
         form, texts = self._form, self._texts(self._form.time)
         if self._sheet.types[form.time].startswith("TIMESTAMP WITH"):
             return False
@@ -492,7 +494,7 @@ class _Reader:
     def _in_utc(
         self, times: NDArray[np.int64], instrument: NDArray[Any] | None, rows: NDArray[np.int64] | None
     ) -> NDArray[np.int64]:
-        """Convert the times that name a zone, or for which the user named one."""
+        """Convert the times to UTC if the file or the user names a time zone."""
         if not self._has_zones:
             if self._choices.timezone is not None:
                 self._said.append("timezone= is ignored: the times are plain dates or absolute times")
@@ -533,7 +535,7 @@ class _Reader:
         return utc
 
     def _report_clock_change(self, times: NDArray[np.int64]) -> None:
-        """Sorting would silently interleave the two passes of a repeated hour."""
+        """Add a notice if the times look like a clock change: sorting would silently interleave the repeated hour."""
         back = np.flatnonzero(times[1:] < times[:-1])
         if 2 * len(back) < len(times):
             back = back[may_be_clock_change(times[back]) & (times[back] - times[back + 1] <= NS_PER_DAY // 24)]
@@ -544,7 +546,7 @@ class _Reader:
                 )
 
     def _time(self) -> tuple[str, str]:
-        """SQL of the usual spelling of the times, and of every other."""
+        """Return two SQL expressions for the time: a fast one for the common format, and a general one."""
         place, clock = self._form.time, self._form.clock
         column, kind = self._sheet.identifiers[place], self._sheet.types[place]
         if kind.startswith("TIMESTAMP WITH TIME ZONE"):
@@ -560,7 +562,7 @@ class _Reader:
         return usual_date(column) if usual else every, every
 
     def _number_of_time(self, column: str, texts: Sequence[str]) -> str:
-        """SQL of a Unix time, or of a spreadsheet's days since 1900."""
+        """Return SQL that parses a Unix time, or a spreadsheet's count of days since 1900."""
         first, name = _first_number(texts), self._sheet.names[self._form.time]
         if self._has_sheet_days:
             self._said.append(f"the column {name} holds days since 1900")
@@ -575,7 +577,7 @@ class _Reader:
         return [text.strip() for row in self._sheet.sample if place < len(row) and (text := row[place])]
 
     def _shape(self, texts: Sequence[str], text: str) -> str:
-        """How the dates are spelled, as `date_text` names it. Raises MarketDataError where that is open."""
+        """Return the date format as a `shape` for `date_text`. Raises MarketDataError if it is ambiguous."""
         date = next(filter(is_date, texts), texts[0] if texts else "0000") or "0000"
         if date[:5].isdecimal():
             return "together"
@@ -599,12 +601,12 @@ class _Reader:
 
     @cached_property
     def _has_decimal_comma(self) -> bool:
-        """Raises MarketDataError where numbers such as 1,234 are all that there is."""
+        """Whether the decimal mark is a comma. Raises MarketDataError if numbers like 1,234 leave that ambiguous."""
         if self._choices.decimal:
             return self._choices.decimal == "comma"
         form = self._form
         cells = self._cells([place for place in (*form.prices, form.ask, form.quantity) if place is not None])
-        # whoever separates columns by semicolons has a decimal comma, and may have points between thousands
+        # A semicolon-separated file usually has a decimal comma, so a point may be a thousands separator.
         marks = ".," if self._sheet.separator == ";" else ","
         if (
             marks == ","
@@ -626,7 +628,7 @@ class _Reader:
         )
 
     def _in_ns(self, times: NDArray[np.int64], rows: NDArray[np.int64] | None) -> NDArray[np.int64]:
-        """Unix times of whichever unit, by their size."""
+        """Convert Unix times to nanoseconds, inferring their unit from their magnitude."""
         place = self._form.time
         name, kind = self._sheet.names[place], self._sheet.types[place]
         lowest, highest = int(times.min()), int(times.max())
@@ -642,7 +644,7 @@ class _Reader:
         middle = int(np.median(times))
         usual = unit_ns(middle, middle)
         if name == "ts_ns" and usual != 1:
-            return times  # it says so itself
+            return times  # the column's name states the unit
         if usual is not None and _begins_earlier(times, EARLIEST_S * 10**9 // usual, _NS_PER_YEAR // usual):
             return times * usual
         extremes = int(times.argmin()), int(times.argmax())
@@ -653,7 +655,7 @@ class _Reader:
         raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row, column=name)
 
     def _check_empty(self, places: Sequence[int]) -> None:
-        """Cells without a number say that there is no price. Raises MarketDataError for another text."""
+        """Raise MarketDataError if a cell holds text that is neither a number nor a marker for a missing price."""
         if not places:
             return
         value = _number("cell", self._has_decimal_comma if self._sheet.is_text else None)
@@ -689,7 +691,8 @@ class _Reader:
         raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row + 1, column=name)
 
     def _check_no_value_beyond(self) -> None:
-        """A comma too many, as in an unquoted 1,234.50, would move values into other columns."""
+        """Refuse a row with an extra separator, as in an unquoted 1,234.50, which would shift values between
+        columns."""
         beyond = self._sheet.beyond
         if beyond is None:
             return
@@ -704,7 +707,7 @@ class _Reader:
 
 
 def _begins_earlier(times: NDArray[np.int64], bound: int, year: int) -> bool:
-    """Whether a recording goes on from before `bound` to later times, and has no lone value there."""
+    """Return whether some times precede `bound` and lie within a year of the later times, so are not outliers."""
     early = times < bound
     return bool(early.any() and times[~early].min() - times[early].max() < year)
 
@@ -729,7 +732,7 @@ def _too_long(column: str | None) -> Unrecognised:
 
 
 def _code(text: str, names: Sequence[str]) -> str:
-    """SQL of the index of `text` in `names`."""
+    """Return SQL for the index of `text` in `names`."""
     return (
         f"enum_code(TRY_CAST({text} AS ENUM({', '.join(map(literal, names))})))" if names else "CAST(NULL AS INTEGER)"
     )
@@ -740,7 +743,10 @@ def _has_value(column: str) -> str:
 
 
 def _number(column: str, comma: bool | None) -> str:
-    """SQL of a number; `comma` as `number` takes it, None: as SQL writes numbers. nan and inf are refused later."""
+    """Return SQL that parses a number. NaN and infinity are parsed here and refused later.
+
+    `comma` is whether the decimal mark is a comma; None accepts only SQL's own number syntax.
+    """
     plain = f"TRY_CAST({column} AS DOUBLE)"
     if comma is None:
         return plain

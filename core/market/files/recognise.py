@@ -17,7 +17,7 @@ TIMES: Final = (
     *("snapped_at", "observation_date", "trade_date", "quote_date", "begin", "t", "unnamed_0", "index", ""),
     *("local_time", "index_level_0"),
 )
-"""Names of a time column, spelled as `plain_name` does; the first that a file has is taken. "" is an unnamed one."""
+"""Names of a time column in `plain_name` form, in order of preference. The empty name is an unnamed column."""
 INSTRUMENTS: Final = (
     *("instrument", "symbol", "ticker", "tic", "sym", "pair", "ts_code", "code", "name", "secid", "paper", "asset"),
     "instrument_id",
@@ -35,16 +35,16 @@ _NO_INSTRUMENT: Final = {
     *("bid", "ask", "bid_price", "ask_price", "bid_qty", "ask_qty", "bid_size", "ask_size", "mid", "spread", "vwap"),
     *("last", "return", "returns", "change", "id", "side", "u", "trades", "count"),
 }
-"""What is no ticker above a column of a wide table."""
+"""Column names that indicate a field rather than a ticker of a wide table."""
 _BAR_TICKERS: Final = {"c", "o", "h", "l", "v", "u", "low"}
 _TICKERS_TOO: Final = {*_BAR_TICKERS, "open", "high", "vol", "px", "size", "sym", "tic", "mid", "bid", "ask", "id"}
 """Names of fields that are also tickers, such as C (Citigroup) and LOW (Lowe's)."""
 _FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
 _MANY_TICKERS: Final = 20
-"""With this many other columns, no set of field names makes a table a panel."""
+"""A table with this many columns besides those named like fields is wide, whichever field names it has."""
 
 NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
-"""How a wide table says that an instrument has no price."""
+"""Cell texts that mark a missing price in a wide table."""
 _NUMBER: Final = re.compile(r"[-+]?(\d+([.,]\d*)?|[.,]\d+)([eE][-+]?\d+)?")
 _CLOCK: Final = re.compile(r"\d{1,2}:\d{2}(:\d{2}([.,]\d+)?)?( ?[AaPp][Mm])?|\d{6}|0")
 _DATE: Final = (
@@ -56,7 +56,7 @@ DATE_TEXT: Final = re.compile(_DATE + r"([^\d].*)?")
 
 
 class Unrecognised(ValueError):
-    """No meaning, or more than one. `column` is to blame, where one is."""
+    """A file's contents are unrecognised or ambiguous. `column` names the offending column, if there is one."""
 
     def __init__(self, problem: str, remedy: str, column: str | None = None) -> None:
         super().__init__(problem, remedy, column)
@@ -74,53 +74,54 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """Columns by their place in the file."""
+    """The kind of a file's table, and the index of the column for each role."""
 
     kind: Kind
     time: int
     clock: int | None = None
-    """The time of day, where it stands apart from the date."""
+    """The time-of-day column, if it is separate from the date."""
     instrument: int | None = None
     prices: tuple[int, ...] = ()
-    """One, but for a wide table."""
+    """The price column; a wide table has one per instrument."""
     quantity: int | None = None
     aside: tuple[int, ...] = ()
-    """Other columns that would do for the price."""
+    """Other columns that could have been used as the price."""
     ask: int | None = None
-    """In a file of quotes; `prices` then holds the bid."""
+    """The ask column in a file of quotes; `prices` then holds the bid column."""
     notice: str = ""
-    """A guess that the user should hear of."""
+    """Describes a guess that should be reported to the user."""
 
 
 def plain_name(name: str) -> str:
-    """`<CLOSE>`, `Adj Close` and `Gmt time` as `close`, `adj_close` and `gmt_time`."""
+    """Normalise a column name: `<CLOSE>`, `Adj Close` and `Gmt time` become `close`, `adj_close` and `gmt_time`."""
     return re.sub(r"[\W_]+", "_", name.casefold()).strip("_")
 
 
 def instrument_name(text: object) -> str:
-    """Without the spaces around it, and an accent written in one way."""
+    """Strip surrounding whitespace from a name, and normalise its accents to Unicode NFC."""
     return unicodedata.normalize("NFC", str(text)).strip()
 
 
 def is_value(text: str) -> bool:
-    """A number or a date, not a column's name."""
+    """Return whether `text` is a number or a date rather than a column name."""
     return bool(_NUMBER.fullmatch(text.strip())) or is_date(text.strip())
 
 
 def is_date(text: str) -> bool:
-    """Not a Unix time: with marks between year, month and day, or as 20241231 or 20241231153000."""
+    """Return whether `text` is a date, with separators or like 20241231 or 20241231153000, and not a Unix time."""
     together = text[:8].isdecimal() and "19000101" <= text[:8] <= "21001231" and text[8:9] not in tuple(".0123456789")
     return bool(DATE_TEXT.fullmatch(text)) or together or (len(text) == 14 and text.isdecimal() and text < "2101")
 
 
 def has_only_days(texts: Sequence[str]) -> bool:
-    """Whether there are dates, all without a time of day or at midnight."""
+    """Return whether `texts` is not empty and holds only dates, without a time of day or at midnight."""
     return bool(texts) and all(_DAY.fullmatch(text.removesuffix(" 00:00:00")) for text in texts)
 
 
 def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
-    """The columns of an export that has no header, by its first rows: bars, and the trades of Binance's and Kraken's
-    archives and of freqtrade. None for another.
+    """Infer the column names of a headerless export from its first rows, or return None if the format is unknown.
+
+    The known formats are bars, and trades from Binance's and Kraken's archives and from freqtrade.
     """
     cells = [cell.strip() for cell in rows[0]]
     flags = [cell.lower() in ("true", "false") for cell in cells]
@@ -137,7 +138,7 @@ def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
 
 
 def _bars(rows: Sequence[Sequence[str]]) -> list[str] | None:
-    """An instrument or none, a time in one or two columns, then open, high, low and close: the numbers prove it."""
+    """Name the columns if the rows hold an optional instrument, a time in one or two columns, and valid OHLC prices."""
     cells = [cell.strip() for cell in rows[0]]
     before = ["date"] if is_value(cells[0]) else ["instrument", "date"]
     place = len(before)
@@ -162,9 +163,9 @@ def _is_unix(text: str) -> bool:
 
 
 def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
-    """Find what each column is. `sample` has the first rows as texts; `price` and `layout` are the user's choices.
+    """Identify the role of each column. Raises Unrecognised.
 
-    Raises Unrecognised.
+    `sample` holds the first rows as text; `price` and `layout` are the user's choices.
     """
     columns = _Columns(names, sample)
     time, clock = columns.time()
@@ -186,7 +187,7 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         if not prices:
             raise _missing("close", names)
         aside = tuple(other for other in candidates if other != prices[0])
-        # both in one file of release 0.1's form: the date was taken
+        # If a file has both `ts_ns` and `date`, use `date`, as release 0.1 did.
         time = names.index("date") if time is not None and names[time] == "ts_ns" and "date" in names else time
         notice = ""
         if plain_name(names[prices[0]]) == "c" and instrument is None and not (price or layout) and len(others) > 1:
@@ -264,7 +265,8 @@ class _Columns:
         self._sample = sample
 
     def find(self, wanted: Iterable[str]) -> int | None:
-        """The first that a file has. Raises Unrecognised where two columns have this name."""
+        """Return the index of the first `wanted` name in the file. Raises Unrecognised if two columns have that
+        name."""
         for name in wanted:
             found = [place for place, plain in enumerate(self._plain) if plain == name]
             exact = [place for place in found if self._names[place] == name]
@@ -282,11 +284,11 @@ class _Columns:
         return [text.strip() for row in self._sample if place < len(row) and (text := row[place])]
 
     def has_days(self, place: int) -> bool:
-        """Dates without a time of day, or all at midnight."""
+        """Return whether the column holds only dates, without a time of day or at midnight."""
         return has_only_days(self.texts(place))
 
     def time(self) -> tuple[int | None, int | None]:
-        """The time column, and that of the time of day where it stands apart."""
+        """Return the indices of the time column and of a separate time-of-day column; None for either if absent."""
         date, clock = self.find(("date",)), self.find(("time",))
         if date is not None and clock is not None:
             clocks = self.texts(clock)
@@ -295,7 +297,7 @@ class _Columns:
         return self.find(TIMES), None
 
     def is_ticker(self, place: int) -> bool:
-        """Mostly numbers, under a name that is no part of a price bar or quote."""
+        """Return whether a column holds mostly numbers and is not named like a field of a bar or quote."""
         return self._plain[place] not in _NO_INSTRUMENT and self._has_numbers(place)
 
     def _has_numbers(self, place: int) -> bool:
@@ -321,7 +323,7 @@ class _Columns:
         return doubtful if is_wide and all(map(self._has_numbers, places)) else []
 
     def _are_bars(self, fields: Mapping[str, int]) -> bool:
-        """Whether there are highs and lows, and most opens and closes lie between them."""
+        """Return whether there are high and low columns, and most opens and closes lie between them."""
         high, low = (fields.get(name, fields.get(name[0])) for name in ("high", "low"))
         if high is None or low is None:
             return False
@@ -334,11 +336,11 @@ class _Columns:
 
 EARLIEST_S: Final = 315_532_800
 _LATEST_S: Final = 4_102_444_800
-"""1980 and 2100: in no two units does one number lie between them."""
+"""1980 and 2100 in Unix seconds. No number falls within this range in two units, so the unit is unambiguous."""
 
 
 def _unit(value: float) -> int | None:
-    """Nanoseconds of the unit in which a number is a time between 1980 and 2100."""
+    """Return the unit, in nanoseconds, in which `value` is a Unix time between 1980 and 2100, or None."""
     return next(
         (unit for unit in (1, 10**3, 10**6, 10**9) if EARLIEST_S <= value * unit / 10**9 < _LATEST_S),
         None,
@@ -346,7 +348,7 @@ def _unit(value: float) -> int | None:
 
 
 def unit_ns(lowest: float, highest: float) -> int | None:
-    """Nanoseconds in the unit of a column of Unix times; None where they are no times of one unit."""
+    """Return the unit of a column of Unix times in nanoseconds, or None if no single unit fits both extremes."""
     low, high = _unit(lowest), _unit(highest)
     return low if low == high else None
 

@@ -22,7 +22,7 @@ _NS_PER_YEAR: Final = 365.25 * 86_400e9
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """What is known of a recording before it is read; None is found out from the data."""
+    """What is known about a recording before it is read. Fields that are None are inferred from the data."""
 
     name: str
     source: str
@@ -40,10 +40,11 @@ class Recording:
         each: Callable[[], Sequence[PriceRange]],
         recorded_lots: Callable[[], Sequence[float]] | None = None,
     ) -> Instruments:
-        """Tick and lot of each instrument: as a session has them, or from all prices, those of each instrument, and
-        what its quantities are counted in. What is not needed is not asked for.
+        """Return each instrument's tick size and lot size: those that the session stored, or else derived from the
+        data.
 
-        Raises MarketDataError for lots that cannot be.
+        The callbacks run only if needed. `every` returns the range of all prices, `each` the range per instrument, and
+        `recorded_lots` the unit of each instrument's quantities. Raises MarketDataError for invalid lot sizes.
         """
         wanted, names = self.wanted, tuple(symbols)
         if wanted.traded is not None and wanted.traded.symbols == names:
@@ -75,9 +76,10 @@ def finish(
     step_text: str,
     agreement: tuple[QuoteAgreement, ...] = (),
 ) -> MarketData:
-    """The checked recording. `units` may be one tick and one lot for all; `step_text` is for example `1 day`.
+    """Validate the recording's size, and assemble its `MarketData`.
 
-    Raises MarketDataError for a recording with too few steps or too many instruments.
+    `units` may be a (tick size, lot size) pair for all instruments; `step_text` is, for example, `1 day`. Raises
+    MarketDataError for a recording with too few steps or too many instruments.
     """
     steps = len(ts_ns)
     each = units if isinstance(units, Instruments) else Instruments(tuple(symbols), *units)

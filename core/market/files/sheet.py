@@ -1,4 +1,4 @@
-"""Tells DuckDB exactly how to read one file of a recording, because its auto-detection differs between versions."""
+"""Determines the exact DuckDB options for reading a file, because DuckDB's auto-detection varies between versions."""
 
 from __future__ import annotations
 
@@ -35,47 +35,47 @@ from core.market.sql import file_pattern, identifier, literal, with_table
 SUFFIXES: Final = (".parquet", ".csv", ".tsv", ".txt", ".jsonl", ".ndjson", ".json")
 _ARCHIVE: Final = ".zip"
 _PLAIN: Final = "uncompressed"
-"""DuckDB 1.4 knows `none` for CSV, not for JSON."""
+"""DuckDB 1.4 accepts the alternative name `none` for CSV, but not for JSON."""
 _HEAD_BYTES: Final = 1 << 18
 _HEAD_LINES_MIN: Final = 5
-"""Three rows of a header, a row of values and one that may be cut."""
+"""Minimum lines to sample: up to three header rows, a row of values, and a last row that may be truncated."""
 _SAMPLE_ROWS: Final = 200
 _SAMPLE_CELLS: Final = 200_000
 _SAMPLE_LETTERS: Final = 100
 _PARQUET_ROW_BYTES: Final = 16
-"""A time and a price. Run-length encoding hides rows from the sizes that a Parquet file declares."""
+"""Minimum size charged per row (a time and a price), because run-length encoding hides rows from declared sizes."""
 _JSON_BRACKET: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[\[\]{}]')
 _JSON_GAP: Final = re.compile(r"[\s,]*")
 _JSON_REMEDY: Final = "Write one object per line, or one array of objects or of [time, open, high, low, close, volume]"
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _UTF16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _OLD_CODE_PAGE: Final = "latin-1"
-"""One of dozens, and the file does not name its own: they agree on digits and plain letters alone."""
+"""Fallback for text that is not Unicode. A file does not name its code page, so only ASCII characters are reliable."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sheet:
-    """A file, its columns by place, and its first rows."""
+    """An opened file: how to scan it, its columns in order, and a sample of its first rows."""
 
     connection: duckdb.DuckDBPyConnection
     label: str
-    """The file in messages, as the user named it."""
+    """The path as the user gave it, for use in messages."""
     file: Path
-    """What is read: the same, or a copy in UTF-8."""
+    """The file that is actually read: the original, a UTF-8 copy or an extracted archive member."""
     scan: str
-    """SQL with one parameter, the file."""
+    """SQL table expression that reads the file; its only parameter is the path."""
     names: tuple[str, ...]
     identifiers: tuple[str, ...]
     types: tuple[str, ...]
     sample: tuple[tuple[str | None, ...], ...]
     beyond: str | None = None
-    """Identifier of a column that takes what a row has beyond the header's columns."""
+    """Identifier of an extra column that catches values beyond the header's columns."""
     separator: str = ""
     """Column separator, for a text file."""
     form: Form | None = None
-    """Where the header's rows tell it."""
+    """The column roles, if a multi-row header already determines them."""
     letters_known: bool = True
-    """Otherwise all but plain letters are a guess."""
+    """Whether the encoding is known. If not, non-ASCII characters are a guess."""
     size_bytes: int = 0
     """Unpacked size of a text file."""
 
@@ -89,7 +89,7 @@ class Sheet:
 
 
 def is_recording(path: Path) -> bool:
-    """By its name; what systems leave beside files, such as `._prices.csv`, is none."""
+    """Return whether the path is a file with a supported suffix. System files such as `._prices.csv` are excluded."""
     return not path.name.startswith((".", "~$")) and _suffix(path) in (*SUFFIXES, _ARCHIVE) and path.is_file()
 
 
@@ -99,7 +99,7 @@ def _suffix(path: Path) -> str:
 
 
 def stem(path: Path) -> str:
-    """The name without its endings."""
+    """Return the file name without its format suffix and compression suffix."""
     return Path(path.stem).stem if path.suffix.lower() in PACKED else path.stem
 
 
@@ -112,7 +112,7 @@ def without_notes(files: Sequence[Path]) -> list[Path]:
 def open_sheet(
     connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget | None = None
 ) -> Sheet:
-    """Find a file's columns. `scratch` takes UTF-8 copies of files in another encoding, and members of archives.
+    """Open a file and find its columns. UTF-8 copies and extracted archive members are written to `scratch`.
 
     Raises MarketDataError for a file that cannot be read, exceeds a limit, or has no header and unknown columns.
     """
@@ -143,7 +143,7 @@ def open_sheet(
 
 
 def unreadable(path: str | Path, error: Exception) -> MarketDataError:
-    """Turn an error of DuckDB or of a decompressor into a refusal of one line."""
+    """Convert an error from DuckDB or a decompressor into a one-line MarketDataError."""
     text = str(error)
     if "Maximum line size" in text or "maximum_object_size" in text:
         return long_line(path)
@@ -153,7 +153,7 @@ def unreadable(path: str | Path, error: Exception) -> MarketDataError:
 
 
 def _is_array(head: bytes) -> bool:
-    """A JSON array needs no line ends."""
+    """Return whether the file starts with a JSON array, which may have no line breaks."""
     return head.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"[")
 
 
@@ -170,7 +170,7 @@ def _only_member(path: Path) -> str:
 
 
 def check_parquet_size(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBudget) -> None:
-    """Take what a Parquet file unpacks to from the budget. Raises MarketDataError."""
+    """Charge a Parquet file's unpacked size to the budget. Raises MarketDataError."""
     groups = (
         "SELECT sum(total_uncompressed_size) AS size, max(row_group_num_rows) AS height, max(num_values) AS longest "
         "FROM parquet_metadata(?) GROUP BY row_group_id"
@@ -208,13 +208,13 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
     file, packing = path, PACKED.get(path.suffix.lower(), _PLAIN)
     head, is_cut = _head(path)
     size = unpacked_bytes(path, budget, has_lines=not _is_array(head))
-    head = head.removesuffix(b"\r")  # its other half may be cut off
+    head = head.removesuffix(b"\r")  # the \n of a \r\n pair may have been cut off
     returns, pairs = head.count(b"\r"), head.count(b"\r\n")
     one_line_end = returns == pairs and pairs in (0, head.count(b"\n"))
     encoding = _encoding(head)
     no_header = head.startswith(codecs.BOM_UTF8) and head[3:4] in b"[{0123456789"
     if encoding != "utf-8-sig" or no_header or not one_line_end:
-        # DuckDB reads neither another encoding nor line ends of several kinds, nor a mark before values
+        # DuckDB cannot read other encodings, mixed line endings, or a byte order mark directly before values.
         file, packing = Path(tempfile.mkdtemp(dir=scratch)) / "utf8.csv", _PLAIN
         with open_unpacked(path) as old, file.open("w", encoding="utf-8", newline="\n") as new:
             shutil.copyfileobj(io.TextIOWrapper(old, encoding), new)
@@ -222,7 +222,7 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
     text = codecs.getincrementaldecoder("utf-8-sig")().decode(head)
     lines = text.splitlines()
     if is_cut and len(lines) > 1:
-        del lines[-1]  # it may be cut
+        del lines[-1]  # it may be truncated
     if text.lstrip().startswith("["):
         sheet = _json_array(connection, path, file, packing, text, is_cut=is_cut)
     elif text.lstrip().startswith("{") or _suffix(path) in (".json", ".jsonl", ".ndjson"):
@@ -260,7 +260,7 @@ def _text_columns(identifiers: Sequence[str]) -> str:
 
 
 def _check_nesting(text: str) -> None:
-    """Python's JSON parser recurses once for each level."""
+    """Refuse deeply nested JSON, because Python's parser recurses once per level."""
     depth = 0
     for token in _JSON_BRACKET.findall(text):
         depth += (token in "[{") - (token in "]}")
@@ -373,15 +373,15 @@ def _separated(
 
 
 def _separator(lines: Sequence[str]) -> str:
-    """The one that cuts most of the first lines into the same number of columns, two or more."""
+    """Return the separator that splits the most sampled lines into the same number of columns (at least two)."""
     best, most = ",", 0
     for separator in _SEPARATORS:
         try:
             widths = Counter(len(row) for row in csv.reader(lines[:50], delimiter=separator) if row)
         except csv.Error:
-            continue  # cut by the wrong separator, a long line is one field beyond the module's limit
+            continue  # with the wrong separator, a long line exceeds csv's field size limit
         width, count = max(widths.items(), key=lambda item: item[1], default=(0, 0))
-        # a decimal comma cuts too, so the header has to agree
+        # A decimal comma also splits rows consistently, so prefer a separator that fits the header too.
         agrees = any(len(row) == width and not is_value(row[-1]) for row in csv.reader(lines[:10], delimiter=separator))
         score = count * (2 if agrees else 1) if width > 1 else 0
         if score > most:
@@ -390,7 +390,7 @@ def _separator(lines: Sequence[str]) -> str:
 
 
 def _top(rows: Sequence[Sequence[str]], start: int) -> int:
-    """Where the header is: below titles and empty rows."""
+    """Return the index of the header row, skipping titles and empty rows."""
     widths = Counter(len(row) for row in rows[start:] if any(row))
     width = max(widths, key=lambda width: widths[width], default=0)
     for place, row in enumerate(rows[start:], start):
@@ -400,9 +400,9 @@ def _top(rows: Sequence[Sequence[str]], start: int) -> int:
 
 
 def _stacked(rows: Sequence[Sequence[str]]) -> tuple[Form, list[str], int] | None:
-    """yfinance's header: a row of fields, a row of tickers (or the other way round), perhaps one that says `Date`.
+    """Parse yfinance's header: a row of fields and a row of tickers, in either order, and an optional `Date` row.
 
-    The form, the columns' names and how many rows the header has.
+    Return the form, the column names and the number of header rows, or None for any other header.
     """
     if len(rows) < 3 or is_value(rows[1][0] if rows[1] else "0") or len(rows[0]) != len(rows[1]):
         return None

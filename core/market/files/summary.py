@@ -15,11 +15,11 @@ from core.market.files.recognise import Kind
 _SHARE_MOST: Final = 0.02
 """Largest share of the cash that a minimum order should cost: positions are a few percent, traded in parts."""
 _FIXED_POINT_LEAST: Final = 1e8
-"""Whole prices from here on are more likely units of a billionth."""
+"""Integer prices of at least this value are probably fixed-point numbers in units of 1e-9."""
 
 
 def unaffordable(data: MarketData, cash: float) -> str:
-    """Names the instruments of which so much cash buys few orders or none; empty where there are none."""
+    """Return a warning that names the instruments of which `cash` buys few orders or none, or '' if there are none."""
     spec = data.spec
     row = min(data.layout.first_trading_row, spec.steps_total - 1)
     least = spec.price(data.events.closes(row, row + 1))[0]
@@ -34,7 +34,7 @@ def unaffordable(data: MarketData, cash: float) -> str:
 
 
 def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> str:
-    """Form, instruments, span, step and price column; then what was left out, and what looks wrong."""
+    """Describe the format, instruments, time span, step and price column, then any omitted or suspicious data."""
     first, spec = files[0], data.spec
     column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
     count = f"{len(files)} files, " if len(files) > 1 else ""

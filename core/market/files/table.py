@@ -1,4 +1,4 @@
-"""Reading a recording's columns with DuckDB, and refusing what cannot be played, by file, row and column."""
+"""Reads and validates a recording's columns with DuckDB. Errors name the file, row and column."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from core.market.sql import file_pattern, identifier, input_file, with_table
 FORMATS: Final = (".parquet", ".csv")
 _CSV_FORMAT: Final = "delim = ',', quote = '\"', escape = '\"', null_padding = true"
 _MOST_UNITS: Final = 1 << 53
-"""Ticks and lots stay whole numbers in float64."""
+"""Maximum number of ticks or lots, so that they stay exact in float64."""
 
 
 class Kind(Enum):
@@ -30,7 +30,7 @@ class Kind(Enum):
     FLOAT = "TRY_CAST({} AS DOUBLE)"
     TEXT = "CAST({} AS VARCHAR)"
     DATE = "epoch_ns(TRY_CAST({} AS TIMESTAMP_NS))"
-    """Nanoseconds of midnight UTC."""
+    """Unix time of midnight UTC, in nanoseconds."""
 
 
 _EXPECTED: Final = {
@@ -43,12 +43,12 @@ _EXPECTED: Final = {
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Table:
-    """Columns of one file, in file order, each with one value a row and none missing."""
+    """The columns of one file, in file order, with no missing values."""
 
     file: str
     columns: dict[str, NDArray[Any]]
     rows: NDArray[np.int64] | None = None
-    """Which row of the file each one is, from 0; None: as they stand."""
+    """The 0-based file row of each table row; None if they are the same."""
 
     def __getitem__(self, column: str) -> NDArray[Any]:
         return self.columns[column]
@@ -57,22 +57,22 @@ class Table:
         return len(next(iter(self.columns.values())))
 
     def refuse(self, index: int, column: str, problem: str, remedy: str) -> NoReturn:
-        """Raise for the row at `index`, counted from 0."""
+        """Raise MarketDataError for the row at the 0-based `index`."""
         raise MarketDataError(self.file, problem, remedy, row=self.row(index), column=column)
 
     def row(self, index: int) -> int:
-        """The number in the file, from 1, of the row at `index`."""
+        """Return the 1-based file row number of the row at `index`."""
         return index + 1 if self.rows is None else int(self.rows[index]) + 1
 
     def check_sorted(self, column: str) -> None:
-        """Times may repeat and must not go back."""
+        """Raise MarketDataError if a time is earlier than the previous one. Equal times are allowed."""
         values = self[column]
         found = first_true(values[1:] < values[:-1])
         if found is not None:
             self.refuse(found + 1, column, "time goes back from the row before", "Sort the file by time")
 
     def check_above(self, column: str, *, zero_allowed: bool = False) -> None:
-        """Prices are above 0 and finite; a depth level's quantity may be 0."""
+        """Raise MarketDataError unless every value is finite and above 0, or at least 0 if `zero_allowed`."""
         values = self[column]
         good = np.isfinite(values) & ((values >= 0.0) if zero_allowed else (values > 0.0))
         found = first_true(~good)
@@ -87,7 +87,7 @@ class Table:
             self.refuse(found, column, f"{self[column][found]} is not {wanted}", "Correct or remove the invalid row")
 
     def check_unique(self, column: str, keys: NDArray[np.int64], what: str) -> None:
-        """No key occurs twice. keys: int64 [rows]; `what` names it in the message."""
+        """Raise MarketDataError if `keys` (int64 [rows]) has a duplicate. `what` names the key in the message."""
         found = first_repeat(keys)
         if found is not None:
             later, earlier = found
@@ -99,9 +99,10 @@ class Table:
             )
 
     def units(self, column: str, unit: float | NDArray[np.float64]) -> NDArray[np.int64]:
-        """A price column as ticks, or a quantity column as lots, int64 [rows]; `unit` of all, or of each row.
+        """Convert a price column to ticks, or a quantity column to lots: int64 [rows].
 
-        Refuses values that round to nothing (a 0 stays 0) or that leave float64's whole numbers.
+        `unit` is a scalar or has one value per row. Raises MarketDataError for a positive value that rounds to 0, or
+        for a count above 2^53.
         """
         values = self[column]
         counts = values * np.rint(1.0 / unit) if np.all(unit <= 1.0) else values / unit
@@ -115,14 +116,14 @@ class Table:
         return counts.astype(np.int64)
 
     def lots(self, column: str, lot_size: float) -> NDArray[np.int64]:
-        """A quantity column as lots, int64 [rows]; what is less than one counts as one."""
+        """Convert a quantity column to lots, int64 [rows]. A positive quantity below one lot counts as one lot."""
         values = self[column]
         some = Table(self.file, {column: np.where(values > 0.0, np.maximum(values, lot_size), values)}, self.rows)
         return some.units(column, lot_size)
 
 
 def first_true(mask: NDArray[np.bool_]) -> int | None:
-    """Index of the first True, or None. mask: bool [n]."""
+    """Return the index of the first True in `mask` (bool [n]), or None."""
     if not mask.size:
         return None
     index = int(np.argmax(mask))
@@ -130,10 +131,7 @@ def first_true(mask: NDArray[np.bool_]) -> int | None:
 
 
 def first_repeat(keys: NDArray[np.int64]) -> tuple[int, int] | None:
-    """The first row whose key an earlier row has, and the nearest such earlier row; None if all differ.
-
-    keys: int64 [n].
-    """
+    """Return the indices of the first repeated key in `keys` (int64 [n]) and of its previous occurrence, or None."""
     order = np.argsort(keys, kind="stable")
     repeats = np.flatnonzero(keys[order[1:]] == keys[order[:-1]])
     if not repeats.size:
@@ -143,15 +141,15 @@ def first_repeat(keys: NDArray[np.int64]) -> tuple[int, int] | None:
 
 
 def column_names(connection: duckdb.DuckDBPyConnection, path: Path) -> list[str]:
-    """The file's columns. Raises MarketDataError for a file that is no parquet or CSV, or cannot be read."""
+    """Return the file's column names. Raises MarketDataError unless it is a readable Parquet or CSV file."""
     return list(open_source(connection, path).columns)
 
 
 def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[str, Kind]) -> Table:
-    """The named columns of a parquet or CSV file, in file order.
+    """Read the named columns of a Parquet or CSV file, in file order.
 
     Raises MarketDataError for a missing column, an unreadable file, no rows, a row with more values than columns, or a
-    value that is missing or is not of its column's kind.
+    value that is missing or has the wrong type.
     """
     source = open_source(connection, path)
     for name in kinds:
@@ -181,29 +179,29 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """One file as SQL reads it; made by `open_source`."""
+    """A file that can be queried with SQL; created by `open_source`."""
 
     connection: duckdb.DuckDBPyConnection
     path: Path
     scan: str
     columns: dict[str, str]
-    """Name in the file to the SQL identifier."""
+    """Maps each column name in the file to its SQL identifier."""
     beyond: str | None
-    """Identifier of a column that takes what a CSV row has beyond the header's columns."""
+    """Identifier of an extra column that catches CSV values beyond the header's columns."""
 
     def query(self, sql: str, *, literal: bool = False) -> duckdb.DuckDBPyConnection:
         """Run `sql` with {} standing for the file. Raises MarketDataError.
 
-        literal: the path stands in the text, for statements that take no parameter.
+        If `literal` is set, the path is quoted into the SQL text, for statements that accept no parameters.
         """
         if not literal:
             return _query(self.connection, self.path, with_table(sql, self.scan))
-        scan = self.scan.replace("?", input_file(self.path), 1)  # the scan holds no name
+        scan = self.scan.replace("?", input_file(self.path), 1)  # safe: the scan contains no column name
         return _query(self.connection, self.path, with_table(sql, scan), with_path=False)
 
 
 def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
-    """The file as SQL reads it. Raises MarketDataError for a file that is no parquet or CSV, or cannot be read."""
+    """Open a file for SQL queries. Raises MarketDataError unless it is a readable Parquet or CSV file."""
     if path.suffix.lower() not in FORMATS:
         raise MarketDataError(path, "the file is neither .parquet nor .csv", "Convert it")
     try:
@@ -217,7 +215,8 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
         check_columns(path, len(names))
         check_parquet_size(connection, path, UnpackBudget(path.stat().st_size))
         return Source(connection, path, "read_parquet(?)", {name: identifier(name) for name in names}, None)
-    # Columns are given by place and as text: SQL's names know no case, and a type guess would fail without a row.
+    # Declare the columns by position, because SQL names are case-insensitive, and as text, because a wrongly guessed
+    # type would fail without naming the row.
     names = _csv_header(path)
     check_columns(path, len(names))
     identifiers = [f"c{index}" for index in range(len(names) + 1)]
@@ -241,7 +240,7 @@ def _csv_header(path: Path) -> list[str]:
 
 
 def _check_no_value_beyond(source: Source, beyond: str) -> None:
-    """A comma too many, as in an unquoted 1,234.50, would move values into other columns."""
+    """Refuse a row with an extra comma, as in an unquoted 1,234.50, which would shift values between columns."""
     places = source.query(f"SELECT {beyond} IS NOT NULL AS beyond FROM {{}}").fetchnumpy()["beyond"]
     found = first_true(np.asarray(places, dtype=np.bool_))
     if found is not None:

@@ -1,4 +1,4 @@
-"""Trades of one instrument, every one of them, played as one-second steps."""
+"""Loads files of individual trades, and groups the trades into one-second steps."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NS_PER_SECOND: Final = 1_000_000_000
 
 
 def load_ticks(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
-    """`ts_ns`, `price` and `quantity`, each value taken at its word. Raises MarketDataError."""
+    """Load the columns `ts_ns`, `price` and `quantity` literally. Raises MarketDataError."""
     table = read_table(connection, path, {"ts_ns": Kind.INTEGER, "price": Kind.FLOAT, "quantity": Kind.FLOAT})
     symbol = recording.symbol or path.stem.upper()
     prices = Prices(Form.TICKS, table, "ts_ns", None, "price", "quantity", (symbol,), ())
@@ -34,8 +34,9 @@ def load_ticks(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 
 def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> MarketData:
-    """Files of trades in any order, of one or more instruments, played as seconds that have a trade. Their tables are
-    used up. Raises MarketDataError.
+    """Merge unsorted files of trades in one or more instruments, with a step for each second that has a trade.
+
+    The files' tables are consumed. Raises MarketDataError.
     """
     symbols = chosen_symbols(files, recording.source, choices)
     found: dict[str, list[Table]] = {symbol: [] for symbol in symbols}
@@ -49,7 +50,7 @@ def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 
 
 def _by_instrument(prices: Prices, symbols: Sequence[str]) -> list[Table]:
-    """`time`, `price` and `quantity` of each; the file's own table is used up, for there may be no room for two."""
+    """Split a file's trades by symbol. Its table is consumed, because two copies may not fit in memory."""
     table, quantity = prices.table, prices.quantity
     assert quantity is not None
     names = {"time": prices.time, "price": prices.price, "quantity": quantity}
@@ -73,7 +74,7 @@ def _by_instrument(prices: Prices, symbols: Sequence[str]) -> list[Table]:
 
 
 def _in_order(source: str, tables: list[Table]) -> Table:
-    """By time; trades of one time stay as they are in the file, or turn round with a file that has the newest first."""
+    """Merge the tables and sort by time. Ties keep their file order, which is reversed if the file is newest first."""
     table = tables[0]
     if len(tables) > 1:
         table = Table(source, {name: np.concatenate([part[name] for part in tables]) for name in table.columns})
@@ -96,7 +97,7 @@ def _played(recording: Recording, tables: dict[str, Table]) -> MarketData:
         seconds, ends = seconds_with_events(several[0]["time"])
         every = [ends]
     else:
-        # from the first second in which each has a price
+        # Start at the first second by which every instrument has a price.
         first = max(int(table["time"][0]) for table in several) // NS_PER_SECOND
         seconds = np.unique(np.concatenate([np.unique(table["time"] // NS_PER_SECOND) for table in several]))
         seconds = seconds[seconds >= first]
@@ -119,16 +120,16 @@ def _played(recording: Recording, tables: dict[str, Table]) -> MarketData:
 
 
 def _in_units(table: Table, tick: float, lot: float, ends: NDArray[np.int64]) -> Trades:
-    """Each column goes as soon as it is counted: there may be no room for both."""
+    """Convert trades to ticks and lots. The price column is freed once converted, to limit peak memory."""
     price = table.units("price", tick)
     del table.columns["price"]
     return Trades(price, table.lots("quantity", lot), ends, table["time"])
 
 
 def seconds_with_events(ts_ns: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """The seconds in which anything happened, and how many events there are up to the end of each.
+    """Return the seconds that have events, and the cumulative number of events at the end of each.
 
-    ts_ns: int64 [events], sorted. Returns two int64 [seconds].
+    `ts_ns` is int64 [events], sorted. Both results are int64 [seconds].
     """
     second = ts_ns // NS_PER_SECOND
     last = np.flatnonzero(np.diff(second, append=second[-1] + 1))

@@ -23,7 +23,7 @@ PACKED: Final = {".gz": "gzip", ".zst": "zstd"}
 _PIECE_BYTES: Final = 1 << 20
 _PROBE_BYTES: Final = 1 << 12
 _ZIP_PIECE_BYTES: Final = 1 << 12
-"""zipfile inflates all of an LZMA piece at once, to at most some thousand times its size."""
+"""Kept small, because zipfile inflates a whole LZMA chunk at once, to up to a few thousand times its size."""
 
 
 @contextmanager
@@ -43,9 +43,9 @@ def open_unpacked(path: Path) -> Iterator[IO[bytes]]:
 
 
 def unpacked_bytes(path: Path, budget: UnpackBudget, *, has_lines: bool) -> int:
-    """Measure a text file, without storing it. Raises MarketDataError as soon as it exceeds a limit.
+    """Return a text file's unpacked size, without storing it. Raises MarketDataError as soon as it exceeds a limit.
 
-    DuckDB notices an overlong line only at its end, which may be gigabytes away.
+    Line lengths are checked here because DuckDB notices an overlong line only at its end, which may be gigabytes away.
     """
     is_packed = path.suffix.lower() in PACKED
     size = unbroken = 0

@@ -13,13 +13,13 @@ _SHAPES: Final = {
     "day-name": (r"(\d{1,2})[- ]([A-Za-z]{3,9})\.?[- ,]+(\d{4}|\d{2})", "dmy"),
     "name-first": (r"([A-Za-z]{3,9})\.? (\d{1,2}),? (\d{4})", "mdy"),
 }
-"""Spellings of a date, and which of year, month and day comes first, second and third in them."""
+"""For each date format, its regular expression and the order of year, month and day in it."""
 _CLOCK: Final = (
     r"(?:{between}(\d{{1,2}})(?::?(\d{{2}})(?::?(\d{{2}})(?:[.,](\d{{1,9}}))?)?)?)?"
     r"\s*([AaPp])?[Mm]?\s*(?:Z|z|UTC|GMT)?(?:([+-])(\d{{2}}):?(\d{{2}})?)?"
 )
 _CLOCK_PARTS: Final = ("hour", "minute", "second", "fraction", "half", "sign", "ahead_h", "ahead_min")
-# 80 is the euro in Windows' Western code page
+# \x80 is the euro sign in Windows-1252.
 CLEAN: Final = r"regexp_replace({}, '[\s\x{{A0}}\x{{202F}}''’$€£\x{{80}}]', '', 'g')"
 
 ZONE_SUFFIX: Final = r"[\s\[]+([A-Z]{1,4}T|MSK|[A-Za-z]+/[A-Za-z0-9_/+-]+)\]?\s*$"
@@ -27,7 +27,7 @@ ZONE_SUFFIX: Final = r"[\s\[]+([A-Z]{1,4}T|MSK|[A-Za-z]+/[A-Za-z0-9_/+-]+)\]?\s*
 OFFSET_SUFFIX: Final = r"(\d[Zz]|\sZ|UTC|GMT|(:\d\d|\d{4}|[.,]\d{1,9}|[Mm]|UTC|GMT)\s?[+-]\d\d(:?\d\d)?)\s*$"
 
 USUAL_DATE: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d:\d\d([.]\d{1,9})?Z?)?"
-"""A regular expression of the most frequent spelling."""
+"""Regular expression for the most common date format, ISO 8601."""
 
 
 def usual_date(column: str) -> str:
@@ -44,22 +44,22 @@ def without_zone(column: str) -> str:
 
 
 def zone_text(column: str) -> str:
-    """The zone that follows a time: `UTC` if `date_text` has applied an offset, empty if there is none."""
+    """Return SQL for a time's zone suffix: `UTC` if `date_text` applies an offset, empty if there is no zone."""
     named = f"regexp_extract({column}, '{ZONE_SUFFIX}', 1)"
     is_utc = f"regexp_matches({without_zone(column)}, '{OFFSET_SUFFIX}') OR {named} = 'GMT'"
     return f"CASE WHEN {is_utc} THEN 'UTC' ELSE coalesce({named}, '') END"
 
 
 def date_text(column: str, shape: str) -> str:
-    """Nanoseconds since 1970 of a date with or without a time, AM or PM and offset; without an offset it is UTC.
+    """Return SQL that converts a date, with optional time, AM/PM and offset (default UTC), to Unix nanoseconds.
 
-    `shape`: `year-first`, `day-first`, `month-first`, `together` as in 20241231, or with a month's English name
-    `day-name` and `name-first`.
+    `shape` is `year-first`, `day-first`, `month-first`, `together` (as in 20241231), or, for dates with an English
+    month name, `day-name` or `name-first`.
     """
     date, order = _SHAPES[shape]
     clock = _CLOCK.format(between="[TD ,;]*" if shape == "together" else "[TD ,;]+")
     parts = ", ".join(f"'{name}'" for name in (*order, *_CLOCK_PARTS))
-    # the same expression everywhere: it is worked out once a row
+    # Reuse the identical expression everywhere, so that DuckDB evaluates it once per row.
     found = rf"regexp_extract({column}, '^\s*{date}{clock}\s*$', [{parts}])"
 
     def number(name: str) -> str:
@@ -79,16 +79,17 @@ def date_text(column: str, shape: str) -> str:
 
 
 def year_last_evidence(column: str) -> str:
-    """The highest number in the first and second place of dates such as 02.01.2024, and what stands between them."""
+    """Return SQL for the maximums of the first and second fields of dates like 02.01.2024, and for their separator."""
     date = rf"^\s*{_SHAPES['day-first'][0]}"
     first, second = (f"max(TRY_CAST(regexp_extract({column}, '{date}', {place}) AS BIGINT))" for place in (1, 2))
     return rf"{first}, {second}, max(regexp_extract({column}, '^\s*\d{{1,2}}([-/.])\d{{1,2}}[-/.]\d{{4}}', 1))"
 
 
 def decimal_evidence(column: str, marks: str) -> str:
-    """How many numbers prove a decimal comma, how many a decimal point, and how many read either way, as 1,234 does.
+    """Return SQL that counts the numbers with a decimal comma, with a decimal point, and that are ambiguous (1,234).
 
-    `marks` are those that may stand between thousands: `,`, or `.,` where the file's maker may write 1.234 for them.
+    A fourth expression gives an example of an ambiguous number. `marks` lists the possible thousands separators: `,`,
+    or `.,` if the file may write 1234 as 1.234.
     """
     text = CLEAN.format(column)
     comma = r",\d{1,2}$|,\d{4,}$|\.\d{3},|\.\d{3}\.|^-?0,"
@@ -100,7 +101,7 @@ def decimal_evidence(column: str, marks: str) -> str:
 
 
 def number(column: str, *, comma: bool) -> str:
-    """A number with its thousands separators and currency; `comma` is the decimal mark, otherwise the point."""
+    """Return SQL that parses a number, ignoring thousands separators and currency; `comma` selects a decimal comma."""
     grouped, mark = (r"\.", ",") if comma else (",", r"\.")
     right = rf"^[-+]?(\d+|\d{{1,3}}({grouped}\d{{3}})+)?({mark}\d*)?([eE][-+]?\d+)?$"
     text = CLEAN.format(column)

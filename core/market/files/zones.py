@@ -1,4 +1,4 @@
-"""Local times as UTC: time zone names and abbreviations, and the hour that repeats when clocks go back."""
+"""Converts local times to UTC: time zone names and abbreviations, and the hour that repeats when clocks go back."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _HOURS_AHEAD: Final = (
     | {"WET": 0, "WEST": 1, "BST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "MSK": 3}
     | {"HKT": 8, "SGT": 8, "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "NZST": 12, "NZDT": 13}
 )
-"""Abbreviations with one meaning among exchanges. CST (Chicago, China) and IST (India, Ireland, Israel) have more."""
+"""UTC offsets of the unambiguous abbreviations. CST (Chicago, China) and IST (India, Ireland, Israel) are ambiguous."""
 _REGIONS: Final = {"ET": "America/New_York", "CT": "America/Chicago", "PT": "America/Los_Angeles"}
 
 
 def zone_of_suffix(suffix: str, others: Collection[str]) -> tzinfo | None:
-    """Resolve what follows a time, such as `EDT` or `US/Eastern`, given the file's other suffixes."""
+    """Resolve a time's zone suffix, such as `EDT` or `US/Eastern`, given the file's other suffixes."""
     if suffix == "CST" and "CDT" in others:
         return timezone(timedelta(hours=-6))
     if suffix in _HOURS_AHEAD:
@@ -52,10 +52,10 @@ def offsets_ns(local_ns: NDArray[np.int64], zone: tzinfo, fold: int) -> NDArray[
 
 
 def second_pass(local_ns: NDArray[np.int64], instrument: NDArray[np.int64], *, bars: bool) -> NDArray[np.bool_]:
-    """Mark the times of a repeated hour that come after the clocks went back. Rows are in the order they happened.
+    """Mark the times of a repeated hour that come after the clocks went back. Rows must be in chronological order.
 
-    The second pass begins where an instrument's time steps back. Without such a step, `bars` with the same time as the
-    row before belong to it; trades may share a time.
+    The second pass begins where an instrument's time steps back. If it never does and the rows are `bars`, a row with
+    the same time as the previous row belongs to the second pass. Trades, in contrast, may share a timestamp.
     """
     later = np.zeros(len(local_ns), np.bool_)
     group = instrument * 1_000_000 + local_ns // NS_PER_DAY
