@@ -1,1 +1,1 @@
-"""The commands of `tradetui`, apart from drawing."""
+"""The logic of the `tradetui` commands, without the user interface."""

@@ -49,7 +49,7 @@ def add_trust_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--trust",
         action="store_true",
-        default=argparse.SUPPRESS,  # A sub-command's default would undo the flag given before it.
+        default=argparse.SUPPRESS,  # A subcommand's default would override a flag given before the subcommand.
         help="restart a session copied from elsewhere without asking, even if it runs its own code or"
         " contacts addresses that it names",
     )
@@ -84,9 +84,9 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
 
 
 def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
-    """Return the remote swarm, or None for a local one, whose directory (if given) is left in `arguments.session`.
+    """Return the remote swarm, or None for a local one, whose directory (if given) is stored in `arguments.session`.
 
-    Raises ConfigError for flags that do not go together, SessionError.
+    Raises SessionError, or ConfigError for incompatible flags.
     """
     word = arguments.address
     if word is not None and arguments.session is None and (":" not in word or session_directory(word).exists()):

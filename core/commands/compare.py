@@ -24,11 +24,10 @@ SEED = 1
 MOST_MOVED = 3
 MACHINE_KEYS = ("processor", "cores", "python", "system")
 NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
-"""Settings that make no difference to a cycle; the toggles are compared by what ran."""
+"""Settings whose differences are not reported: they do not affect a cycle, and toggles are compared as they ran."""
 
 
 def add_compare_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     compare = commands.add_parser(
         "compare",
         help="compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
@@ -140,7 +139,7 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
         raise ConfigError("--by profit needs two swarms: a profiled program's trades are not recorded")
     first, second = map(equity_curve, sessions)
     if first.steps[-1] != second.steps[-1]:
-        # The last value of a curve is at the prices of the step before, so the longer curve has nothing to match it.
+        # A curve's last value uses the previous step's prices, so it has no counterpart in the longer curve.
         first, second = first.at(first.steps[:-1]), second.at(second.steps[:-1])
     found = profit_difference(first, second)
     common = np.intersect1d(first.steps, second.steps)
@@ -171,7 +170,7 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def toggles_of(text: str | None) -> Toggles | None:
-    """What `--toggles` names. Raises ConfigError that says what is allowed."""
+    """Parse `--toggles`. Raises ConfigError, listing the allowed values, if `text` is invalid."""
     try:
         return None if text is None else parse_toggles(text)
     except ValueError as error:
@@ -206,7 +205,7 @@ def _setting(series: ProfileSeries) -> str:
 
 
 def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
-    """What besides the code differs between the two, in sentences: it may be the reason for a change."""
+    """Describe the differences in machine, settings, captions and spans, which may explain a change in timing."""
     found = [
         f"not the same {name}: {before.machine.get(name, 'unknown')}, then {after.machine.get(name, 'unknown')}"
         for name in MACHINE_KEYS
@@ -229,7 +228,7 @@ def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
 
 
 def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> Table:
-    """Every span; slowdowns stand out."""
+    """Return a table of all spans' times before and after, with slowdowns highlighted."""
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
         f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
@@ -254,7 +253,7 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
 
 
 def _table_of_stages(found: Regression, title: str, setting: str) -> Table:
-    """Return a program's table: its names are long, and its times range from nanoseconds to minutes."""
+    """Return the table for a profiled program, whose names are long and times range from nanoseconds to minutes."""
     note = (
         f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1 is"
         " faster; the intervals are simultaneous"
@@ -278,7 +277,7 @@ def _signed(value_ms: float, cycle_ms: float) -> str:
 
 
 def size(change: SpanChange) -> tuple[str, str]:
-    """The ratio of the time before to the one after, or the difference, and its interval."""
+    """Format a span's change (the ratio before ÷ after, or else the difference) and its confidence interval."""
     if change.ratio is not None and change.low is not None and change.high is not None:
         return f"{1 / change.ratio:.3f}", f"{1 / change.high:.3f}–{1 / change.low:.3f}"
     if change.difference_ms is not None:
@@ -287,7 +286,7 @@ def size(change: SpanChange) -> tuple[str, str]:
 
 
 def word(change: SpanChange) -> str:
-    """What is said of one span."""
+    """Return the verdict shown for a span, such as "faster"; empty if the change is not significant."""
     if change.ratio is None and change.difference_ms is None:
         return "did not run"
     if change.slowdown:
@@ -299,7 +298,7 @@ def word(change: SpanChange) -> str:
 
 
 def where_it_went(found: Regression) -> str:
-    """The spans that moved the cycle most: where a machine made all of them slower alike, ratios do not tell."""
+    """Name the spans whose time changed most in absolute terms; ratios hide them if all spans slowed equally."""
     cycle, *spans = found.changes
     moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
     said = [f"{change.name} {_signed(change.after_ms - change.before_ms, cycle.before_ms)}" for change in moved]
@@ -307,7 +306,7 @@ def where_it_went(found: Regression) -> str:
 
 
 def verdict(found: Regression) -> str:
-    """One sentence."""
+    """Return one sentence that lists the significant slowdowns, or says that there are none."""
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(

@@ -36,7 +36,7 @@ FREE_BYTES_MIN = 500_000_000
 
 
 class DoctorError(RuntimeError):
-    """A check failed; the text says what to do."""
+    """A check failed. The message says how to fix the problem."""
 
 
 def _python(_: Settings) -> str:
@@ -65,7 +65,7 @@ def _path_taken(library: str) -> Check:
 
 
 def _links(settings: Settings) -> str:
-    """What `quic` chose."""
+    """Report the QUIC library that the setting `quic` selects. Fail if it selects qh3 and qh3 is unusable."""
     trouble = qh3_trouble()
     if settings.quic == "qh3":
         if trouble:
@@ -84,7 +84,7 @@ def _cores(_: Settings) -> str:
 
 
 def _ports(settings: Settings) -> str:
-    """Bind as many UDP sockets as a swarm needs, and send one datagram to itself."""
+    """Bind as many UDP sockets as a swarm needs, and send a datagram between two of them."""
     host, sockets = loopback(), []
     try:
         for _ in range(settings.nodes + 2):
@@ -124,7 +124,7 @@ def _strategy(settings: Settings) -> str:
 
 
 def _clock(_: Settings) -> str:
-    """Wall and monotonic clock must advance alike, and finely enough to time microseconds."""
+    """Check that the wall and monotonic clocks advance together, and that the counter can time microseconds."""
     wall, monotonic = time.time(), time.monotonic()
     ticks = {time.perf_counter_ns() for _ in range(1000)}
     if len(ticks) < 100:
@@ -156,7 +156,7 @@ def _state_directory(_: Settings) -> str:
 
 
 def _vectors(_: Settings) -> str:
-    """The vector instructions that the kernels use, and how to have them use others that this processor has."""
+    """Report the vector instruction set that the kernels use, and how to force the others that this CPU supports."""
     from kernels.simd import INSTRUCTIONS
 
     if INSTRUCTIONS.lanes == 1:
@@ -180,7 +180,7 @@ def _kernels(_: Settings) -> str:
 
 
 def _gpu(settings: Settings) -> str:
-    """Where there is a device, it must give what the processor gives."""
+    """Check that the CUDA device, if there is one, computes the same distances as the CPU."""
     from kernels.gpu import available, library_distances_gpu
 
     if not available():
@@ -211,7 +211,7 @@ CHECKS: tuple[tuple[str, Check], ...] = (
 
 
 def doctor(settings: Settings, console: Console) -> bool:
-    """Run every check and print a table; True when all passed."""
+    """Run every check and print a table. Return True if all checks passed."""
     table = Table(title="tradetui doctor", show_edge=False)
     table.add_column("check")
     table.add_column("")
@@ -228,7 +228,7 @@ def doctor(settings: Settings, console: Console) -> bool:
 
 
 def warm(console: Console) -> None:
-    """Compile every kernel, those of risk and mining too, so that nothing waits for it later; with progress."""
+    """Compile all kernels in advance, including those for risk and mining, and show a progress bar."""
     from kernels.warm import KERNELS, ON_DEMAND, compile_all
 
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())

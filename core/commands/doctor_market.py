@@ -18,14 +18,14 @@ from core.runtime.settings import Settings
 
 LISTEN_S = 5.0
 SNAPSHOT_MS = 500
-"""Some streams begin with older bars, which all arrive within this time."""
+"""Some streams begin with a snapshot of older bars, which all arrive within this time."""
 SHORTEST = "1s"
-"""Bars that close soon show how late the stream is, whatever the session's steps."""
+"""Bar length for measuring a Binance stream's delay: short bars close soon, whatever the session's step."""
 _NOT_TRADED = "not traded now"
 
 
 def doctor_market(settings: Settings, console: Console) -> bool:
-    """Ask the exchange of `market` and print a table; True when a session could trade all its symbols now."""
+    """Check the exchange of `settings.market` and print a table. Return True if all its symbols can be traded now."""
     title = f"tradetui doctor --market: {settings.market} {settings.market_address}".rstrip()
     return print_findings(title, asyncio.run(_findings(settings)), console)
 
@@ -56,7 +56,7 @@ async def _findings(settings: Settings) -> list[Finding]:
 
 
 async def _connection(source: MarketSource) -> tuple[Finding, float]:
-    """And the exchange's clock against ours, milliseconds."""
+    """Return the finding for the connection, and how far the exchange's clock is ahead of the local clock in ms."""
     await source.clock_ms()  # the first request opens the connection
     before_ms = time.time_ns() / 1e6
     there_ms = await source.clock_ms()
@@ -73,7 +73,7 @@ def _clock(skew_ms: float) -> Finding:
 
 
 async def _symbol(source: MarketSource, name: str) -> Finding:
-    """Each alone: of several, exchanges do not say which one they do not know."""
+    """Check one symbol in its own request: given several, exchanges do not report which one is unknown."""
     try:
         (listing,) = await source.listings([name])
     except SourceError as error:
@@ -87,7 +87,7 @@ async def _symbol(source: MarketSource, name: str) -> Finding:
 
 
 class _Lateness:
-    """Implements `BarTeller`: how long after their end bars come, by the exchange's clock."""
+    """A `BarTeller` that measures the longest delay from a bar's close to its arrival, by the exchange's clock."""
 
     def __init__(self, step: str, instruments: int, skew_ms: float) -> None:
         self._length_ms, self._skew_ms = length_ms(step), skew_ms

@@ -22,15 +22,15 @@ from core.runtime.masking import mask_text, mask_url
 from core.runtime.settings import Settings
 
 Finding = tuple[str, bool, str]
-"""Check, whether it passed, and what was found."""
+"""The result of a check: its name, whether it passed, and a description."""
 ORDER_FRACTION = Decimal("0.05")
 """Size of the test order as a fraction of the account's cash; about the size of one of the swarm's orders."""
 
 
 def doctor_venue(settings: Settings, console: Console) -> bool:
-    """Ask the exchange of `settings` and print a table; True when it would take our orders.
+    """Check the configured exchange and print a table. Return True if it would accept the swarm's orders.
 
-    Raises ConfigError where they name none, MarketDataError for data that cannot be read.
+    Raises ConfigError if `settings` names no exchange, and MarketDataError if the data cannot be read.
     """
     if settings.market:
         symbols = parse_market(settings.market).symbols
@@ -66,7 +66,7 @@ async def _findings(look: ExchangeLook | CcxtLook, settings: Settings) -> list[F
 
 def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
     yield "connection", True, "the exchange responds and accepts the API key"
-    trouble = "" if settings.market else clock_trouble(view)  # a live market has the exchange's clock
+    trouble = "" if settings.market else clock_trouble(view)  # A live market uses the exchange's clock.
     yield "clock", not trouble, trouble or f"{view.clock_skew_ms:+.0f} ms from this machine's clock"
     yield "limits", True, "; ".join(view.limits) or "the exchange reports no rate limits"
     yield "account", view.can_trade, f"{view.kind}, {'may' if view.can_trade else 'may not'} trade"
@@ -78,7 +78,7 @@ def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
 
 
 async def _symbol(look: ExchangeLook | CcxtLook, view: ExchangeView, rules: SymbolRules, price: Decimal) -> Finding:
-    """What became of an order as the swarm would send it, and of a sale where nothing is held."""
+    """Test a buy order like those that the swarm sends, and report whether the account could sell the symbol."""
     name = rules.symbol
     if rules.status != TRADING:
         return name, False, f"not traded now ({rules.status})"

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from core.venue.tape import Tape
 
 QUOTES: Final = ("USDT", "USDC", "FDUSD", "BUSD", "TUSD", "EUR", "TRY", "BRL", "BTC", "ETH", "BNB", "USD")
-"""Assets that a symbol may end with."""
+"""Quote assets that are recognised at the end of a symbol."""
 PRICE_BAND: Final = 5.0
 NOTIONAL_MIN: Final = 5
 OPEN_ORDERS_MAX: Final = 200
@@ -35,7 +35,6 @@ OLDER_TRADES_MAX: Final = 1_000_000
 
 
 def add_exchange_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     exchange = commands.add_parser(
         "exchange", help="serve recorded market data as a local exchange with the Binance Spot API"
     )
@@ -277,7 +276,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def open_exchange(data: MarketData, arguments: argparse.Namespace, folder: Path) -> Venue:
-    """The exchange that the arguments describe, not yet started. Raises ValueError that names a bad one."""
+    """Build the exchange from `arguments`, without starting it. Raises ValueError that names an invalid argument."""
     from core.venue.process import Venue
 
     scale = _scale(data, arguments.copies)
@@ -290,7 +289,7 @@ def open_exchange(data: MarketData, arguments: argparse.Namespace, folder: Path)
 
 
 def _scale(data: MarketData, copies: int) -> MarketScale:
-    """Instruments as symbols; copies of BTCUSDT are BTC2USDT, BTC3USDT and so on."""
+    """Return the market's scale with valid exchange symbols. Copies of BTCUSDT are BTC2USDT, BTC3USDT and so on."""
     from core.model.scale import MarketScale
     from core.venue.binance.symbols import legal_symbol
 
@@ -322,7 +321,7 @@ def _tape(data: MarketData, arguments: argparse.Namespace, clock_ahead_ms: int =
     bar_ms = 0 if arguments.bar is None else length_ms(arguments.bar)
     if arguments.bar is not None and not bar_ms:
         raise ValueError(f"--bar {arguments.bar}: must be a duration above 0, such as 1s")
-    # A row begins as a bar does, so that each is one kline.
+    # Align the start with a bar boundary, so that each row becomes exactly one kline.
     whole_ms = max(1_000, bar_ms) if arguments.speed == 1 else 1_000
     start_ms = (unix_ms() + clock_ahead_ms) // whole_ms * whole_ms
     return Tape(data, Pace(row, start_ms, bar_ms, arguments.speed), arguments.copies)

@@ -1,4 +1,4 @@
-"""`tradetui experiment`: an interleaved experiment without a screen, on the running swarm or on one of its own."""
+"""`tradetui experiment`: runs interleaved experiments without the monitor, on a running or a temporary swarm."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import Settings
 
 FIRST_CYCLES = 30
-"""Before an experiment: the projection wants a profile."""
+"""Cycles to wait for before an experiment, because the projected gain is computed from their timings."""
 START_TIMEOUT_S = 180.0
 
 
@@ -67,13 +67,11 @@ async def run_experiments(
     json_file: Path | None,
     console: Console,
 ) -> bool:
-    """Run each of `experiments` (keys such as `b` or `bp`, or `aa`) one after another and print its result.
+    """Run `experiments` (keys such as `b` or `bp`, or `aa`) in order and print their results.
 
-    Returns whether one of them broke off.
-
-    Without a session a swarm is started with `settings` and stopped at the end. However it ends, cancelled or by
-    SIGTERM too, the swarm gets its toggles back, and `json_file` the experiments that were finished by then. Raises
-    SessionError when the swarm fails or at SIGTERM, ValueError for keys that are no toggles.
+    Return True if any of them ended early. If `session` is None, a swarm is started with `settings` and stopped at the
+    end. Even on cancellation or SIGTERM, the toggles are restored and the finished experiments are written to
+    `json_file`. Raises SessionError if the swarm fails or on SIGTERM, and ValueError for keys that are not toggles.
     """
     loop, work = asyncio.get_running_loop(), asyncio.current_task()
     assert work is not None
@@ -113,9 +111,9 @@ async def _run(
         if not own and session.is_remote():
             await client.must_reach()
         await _first_cycles(client)
-        for keys in experiments:  # only the nodes know a strategy's switches
+        for keys in experiments:  # Validate the keys now: only the nodes know a strategy's switches.
             design_of(client, keys)
-        if not own:  # a monitor that was in control sees who has it now
+        if not own:  # Take control, so that a monitor that had it shows who has it now.
             remarks(console).print(await client.take_control(), style="dim", highlight=False)
         for keys in experiments:
             state = await _one(client, settings, keys, plan, console)
@@ -142,7 +140,7 @@ def _write(json_file: Path, settings: Settings, states: list[ExperimentState]) -
 
 async def _first_cycles(client: SwarmClient) -> None:
     deadline = time.monotonic() + START_TIMEOUT_S
-    # Neither the projection nor the experiment takes what ran in numpy.
+    # The projection and the experiment both ignore cycles that ran before the kernels were compiled.
     while sum(not record.numpy_kernels for record in client.cycles) < FIRST_CYCLES:
         if client.phase.startswith("failed") or time.monotonic() > deadline:
             phase = client.phase or "the swarm does not respond"
@@ -154,7 +152,10 @@ async def _first_cycles(client: SwarmClient) -> None:
 
 
 def design_of(client: SwarmClient, keys: str) -> Design:
-    """`aa` compares the present settings with themselves: a test of the method. Raises ValueError for bad keys."""
+    """Return the experiment design for `keys`. Raises ValueError for invalid keys.
+
+    `aa` compares the current toggles with themselves, as a test of the method.
+    """
     snapshot = client.snapshot()
     base, own = snapshot.toggles, [switch.key for switch in own_switches(snapshot.nodes)]
     if keys != "aa" and (missing := [key for key in keys if key in SWITCH_OF_KEY and key not in own]):
@@ -194,7 +195,7 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
         await work
     finally:
         if not work.done():
-            # `asyncio.wait` leaves it running: it has to put the toggles back while there is still a link.
+            # `asyncio.wait` leaves the task running. It must restore the toggles while the client is connected.
             work.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await work
@@ -215,7 +216,7 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
 
 
 def lines_of(state: ExperimentState) -> list[str]:
-    """What a terminal is told of a finished experiment."""
+    """Format a finished experiment as lines for the terminal."""
     if state.result is None:
         return [f"{state.label}: {state.failure}"]
     lines = [_line(state, each) for each in state.result.contrasts]
@@ -240,7 +241,7 @@ def _line(state: ExperimentState, each: Any) -> str:
     name = state.label if len(result.design.cells) == 2 else each.contrast.name
     times = " → ".join(f"{ms:.2f}" for ms in result.cell_ms) + " ms" if len(result.cell_ms) == 2 else ""
     took_s = (state.ended_ns - state.started_ns) / 1e9
-    # Of a factorial design the projection is of all toggles at once, which no contrast is.
+    # In a factorial design the projection covers all toggles together, so it applies to no single contrast.
     is_pair = len(result.design.cells) == 2 and isfinite(state.projection.ratio)
     expected = f"at most {state.projection.ratio:.2f}× expected; " if is_pair else ""
     return (

@@ -1,4 +1,4 @@
-"""`tradetui export`: a session's recording and its settled orders as Parquet files."""
+"""`tradetui export`: writes a session's recording and settled orders to Parquet files."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from core.runtime.session_market import market_spec
 
 
 def recording_of(path: Path) -> Path:
-    """The recording that `path` names: the file itself, or a session directory's."""
+    """Return the session's recording if `path` is a directory, otherwise `path` itself."""
     return recording_file(Session(path)) if path.is_dir() else path
 
 
 def recording_to_open(path: Path | None, console: Console) -> Path:
-    """The recording of the session at `path`, or `path` itself; of None the newest session that has ended.
+    """Return the recording that `path` names, as a file or a session. None selects the newest session that has ended.
 
-    Raises SessionError where there is none.
+    Raises SessionError if there is no such recording.
     """
     if path is None:
         return recording_file(newest_session(None, console, ended=True, programs=True))

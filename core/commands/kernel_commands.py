@@ -1,4 +1,4 @@
-"""Arguments of `tradetui bench kernels`, `risk` and `mine`."""
+"""Arguments and handlers of `tradetui risk` and `mine`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def add_kernel_commands(commands: Any) -> None:
-    """Add `risk` and `mine` to the commands of `tradetui`; each sets `run`."""
+    """Add `tradetui risk` and `mine`."""
     _risk_flags(commands)
     _mine_flags(commands)
 
@@ -57,7 +57,7 @@ def _data_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def run_risk(arguments: argparse.Namespace, console: Console) -> int:
-    """Exit code 2 where the recording or an argument is refused."""
+    """Run `tradetui risk`. Return exit code 2 if the market data or an argument is invalid."""
     from core.commands.risk import show_risk
     from core.market.errors import MarketDataError
 
@@ -75,7 +75,7 @@ def run_risk(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def market_of(session: Session) -> tuple[str, str]:
-    """What a session trades, as `--data` and `--data-reading` name it."""
+    """Return the values of `--data` and `--data-reading` that select the market which `session` trades."""
     from core.market.live.market_file import NAME
 
     settings = session.settings()
@@ -120,7 +120,7 @@ def _mine_flags(commands: Any) -> None:
 
 
 def run_mine(arguments: argparse.Namespace, console: Console) -> int:
-    """Exit code 2 where the recording or an argument is refused, 1 where workers cannot be had."""
+    """Run `tradetui mine`. Return exit code 2 for invalid market data or arguments, 1 if workers are unavailable."""
     from core.commands.mine import mine_library
     from core.market.errors import MarketDataError
     from core.strategy.mining import MiningSettings
@@ -144,5 +144,5 @@ def run_mine(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-# names that stood here in release 0.1
+# Keep the names that release 0.1 defined in this module importable.
 __getattr__ = forward("core.commands.bench")

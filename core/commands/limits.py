@@ -18,7 +18,7 @@ NAMES = tuple(each.name for each in fields(Limits))
 
 
 def parse_changes(words: list[str]) -> dict[str, float]:
-    """`order_notional_max=150000` and its like, by name. Raises SessionError naming the bad word."""
+    """Parse words such as `order_notional_max=150000` into values by name. Raises SessionError for an invalid word."""
     changes = {}
     for word in words:
         name, equals, value = word.partition("=")
@@ -37,9 +37,10 @@ def parse_changes(words: list[str]) -> dict[str, float]:
 
 
 def changed(before: Limits, changes: dict[str, float], quantum: float) -> Limits:
-    """`before` with `changes`, which are in quote currency (`quantum` of it a unit) and, for the band, basis points.
+    """Return `before` with `changes` applied. Raises SessionError if the resulting limits are invalid.
 
-    Raises SessionError where the whole makes no sense; then nothing is changed.
+    `changes` are in basis points if the name ends in `_bps`, otherwise in the quote currency. `quantum` is the amount
+    of quote currency in one integer unit of `Limits`.
     """
     try:
         return replace(before, **_in_quanta(changes, quantum))
@@ -48,13 +49,13 @@ def changed(before: Limits, changes: dict[str, float], quantum: float) -> Limits
 
 
 async def show_limits(session: Session, console: Console) -> None:
-    """Print the limits that the swarm has. Raises SessionError where it does not run."""
+    """Print the swarm's current limits. Raises SessionError if the swarm is not running."""
     async with attached(session, TIMEOUT_S, read_only=session.is_remote()) as client:
         console.print(_table(client.snapshot().limits))
 
 
 async def set_limits(session: Session, changes: dict[str, float], console: Console) -> None:
-    """Change some limits of a running swarm. Raises SessionError where it does not run, or refuses them."""
+    """Change some limits of a running swarm. Raises SessionError if it is not running or rejects the change."""
     async with attached(session, TIMEOUT_S) as client:
         settings = session.settings()
         spec = market_spec(session, settings)
@@ -65,8 +66,11 @@ async def set_limits(session: Session, changes: dict[str, float], console: Conso
 
 
 def known_limits(told: dict[str, float], quantum: float) -> Limits:
-    """The limits that the swarm told of. Raises SessionError for one that this release lacks: all are signed together,
-    and that one would end."""
+    """Convert the limits that the swarm reported to `Limits`.
+
+    Raises SessionError for a limit that this release does not know: all limits are signed together, so a change would
+    drop the unknown one.
+    """
     unknown = [name for name in told if name not in NAMES]
     if unknown:
         raise SessionError(f"the swarm has a limit that this release does not know, {unknown[0]}: use a later release")

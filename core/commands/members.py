@@ -23,11 +23,11 @@ from net.consensus.membership import Member, Membership, MembershipError
 TIMEOUT_S = 120.0
 LEADER_S = 15.0
 NEAR_ENTRIES = 64
-"""A learner this close to the log's end is given its vote."""
+"""A learner is promoted to voter once it is within this many entries of the highest commit index."""
 
 
 async def show_members(session: Session, console: Console) -> None:
-    """Print for every member whether it votes, how far it is, and the newest rules that it knows."""
+    """Print each node's voting status, commit index, reachability and newest supported log version."""
     async with attached(session, LEADER_S, read_only=session.is_remote()) as client:
         epoch = await running_epoch(client)
         await asyncio.gather(*(client.reach(node) for node in epoch.membership.nodes))
@@ -52,10 +52,10 @@ async def show_members(session: Session, console: Console) -> None:
 
 
 async def add_node(session: Session, console: Console) -> int:
-    """Start a further node, let it learn the log, and give it a vote; returns its id. A node that an earlier call left
-    without its vote comes first, one that was a member before comes last.
+    """Start another node as a learner, wait for it to catch up, promote it to voter, and return its id.
 
-    Raises SessionError where there is no room, or it does not come about within `TIMEOUT_S` a step.
+    A learner left by an earlier call is chosen first, and the id of a former member last. Raises SessionError if no
+    node is available, or if a step takes longer than `TIMEOUT_S`.
     """
     _refuse_if_joined(session, "`tradetui invite`, `join` and `admit` add a host")
     async with attached(session, TIMEOUT_S) as client:
@@ -94,15 +94,15 @@ async def add_node(session: Session, console: Console) -> int:
 
 
 async def remove_node(session: Session, node: int, console: Console) -> None:
-    """Take `node` out of the swarm and end its process, that of one that is out already too.
+    """Remove `node` from the membership and stop its process, which is also stopped if `node` was already removed.
 
-    Raises SessionError where it is neither a member nor runs, or is needed.
+    Raises SessionError if the node is neither a member nor running, or if the swarm needs its vote.
     """
     _refuse_if_joined(session, f"`tradetui revoke node-{node}` removes the node")
     async with attached(session, TIMEOUT_S) as client:
         before = (await running_epoch(client)).membership
         if before.member(node) is None and node in session.wanted_nodes() and not client.is_remote:
-            # An earlier `add` or `remove` was left half-way.
+            # An earlier `add` or `remove` was interrupted.
             _dismiss(session, node)
             console.print(f"node {node} is not a member; its process is being stopped")
             return
@@ -127,15 +127,15 @@ def _refuse_if_joined(session: Session, remedy: str) -> None:
 
 
 async def _started_by_hand(client: SwarmClient, nodes: list[int]) -> list[int]:
-    """Return those of `nodes` whose processes respond."""
+    """Return the ids in `nodes` whose processes respond."""
     responds = await asyncio.gather(*map(client.reach, nodes))
     return list(compress(nodes, responds))
 
 
 async def begin_rules(session: Session, console: Console) -> None:
-    """Begin the newest rules that this release knows, with a new epoch.
+    """Upgrade the swarm to the newest log version that this release supports, starting a new epoch.
 
-    Raises SessionError where a voter has not reported that it knows them.
+    Raises SessionError if a voter has not reported support for that version.
     """
     async with attached(session, TIMEOUT_S) as client:
         rules = (await running_epoch(client)).rules
@@ -167,7 +167,7 @@ def _want(session: Session, nodes: tuple[int, ...]) -> None:
 
 def _dismiss(session: Session, node: int) -> None:
     _want(session, tuple(each for each in session.wanted_nodes() if each != node))
-    session.set_fault(node, Fault.NONE)  # nobody is left to do wrong, and the next under this name does right
+    session.set_fault(node, Fault.NONE)  # A later node with this id must not inherit the injected fault.
 
 
 def _runs(session: Session, node: int) -> bool:

@@ -17,19 +17,20 @@ from kernels import cache
 
 SHOWN = 8
 SIGNIFICANT = 0.05
-"""Above this p-value a library is called no better than chance."""
+"""Largest p-value at which a library is reported as better than chance."""
 
 
 def mine_library(
     settings: MiningSettings, processes: int, scheduler: str | None, out: Path, console: Console
 ) -> MinedLibrary:
-    """Mine, show and write the library. Finished tasks wait in `OUT.work` until the library is whole.
+    """Mine a pattern library, write it to `out` and print a summary.
 
-    Raises as `core.strategy.mining.mine`, OSError where `out` cannot be written, ValueError for fewer than one process.
+    Finished tasks are kept in `OUT.work` until the library is written, so that an interrupted run can resume. Raises
+    what `core.strategy.mining.mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
     """
     if processes < 1:
         raise ValueError(f"--processes {processes}: must be at least 1")
-    # workers take over the folder of compiled kernels
+    # Select the cache folder of compiled kernels first, so that the workers inherit it.
     cache.use()
     began = time.perf_counter()
     work = out.with_name(out.name + ".work")

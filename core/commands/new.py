@@ -61,7 +61,6 @@ def test_it_buys_what_rises_and_sells_what_falls() -> None:
 
 
 def add_new_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     new = commands.add_parser("new", help="create starter files, such as a strategy, from a template")
     kinds = new.add_subparsers(dest="kind", metavar="KIND", required=True)
     strategy = kinds.add_parser("strategy", help="create a template for a strategy of your own, with a test")

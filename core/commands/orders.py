@@ -24,7 +24,7 @@ _TRADING: Final = {
 
 
 def add_order_commands(commands: Any) -> None:
-    """Add the sub-commands to an argparse sub-parser collection."""
+    """Add `tradetui kill`, `reduce`, `resume`, `verify` and `pnl`."""
     for name, text in _TRADING.items():
         command = commands.add_parser(name, help=text)
         command.add_argument(
@@ -99,5 +99,5 @@ def _change_trading(arguments: argparse.Namespace, console: Console) -> int:
     return 0 if asyncio.run(work) else 1
 
 
-# names that stood here in release 0.1
+# Keep the names that release 0.1 defined in this module importable.
 __getattr__ = forward("core.commands.bench")

@@ -1,4 +1,4 @@
-"""`tradetui otlp`: sends a running swarm's cycles to an OpenTelemetry collector. Nothing is sent unless it runs."""
+"""`tradetui otlp`: sends a swarm's cycles to an OpenTelemetry collector, only for as long as the command runs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from net.former_names import forward
 
 
 def add_otlp_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     otlp = commands.add_parser("otlp", help="send traces and metrics of a running swarm to an OpenTelemetry collector")
     add_session_argument(otlp)
     otlp.add_argument(
@@ -38,5 +37,5 @@ def _otlp(arguments: argparse.Namespace, console: Console) -> int:
     return 0 if sent else 1
 
 
-# names that stood here in release 0.1
+# Keep the names that release 0.1 defined in this module importable.
 __getattr__ = forward("core.client.otlp_export")

@@ -20,7 +20,6 @@ TIMEOUT_S: Final = 10.0
 
 
 def add_parameters_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     parameters = commands.add_parser(
         "parameters", help="show the parameters of your own strategy; change them while it trades"
     )
@@ -41,9 +40,9 @@ def _parameters(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def parameters_command(session: Session, changes: Sequence[str], console: Console) -> None:
-    """Change some parameters of a running swarm, or print all of them.
+    """Apply `changes` to the strategy parameters of a running swarm or, if there are none, print all parameters.
 
-    Raises SessionError where it does not run, has no such parameter, or refuses the change.
+    Raises SessionError if the swarm is not running, has no such parameter, or rejects the change.
     """
     from core.client.client import attached
     from core.model.records import own_parameters
@@ -57,7 +56,7 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
 
 
 def checked(changes: Sequence[str], known: Sequence[OwnParameter]) -> dict[str, float]:
-    """`fast=20` and its like, by name. Raises SessionError that says which parameters there are, or what one can be."""
+    """Parse and validate words such as `fast=20`. Raises SessionError that lists the allowed names or values."""
     from core.runtime.session import SessionError
     from core.runtime.strategy_source import parse_parameters
     from core.strategy.load import check_parameters

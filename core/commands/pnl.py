@@ -93,5 +93,5 @@ def show_performance(session: Session, console: Console, last_step: int | None =
 
 
 def _price(price: float) -> str:
-    """Two decimals, and four digits of what is below 1."""
+    """Format a price with two decimals, or with four significant digits if it is below 1."""
     return f"{price:,.{2 if price >= 1 else 3 - floor(log10(price))}f}"

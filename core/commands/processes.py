@@ -1,4 +1,4 @@
-"""`tradetui node`, `gateway`, `venue` and `recorder`: one process of a session, in the foreground."""
+"""`tradetui node`, `gateway`, `venue` and `recorder`: run one process of a session in the foreground."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.runtime.masking import mask_text
 
 
 def add_process_commands(commands: Any) -> None:
-    """Add the sub-commands to an argparse sub-parser collection."""
+    """Add `tradetui node`, `gateway`, `venue` and `recorder`."""
     node = commands.add_parser("node", help="run one node of a session as its own process")
     node.add_argument(
         "--id", type=int, metavar="N", help="number of the node to run, counted from 0; not on a joined host"
@@ -42,7 +42,7 @@ def add_process_commands(commands: Any) -> None:
 
 
 def add_live_flag(parser: argparse.ArgumentParser) -> None:
-    """`--live`, of every command that may start a gateway."""
+    """Add `--live` to a command that may start a gateway."""
     parser.add_argument(
         "--live", action="store_true", help="allow orders to a venue on another machine; asks you to type its address"
     )

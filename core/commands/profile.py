@@ -1,4 +1,4 @@
-"""`tradetui profile`: its arguments, the run without a screen, and what is printed when a profile ends."""
+"""`tradetui profile`: its arguments, the `--json` mode without a monitor, and the summary printed at the end."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 SPANS_MAX: Final = 200
 STAGES_SHOWN: Final = 10
 JSON_TRY_CALLS: Final = 500
-"""A difference in 1 call of 50 escapes so many comparisons once in 24,000 runs."""
+"""Default of `--try-calls` with `--json`. A difference in 1 call of 50 is then missed once in 24,000 runs."""
 TRY_FIELDS: Final = ("old", "new", "calls", "ratio", "ratio_lo", "ratio_hi", "equal", "first_difference")
 _INTERRUPTED: Final = (-2, 130, -15, 143)
 """Exit codes of a program that SIGINT or SIGTERM ended."""
@@ -109,7 +109,7 @@ def add_profile_command(commands: Any, open_monitor: OpenMonitor, must_have_term
 
 
 def plan_of(arguments: argparse.Namespace) -> Plan:
-    """Check the arguments before anything is started. Raises ConfigError."""
+    """Validate the arguments and return the profiling plan. Raises ConfigError."""
     from core.profiling.explanations import why_unfit
     from core.profiling.plan import Plan
 
@@ -177,12 +177,16 @@ def _new_session(plan: Plan, directory: Path | None, settings: Settings, console
 def _run_without_screen(
     plan: Plan, arguments: argparse.Namespace, environment: Mapping[str, str], settings: Settings, console: Console
 ) -> int:
-    """Only problems and the results of `--try` follow the program's output, unless a person is watching."""
+    """Profile the program without the monitor, write the JSON result, and return the exit code.
+
+    Unless standard error is a terminal, only problems and the results of `--try` are printed after the program's
+    output.
+    """
     from core.profiling.collector import Collector
     from core.profiling.signals import end_like
 
     is_watched = sys.stderr.isatty()
-    # Sessions are never removed silently, so they are left alone if nothing may be printed.
+    # Old sessions are never removed silently, so they are pruned only if the notice can be printed.
     session = _new_session(plan, arguments.session, settings, console, prune=is_watched)
     collector = Collector(plan, session, settings.recording_mb_max)
     exit_code = asyncio.run(_collect(collector, environment, arguments.json, console, is_watched))
@@ -208,7 +212,7 @@ async def _collect(
         async with collector.running(environment, detached=False):
             following = asyncio.create_task(collector.follow())
             while not (await asyncio.wait([following], timeout=1.0))[0]:
-                report_errors()  # A bot may run for hours, and the user should not wait that long for a typing error.
+                report_errors()  # A bot may run for hours, so report errors such as a mistyped name at once.
             following.result()
     finally:
         relay.close()
@@ -217,7 +221,7 @@ async def _collect(
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
     figures = {"cycles": seen.cycles_total, "untimed_ms": summary.untimed_ms, "spans": summary.spans, "tries": results}
     write_json(file, figures | {"notes": result_notes(summary, tries)})
-    with contextlib.suppress(OSError, SystemExit):  # The terminal or the pipe may have gone with the program.
+    with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_total, console)
             if note := collector.status().untimed_note:
@@ -271,7 +275,7 @@ def _print_stages(summary: Summary, cycles: int, console: Console) -> None:
 
 
 def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
-    """Return what qualifies the figures of the JSON result, for a reader who never sees standard error."""
+    """Return the caveats to include in the JSON result, whose reader may never see standard error."""
     notes = [f"{each.old}: {line}" for each in tries for line in each.caveats()]
     return [summary.late_note, *notes] if summary.late_note else notes
 

@@ -27,7 +27,6 @@ _WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and 
 
 
 def add_report_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     report = commands.add_parser(
         "report", help="report where a session's cycles spend their time, and which optimisations would help"
     )
@@ -74,7 +73,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
         evidence = read_evidence(found.session, toggles_of(arguments.toggles))
         try:
             earned = equity_curve(found.session)
-        except (SessionError, MarketDataError, RecordingError):  # the trades or the market data are not here
+        except (SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
             earned = None
     report = make_report(evidence, parse_days(arguments.days), earned)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
@@ -116,7 +115,7 @@ def _write(
             drawn = plots()
         except PlotLibraryError as error:
             remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow", highlight=False)
-            # The page is passed on, so it does not name this machine's Python.
+            # The page may be shared, so it omits the error text, which names this machine's Python.
             page = replace(document, subtitle=f"{document.subtitle}. {_WITHOUT_PLOTS}")
         arguments.html.write_text(to_html(page, drawn), encoding="utf-8")
     written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
@@ -130,7 +129,7 @@ def _write(
 
 
 def parse_days(text: str) -> dict[str, float]:
-    """`x=2,z=0.5` as days by toggle key. Raises ConfigError naming the bad part."""
+    """Parse `x=2,z=0.5` into days by toggle key. Raises ConfigError that names the invalid part."""
     found: dict[str, float] = {}
     for part in filter(None, text.split(",")):
         key, _, value = part.strip().partition("=")

@@ -88,9 +88,9 @@ def show_risk(
     gpu: bool = False,
     reading: str = "",
 ) -> None:
-    """Print and write every method's figures for the step after the recording's last, and its backtest.
+    """Print each method's backtest and its value at risk for the step after the data ends; also write `json_file`.
 
-    Raises MarketDataError for a recording that cannot be read; ValueError for one too short, or a bad level.
+    Raises MarketDataError if the data cannot be read, and ValueError if it is too short or `level` is invalid.
     """
     data = load_market(source, reading=reading)
     if data.understood:
@@ -157,7 +157,7 @@ def show_risk(
 
 
 def _methods(gpu: bool, console: Console) -> dict[str, Method]:
-    """gpu: fresh draws on a CUDA device, where there is one."""
+    """Return the methods by name. With `gpu`, the fresh-draws Monte Carlo runs on a CUDA device if there is one."""
     if not gpu:
         return dict(METHODS)
     from kernels.gpu import available

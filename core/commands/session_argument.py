@@ -20,9 +20,9 @@ FINISHED = "the newest finished one"
 
 
 def add_session_argument(parser: argparse.ArgumentParser, default: str = RUNNING, *, word: bool = True) -> None:
-    """Let a command take its session as a word or as `--session`; without `word` as the latter alone.
+    """Add `--session` to a command and, if `word`, an equivalent positional SESSION argument.
 
-    `default` says in the command's help which it is where none is named.
+    `default` describes, for the help text, which session is used if none is named.
     """
     said = f"directory or name of a session; default: {default}"
     if not word:
@@ -39,7 +39,7 @@ def add_session_argument(parser: argparse.ArgumentParser, default: str = RUNNING
 
 
 class _Word(argparse.Action):
-    """Where the word is not there, argparse would put its default in place of what `--session` gave."""
+    """Stores the positional SESSION only if it was given; otherwise argparse would overwrite `--session` with None."""
 
     def __call__(
         self, parser: object, namespace: argparse.Namespace, values: Any, option_string: object = None
@@ -49,7 +49,7 @@ class _Word(argparse.Action):
 
 
 def session_directory(text: str) -> Path:
-    """The directory that `text` names: as a path, else as the name of a session under the sessions' root."""
+    """Resolve `text` to a session directory: as a path if that exists, otherwise as the name of a stored session."""
     from core.runtime.session import sessions_root
 
     path, named = Path(text), sessions_root() / text
@@ -57,7 +57,7 @@ def session_directory(text: str) -> Path:
 
 
 def named_session(directory: Path) -> Session:
-    """Raises SessionError that names the nearest session where there is none."""
+    """Return the session in `directory`. Raises SessionError, suggesting the closest name, if there is none."""
     from core.runtime.session import SessionError, find_session, sessions_root
 
     if directory.exists():
@@ -69,7 +69,7 @@ def named_session(directory: Path) -> Session:
 
 
 def running_session(directory: Path | None) -> Session:
-    """Return the swarm that was named, else the newest that runs. Raises SessionError if there is none."""
+    """Return the swarm's session in `directory`, or else the newest running one. Raises SessionError if none exists."""
     from core.runtime.session import active_sessions, find_session
 
     if directory is not None:
@@ -85,8 +85,9 @@ def running_session(directory: Path | None) -> Session:
 
 
 def profiled_program(directory: Path | None, *, by_default: bool = False) -> Session | None:
-    """Return the session if it is one of `tradetui profile`. With `by_default`, None means the newest running one,
-    unless a swarm runs.
+    """Return the session in `directory` if `tradetui profile` created it, otherwise None.
+
+    If `directory` is None and `by_default` is set, return the newest running profile, unless a swarm is running.
     """
     from core.runtime.session import Session, active_sessions, running_sessions
 
@@ -104,9 +105,10 @@ def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[st
 
 
 def newest_session(directory: Path | None, console: Console, *, ended: bool = False, programs: bool = False) -> Session:
-    """Return the session that was named, else the one that runs (unless `ended`), else the newest, and say which.
+    """Return the session in `directory`. If that is None, choose a session and print its name.
 
-    Sessions of `tradetui profile` count only with `programs`. Raises SessionError if there is none.
+    The choice is the running session (unless `ended`), or else the newest. Sessions of `tradetui profile` count only if
+    `programs` is set. Raises SessionError if there is no session.
     """
     from core.runtime.session import Session, SessionError, default_sessions, running_sessions, sessions_root
 
@@ -122,7 +124,7 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
     stored = (session for session in map(Session, reversed(kept)) if programs or not session.is_program)
     rest = [session for session in stored if session not in running]
     found = rest if ended else running + rest
-    if ended and running and running[0].is_spread():  # it never ends here
+    if ended and running and running[0].is_spread():  # A swarm on several hosts never counts as ended on this host.
         found = running
     if not found and running:
         name = running[0].directory.name

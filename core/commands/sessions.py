@@ -23,7 +23,6 @@ _COMMAND_CHARACTERS_MAX = 60
 
 
 def add_sessions_command(commands: Any) -> None:
-    """Add `sessions` to an argparse sub-parser collection."""
     sessions = commands.add_parser("sessions", help="list stored sessions with age, size and state; remove sessions")
     add_json_flag(sessions)
     sessions.set_defaults(run=_list)
@@ -114,7 +113,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
-    """Resolve every name before anything is removed, so that a typing error removes nothing."""
+    """Return the sessions to remove. All names are resolved first, so that a typing error removes nothing."""
     from core.runtime.retention import stored_sessions
     from core.runtime.session import SessionError, sessions_root
 

@@ -1,4 +1,4 @@
-"""`tradetui sim`: consensus and gateways under simulated faults, seed by seed, checked after every event."""
+"""`tradetui sim`: runs consensus and gateways under seeded, simulated faults, and checks them after every event."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from net.simulation.families import BROKEN, FAMILIES, KINDS, Tally, Violation, r
 from net.simulation.scenario import Scenario
 
 CHUNK = 20
-"""Seeds of one task of a worker process."""
+"""Number of seeds in each task given to a worker process."""
 KINDS_OF_FAMILY = {
     **{family: tuple(kinds) for family, kinds in FAMILIES.items()},
     GATEWAY_FAMILY: tuple(GATEWAY_KINDS),
@@ -79,7 +79,7 @@ def _run_seeds(name: str, first: int, count: int, events: int) -> Tally:
 
 
 def _values(tally: Tally) -> dict[str, object]:
-    # `asdict` makes a Counter of the items of a Counter.
+    # `asdict` would rebuild the Counter from its (key, count) pairs, and so count the pairs.
     return asdict(replace(tally, counts=Counter())) | {"counts": dict(tally.counts)}
 
 

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 
 def add_sweep_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     sweep = commands.add_parser(
         "sweep", help="measure every combination of toggles and settings, starting a new swarm for each"
     )
@@ -98,7 +97,7 @@ def _show(spec: SweepSpec, file: SweepFile, arguments: argparse.Namespace, conso
 
 
 def table_of(spec: SweepSpec, found: list[EffectEstimate], together: bool) -> Table:
-    """Effects on the median cycle time."""
+    """Return a table of the effects on the median cycle time. `together` adds a warning about shared machines."""
     count = len(spec.cells()) * spec.replicates
     note = (
         "above 1: faster; × marks an interaction: the factor by which one effect changes when the other is on;"

@@ -17,14 +17,14 @@ STATE_OF = {"kill": TradingState.HALTED, "reduce": TradingState.REDUCING, "resum
 
 
 async def change_trading(session: Session, state: TradingState, reason: str, console: Console) -> bool:
-    """Change the trading state of a running swarm and print what came of it; False where nobody obeyed.
+    """Change the trading state of a running swarm and print the outcome. Return whether the change took effect.
 
-    Raises SessionError if the swarm does not run or cannot be reached.
+    Raises SessionError if the swarm is not running or cannot be reached.
     """
     if session.running() is None and not session.is_remote():
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
     async with linked(session, past_cycles=False) as client:
-        if state is TradingState.ACTIVE:  # a stricter state waits for nobody
+        if state is TradingState.ACTIVE:  # A stricter state is sent without waiting.
             await _hear_swarm(client)
         answer = await client.change_trading(
             state, reason or default_reason(), lambda text: console.print(text, highlight=False)
@@ -53,7 +53,7 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
 
 
 async def _hear_swarm(client: SwarmClient) -> None:
-    """Wait for the leader and the gateway: a looser state must be dated after every change that they have applied."""
+    """Wait for the leader's and gateway's status: a looser state needs a later timestamp than their last change."""
     deadline = time.monotonic() + CONNECT_TIMEOUT_S
     while time.monotonic() < deadline:
         snapshot = client.snapshot()

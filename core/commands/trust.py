@@ -1,4 +1,4 @@
-"""The question that `tradetui attach` asks before it restarts a session from elsewhere."""
+"""The confirmation prompt that `tradetui attach` shows before it restarts a session copied from elsewhere."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
         return
     place = shlex.quote(str(session.directory))
     if not agreed and ask is None and not sys.stdin.isatty():
-        # The list is left out because this may be a served page, which never shows the alert command.
+        # Omit the list: the output may go to a served web page, which must not show the alert command.
         raise SessionError(
             f"{session.directory.name} is not a trusted session, and restarting it would run code or contact "
             f"addresses that it names; run `tradetui attach {place}` in a terminal to review them"

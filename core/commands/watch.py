@@ -20,7 +20,6 @@ POLL_S = 0.2
 
 
 def add_watch_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     watch = commands.add_parser("watch", help="report whether a running swarm becomes slower than in its first cycles")
     add_session_argument(watch)
     watch.add_argument(
@@ -49,9 +48,10 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def watch(session: Session, window_cycles: int, looks: int, console: Console) -> int:
-    """Print a line for each window; returns 1 where the swarm is slower at the last of `looks`.
+    """Print a line for each window of cycles, stopping after `looks` windows (0: never).
 
-    Raises SessionError where the swarm does not run, or ends before.
+    Return exit code 1 if the swarm is slower in the last window. Raises SessionError if the swarm is not running or
+    stops early.
     """
     from core.analysis.drift import DriftTracker
     from core.analysis.statistics import newer_than
@@ -59,7 +59,7 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
 
     session.must_run()
     client = SwarmClient(session, owns_swarm=False, read_only=True)
-    # A node tells whoever attaches of the cycles that it still keeps: those are not the next ones.
+    # On connection a node also sends its past cycles; `since_ns` keeps them out of the reference window.
     tracker = DriftTracker(window_cycles, since_ns=time.time_ns())
     await client.connect()
     remarks(console).print(
@@ -74,7 +74,7 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
         while not looks or said < looks:
             if is_remote:
                 await client.must_reach()
-            # One by one, as several windows may have come to their end since.
+            # Add the records one at a time, because several windows may have ended since the last poll.
             for record in newer_than(client.cycles, last_cycle):
                 last_cycle = record.cycle
                 look = tracker.update([record])

@@ -15,7 +15,7 @@ from core.runtime.settings import ConfigError, load_settings
 
 
 def add_consensus_benches(subjects: Any) -> None:
-    """Add the benchmarks of consensus, the log and past orders to the subjects of `tradetui bench`."""
+    """Add `tradetui bench consensus`, `log` and `history`."""
     _add_consensus(subjects)
     _add_storage(subjects)
 

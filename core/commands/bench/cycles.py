@@ -15,7 +15,7 @@ from core.runtime.settings import ConfigError, load_settings
 
 
 def add_order_benchmark(subjects: Any) -> None:
-    """Add `bench orders` to the benchmarks' sub-parser collection."""
+    """Add `tradetui bench orders`."""
     orders = subjects.add_parser(
         "orders", help="measure the gain from parallel orders and asynchronous confirmation at several venue latencies"
     )
@@ -167,7 +167,7 @@ def _cycles(arguments: argparse.Namespace, console: Console) -> int:
             "--instruments, --patterns and --rounds must be at least 1, --seconds must be above 0, and --load must be "
             "0 to 64"
         )
-    transport_settings(load_settings(**settings))  # refuses what is none, and qh3 where it is not installed
+    transport_settings(load_settings(**settings))  # Rejects an unknown QUIC library, and qh3 if it is not installed.
     cases = [Case(*size) for size in itertools.product(arguments.instruments, arguments.nodes, arguments.patterns)]
     work = bench_cycles(
         cases,

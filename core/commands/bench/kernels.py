@@ -16,7 +16,7 @@ from core.runtime.output_file import add_json_flag
 GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
 
 ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
-"""Without them numpy's matrix products have a thread a core."""
+"""Environment variables that limit numpy's matrix products to one thread; the default is one thread per core."""
 
 
 def add_kernel_bench(subjects: Any) -> None:
@@ -55,9 +55,9 @@ def add_kernel_bench(subjects: Any) -> None:
 
 
 def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
-    """Exit code 1 where two sides disagree or aeon's process fails, 2 for too few rounds."""
+    """Run the benchmark. Return exit code 1 if results disagree or aeon's process fails, 2 for too few rounds."""
     if any(os.environ.get(name) != "1" for name in ONE_THREAD):
-        # numpy reads them when it is loaded, and it may be loaded already: begin again, in the same process
+        # numpy reads these variables on import and may already be imported, so re-execute this process.
         environment = os.environ | dict.fromkeys(ONE_THREAD, "1")
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
     from core.bench.kernels import bench_kernels

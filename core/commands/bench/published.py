@@ -16,7 +16,7 @@ from core.runtime.settings import ConfigError
 
 
 def add_bench_all(subjects: Any) -> None:
-    """Add `all`, `table` and `toggles` to the subjects of `tradetui bench`; each sets `run`."""
+    """Add `tradetui bench all`, `table` and `toggles`."""
     every = subjects.add_parser(
         "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
     )

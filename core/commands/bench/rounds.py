@@ -1,4 +1,4 @@
-"""The check of `--rounds` that the benchmarks share."""
+"""Validation of `--rounds`, shared by the benchmarks."""
 
 from __future__ import annotations
 

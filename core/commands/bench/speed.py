@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 CASES: Final = ("20", "500", "pruned", "links", "warm", "cold")
 PROBE_CASES: Final = ("span", "cycle", "fast")
 BLOCK_S_MAX: Final = 10
-"""A client keeps the records of a limited number of cycles."""
+"""Upper limit of `--seconds`, because a client keeps the records of only a limited number of cycles."""
 BARS_MAX: Final = 300
-"""The exchange keeps the times of a limited number of orders."""
+"""Upper limit of `--bars`, because the exchange keeps the arrival times of only a limited number of orders."""
 INSTALLATION: Final = "its virtual environment, or the `tradetui` or `python` program in that environment"
 
 

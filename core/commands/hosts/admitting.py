@@ -1,4 +1,4 @@
-"""`tradetui admit`, `revoke` and `move`: an operator changes the roster, before the founding or while trading."""
+"""`tradetui admit`, `revoke` and `move`: change the roster, before the swarm is founded or while it trades."""
 
 from __future__ import annotations
 
@@ -37,17 +37,18 @@ from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_cha
 LEADER_S: Final = 30.0
 WITNESSES_S: Final = 30.0
 NEAR_ENTRIES: Final = 64
-"""A learner this close to the log's end is given its vote."""
+"""A learner is promoted to voter once it is within this many entries of the highest commit index."""
 VOTERS_MIN: Final = 4
 _MONITOR_IDS: Final = range(400, 1 << 16)
-"""Above those of a single-machine session. A signed switch of the consensus mode has 16 bits for its author."""
+"""Ids for monitors: above those of a single-machine session, and within the 16 bits that a signed switch of the
+consensus mode has for its author."""
 _OTHER_OPERATOR: Final = "another operator is changing the members right now; run the command again"
 
 Say = Callable[[str], None]
 
 
 def new_entry(chain: RosterChain, request: JoinRequest) -> RosterEntry:
-    """Return the roster entry for a request, with a name that no member has had. Raises SessionError."""
+    """Return the roster entry for a join request. Raises SessionError if the request's key was revoked."""
     history, role = chain.history(), request.role
     if any(entry.public_key == request.public_key for entry in history):
         raise SessionError("this key was revoked and cannot return; run `tradetui join` again for a new one")
@@ -64,13 +65,13 @@ def new_entry(chain: RosterChain, request: JoinRequest) -> RosterEntry:
 
 
 def _least_recent(ids: range, chain: RosterChain) -> int:
-    """Return an id that was never used; when none is left, the one that was revoked first."""
+    """Return an id that was never used or, if none is left, the id that was revoked first."""
     revoked_in = {member: each.change.revision for each in chain.changes for member in each.change.revoked}
     return min((each for each in ids if each not in chain.roster), key=lambda each: revoked_in.get(each, 0))
 
 
 def member_named(roster: Roster, name: str) -> RosterEntry:
-    """Raises SessionError that lists the members if none has this name."""
+    """Return the member called `name`. Raises SessionError, listing the members, if there is none."""
     if found := [entry for entry in roster if entry.name == name]:
         return found[0]
     raise SessionError(f"there is no member {name[:80]}; the members are {', '.join(each.name for each in roster)}")
@@ -94,7 +95,7 @@ def _check_address(roster: Roster, entry: RosterEntry, leaving: RosterEntry | No
 
 
 def _network(host: str) -> str:
-    """A member has one socket, so it reaches only the addresses of the same kind as its own."""
+    """Describe the kind of address `host` is. A member has one socket, so it reaches only addresses of that kind."""
     return f"an {'IPv6' if ':' in host else 'IPv4'}{' loopback' if is_loopback(host) else ''} address"
 
 
@@ -109,9 +110,9 @@ def _check_request(session: Session, chain: RosterChain, request: JoinRequest, o
 
 
 async def admit(session: Session, wanted: JoinRequest | str, replaces: str, wait_s: float, say: Say) -> RosterEntry:
-    """Admit the host of a request, then revoke the member named `replaces`, if any. Raises SessionError.
+    """Admit the host that sent a join request, then revoke the member named `replaces`, if any. Raises SessionError.
 
-    A name in place of the request, or the same request again, completes an admission that was interrupted.
+    To complete an interrupted admission, pass the same request again, or the new member's name.
     """
     with before_founding(session) as is_before:
         if is_before:
@@ -183,7 +184,7 @@ def _founders_without(roster: Roster, leaving: RosterEntry | None) -> Roster:
 
 
 async def revoke(session: Session, name: str) -> None:
-    """Remove a member, and cut off its key. Raises SessionError if the swarm needs it."""
+    """Remove a member and revoke its key. Raises SessionError if the swarm needs the member."""
     with before_founding(session) as is_before:
         if is_before:
             roster = known_members(session).roster
@@ -228,12 +229,13 @@ class _RosterEditor:
     async def change(
         self, entries: list[RosterEntry], leaving: RosterEntry | None = None, *, voter: int | None = None
     ) -> None:
-        """Commit one change, and wait for its witnesses. A new node becomes a learner, and `voter` gets its vote."""
+        """Commit one roster change and wait for the nodes to confirm it. New nodes are learners; `voter` is
+        promoted."""
         chain, revoked = self.chain, [] if leaving is None else [leaving.id]
         if self.operator.id in revoked:
             raise SessionError("an operator cannot revoke itself; run this command as another operator")
         if any((chain.roster.get(each.id) or each).public_key != each.public_key for each in entries):
-            raise SessionError(_OTHER_OPERATOR)  # whose new member has just been given the same id
+            raise SessionError(_OTHER_OPERATOR)  # That operator's new member has just been given the same id.
         revision = chain.revision + bool(entries or revoked)
         signed: set[bytes] = set()
 
@@ -257,7 +259,7 @@ class _RosterEditor:
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
 
     async def check_spared(self, member: RosterEntry, voters: Sequence[int]) -> None:
-        """Raise SessionError if the quorum needs `member`: at a wrong address, it could never be moved back."""
+        """Raise SessionError if the quorum needs `member`, because a move to a wrong address could not be undone."""
         reached = list(compress(voters, await asyncio.gather(*map(self.client.reach, voters))))
         if member.id in reached and len(reached) <= quorum(len(voters), self.client.snapshot().toggles.consensus):
             raise SessionError(

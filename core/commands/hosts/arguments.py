@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
 _LINE_CHARACTERS_MAX: Final = 4_096
 _LINES_MAX: Final = 1_000
-"""A login banner may precede the request."""
+"""Most lines to search for a join request, which may follow a login banner."""
 
 
 def say(text: str) -> None:
@@ -35,7 +35,7 @@ def say(text: str) -> None:
 
 
 def add_host_commands(commands: Any) -> None:
-    """Add the sub-commands to an argparse sub-parser collection."""
+    """Add `tradetui invite`, `join`, `admit`, `revoke` and `move`."""
     invite = commands.add_parser("invite", help="write the invitation, a file without secrets, from which hosts join")
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
     invite.add_argument("--found", action="store_true", help="make the hosts admitted so far the swarm's first members")
@@ -170,14 +170,14 @@ def _admit(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _read_request(source: str) -> JoinRequest | str:
-    """Return the request that `source` holds or names, or else `source` as a member's name."""
+    """Return the request in `source` (text, a file, or `-` for standard input), or else `source` as a member name."""
     from core.runtime.hosts.request import PREFIX, decode_request
 
     if source.startswith(PREFIX):
         return decode_request(source)
     if source != "-" and "/" not in source and not Path(source).is_file():
         return source
-    # Line by line: the command that printed the request may go on running.
+    # Read line by line, because the command that printed the request may keep running.
     with contextlib.nullcontext(sys.stdin.buffer) if source == "-" else open(source, "rb") as file:
         for _ in range(_LINES_MAX):
             line = file.readline(_LINE_CHARACTERS_MAX).decode(errors="replace")
@@ -188,7 +188,7 @@ def _read_request(source: str) -> JoinRequest | str:
 
 
 def _confirm(request: JoinRequest, arguments: argparse.Namespace) -> None:
-    """The host chose the role in its request, so the operator must have seen it."""
+    """Require the operator's confirmation, by flag or at a prompt, because the joining host chose its own role."""
     from core.runtime.hosts.invitation import fingerprint
 
     what = f"{request.role} at {request.address[:300]}" if request.address else request.role

@@ -1,4 +1,4 @@
-"""What `tradetui join` tries on its own host first: once the swarm is founded, a mistake costs a member."""
+"""Local checks that `tradetui join` runs first, because after the swarm is founded a mistake costs it a member."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from net.transport.loopback import family_of, host_port, is_loopback
 def check_address(role: str, address: str, listen: str, *, is_running: bool) -> None:
     """Raise SessionError or IdentityError unless a member of `role` can be reached on this host at `address`.
 
-    `listen` is the local address, if it differs. `is_running`: the session's own processes may hold the port.
+    `listen` is the local address, if it differs. If `is_running`, a port in use is accepted, because the session's own
+    processes may hold it.
     """
     if role not in ("node", "gateway"):
         if address or listen:

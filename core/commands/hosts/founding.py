@@ -29,14 +29,17 @@ from net.transport.roster.chain import RosterChain
 
 
 def init_swarm(settings: Settings, directory: Path, traded: Instruments | OpenedMarket | None = None) -> Session:
-    """Create a session whose only member is this host's operator. Raises ConfigError, and as `create_session`."""
+    """Create a session whose only member is this host's operator.
+
+    Raises ConfigError, and whatever `create_session` raises.
+    """
     if settings.rules < RULES_OF_ROSTERS:
         raise ConfigError(f"a swarm on several hosts needs rules version {RULES_OF_ROSTERS} or later; raise `rules`")
 
     copies: dict[str, str] = {}
 
     def add_operator(session: Session) -> None:
-        # If an original is updated later, a new host must still get what the others have.
+        # Copy the input files, so that hosts that join later get the same contents even if the originals change.
         for name in INPUT_SETTINGS:
             if (path := input_path(name, getattr(settings, name))) and (files := included_files(name, path)):
                 copy_files({Path(place): file for place, file in files.items()}, session.directory)
@@ -51,7 +54,7 @@ def init_swarm(settings: Settings, directory: Path, traded: Instruments | Opened
 
 
 def known_members(session: Session) -> RosterChain:
-    """Return the members as this host knows them, also before the swarm is founded."""
+    """Return the roster chain stored on this host or, before the swarm is founded, the members admitted so far."""
     if session.roster_file.exists() or not session.founders_file.exists():
         return session.roster_chain()
     return RosterChain(Roster.load(session.founders_file))
@@ -73,14 +76,14 @@ def still_missing(session: Session) -> str:
     roster = known_members(session).first
     nodes = session.settings().nodes - len(roster.of_role("node"))
     missing = [f"{nodes} more node{'s' * (nodes > 1)}"] if nodes > 0 else []
-    if GATEWAY_ID not in roster:  # The log's first state names this one.
+    if GATEWAY_ID not in roster:  # The log's initial state names this gateway id.
         missing.append("a successor to the revoked first gateway" if roster.of_role("gateway") else "a gateway")
     return " and ".join(missing)
 
 
 @contextlib.contextmanager
 def before_founding(session: Session) -> Iterator[bool]:
-    """Yield whether the swarm is still to be founded. If so, no other command changes its members meanwhile."""
+    """Yield True if the swarm is not founded yet. In that case, hold a lock against other changes of its members."""
     if session.roster_file.exists():
         yield False
         return

@@ -37,7 +37,7 @@ _NEEDED_BY: Final = {
     "data": ("node", "gateway"),
     "patterns": ("node",),
 }
-"""The roles that cannot run without a setting which an invitation may lack."""
+"""For each setting that an invitation may omit, the roles that cannot run without it."""
 STANDBY_NEEDS_VENUE: Final = (
     "a gateway on another host needs an outside venue: the embedded venue and its account exist only on the first "
     "gateway's host. Create the swarm with `tradetui init --venue-address ...`; `tradetui exchange` runs such a venue"
@@ -61,9 +61,9 @@ def host_settings(invitation: Invitation, config: Path | None, given: Mapping[st
 def accept(
     session: Session, invitation: Invitation, seal: Seal, role: str, own: Mapping[str, Any], say: Callable[[str], None]
 ) -> None:
-    """Create, update or repair this host's session directory. `role` is empty if the host asks for nothing new.
+    """Create, update or repair this host's session directory. `role` is empty if the host requests no new role.
 
-    Raises SessionError, ConfigError and OSError; a directory that was created here is then removed again.
+    Raises SessionError, ConfigError or OSError, after removing the directory if this call created it.
     """
     gateways = invitation.chain().keys_ever("gateway").values()
     if role == "gateway" and gateways and not _has_outside_venue(invitation) and not _holds_any(session, gateways):
@@ -126,7 +126,7 @@ def _store_file(session: Session, invitation: Invitation, name: str) -> None:
 def _create(
     session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
 ) -> None:
-    if not session.is_joined:  # First, so that the command can be repeated wherever it is interrupted.
+    if not session.is_joined:  # Mark it first, so that the command can be repeated after any interruption.
         session.mark_joined()
     for name in invitation.files:
         _store_file(session, invitation, name)
@@ -212,9 +212,9 @@ def _store_members(session: Session, invitation: Invitation) -> None:
 def ask_to_join(
     session: Session, role: str, address: str, seal: Seal, say: Callable[[str], None], *, new_key: bool = False
 ) -> str:
-    """Return the request for this host's admission.
+    """Return this host's signed request to join.
 
-    A repeated request has the same key, unless that was revoked or `new_key` is set.
+    A repeated request uses the same key, unless that key was revoked or `new_key` is set.
     """
     own = own_identities(session, role) if session.roster_file.exists() else []
     file, former = joining_key_file(session, role), {each.public_key for each in known_members(session).history()}
@@ -236,7 +236,7 @@ def ask_to_join(
 
 
 def own_names(session: Session) -> list[str]:
-    """Return the names of this host's members; keys that have been admitted get their names as files too."""
+    """Return the names of this host's members. Also renames the files of newly admitted keys after their members."""
     if not session.roster_file.exists():
         return []
     return [entry.name for role in HOST_ROLES for _, entry in own_identities(session, role)]

@@ -1,1 +1,1 @@
-"""Commands, and parts of commands, that ask the members of a swarm on other hosts."""
+"""Commands, and parts of commands, that send requests to the members of a swarm on other hosts."""

@@ -1,7 +1,7 @@
 """Sends the halt of `tradetui kill` to the gateways before the rest of the program is imported.
 
-Those imports take about as long again, and orders would leave meanwhile. The ordinary command follows: it repeats the
-halt, has the swarm commit it, and reports the outcome or any error. So nothing here prints or raises.
+Those imports would roughly double the delay, and orders could be sent meanwhile. The regular command runs afterwards:
+it repeats the halt, has the swarm commit it, and reports the outcome or any error. So nothing here prints or raises.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from net.transport.loopback import any_address_for
 from net.transport.settings import PeerEvent, PeerEventKind, TransportSettings
 
 WAIT_S: Final = 0.5
-"""A gateway that takes longer gets the halt from the ordinary command."""
+"""How long to wait for the gateways' responses. A slower gateway gets the halt from the regular command."""
 
 
 class _QuietParser(argparse.ArgumentParser):
@@ -35,7 +35,7 @@ class _QuietParser(argparse.ArgumentParser):
 
 
 def default_reason() -> str:
-    """Return the reason for a change of the trading state that was given none."""
+    """Return the reason to record for a change of the trading state if the user gave none."""
     try:
         return f"by {pwd.getpwuid(os.getuid()).pw_name}"
     except KeyError:

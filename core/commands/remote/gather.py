@@ -1,7 +1,8 @@
 """Gathers the records of a swarm on several hosts into one session folder, for `verify`, `pnl`, `report` and `export`.
 
-Downloads are cached in `fetched/` of the session. The gathered folder consists of links: to the files of the members
-that responded, and otherwise to this host's own files. So a cached file of an earlier run is never taken for current.
+Downloads are cached in the session's `fetched/` folder. The gathered folder consists of links to the files of the
+members that responded, and otherwise to this host's own files, so a stale cached file is never mistaken for a current
+one.
 """
 
 from __future__ import annotations
@@ -34,18 +35,18 @@ CACHE_FOLDER: Final = "fetched"
 RECORDING: Final = "recording.duckdb"
 PAST_CYCLES_S: Final = 10.0
 ROUNDS_MAX: Final = 3
-"""A round is repeated if a download was interrupted, or a member connected late."""
+"""Most download rounds. A round is repeated if a download was interrupted or a member connected late."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gathered:
-    """A session's records, as far as they could be had."""
+    """The records of a session that could be gathered, and a description of the missing ones."""
 
     session: Session
     missing: tuple[str, ...] = ()
     """One sentence for each member whose records are not included."""
     last_step: int | None = None
-    """The last market step that the nodes have traded; None if they were not asked."""
+    """The last market step that the nodes have traded; None if the nodes did not report it."""
 
     def warn(self, console: Console) -> None:
         for text in self.missing:
@@ -61,9 +62,9 @@ def add_local_flag(parser: argparse.ArgumentParser) -> None:
 
 @contextlib.contextmanager
 def gathered(session: Session, parts: Collection[Part], console: Console, *, local: bool = False) -> Iterator[Gathered]:
-    """Yield the session itself if it is on one machine, or else with these parts of its members' records.
+    """Yield the session's records. For a swarm on several hosts, download `parts` from its members, unless `local`.
 
-    Raises SessionError if no member can be asked and this host has no records of its own.
+    Raises SessionError if no member can be contacted and this host has no records of its own.
     """
     from core.runtime.session import SessionError
 
@@ -96,7 +97,8 @@ def _from_members(session: Session, parts: Collection[Part], console: Console) -
             f"{session.directory} is not a trusted session, so its members were not contacted; confirm it once with "
             "`tradetui attach`, or move it below $TRADETUI_HOME"
         )
-    take_seat(session, read_only=True, is_remote=True)[1].close()  # without a key, write nothing
+    # Fail before writing anything if this host has no key.
+    take_seat(session, read_only=True, is_remote=True)[1].close()
     cache = session.folder(CACHE_FOLDER)
     with (cache / "lock").open("w", encoding="utf-8") as lock, tempfile.TemporaryDirectory(dir=cache) as scratch:
         try:
@@ -105,7 +107,7 @@ def _from_members(session: Session, parts: Collection[Part], console: Console) -
             remarks(console).print(f"waiting for another command that uses {cache}", style="dim", highlight=False)
             fcntl.flock(lock, fcntl.LOCK_EX)
         found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
-        with in_use(found.session.directory):  # so `verify` allows for orders in flight
+        with in_use(found.session.directory):  # Makes `verify` allow for orders in flight.
             yield found
 
 
@@ -138,7 +140,8 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
     async with linked(
         session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT, push_interval_s=1.0
     ) as link:
-        # Each round takes new snapshots of all members, which must follow one another; the cache makes that cheap.
+        # Each round takes new snapshots of all members, because they must be taken in order. The cache makes that
+        # cheap.
         for _ in range(ROUNDS_MAX):
             contacts = await contact_members(link)
             results = link.snapshot().results
@@ -171,5 +174,5 @@ def _link_files(session: Session, view: Path, downloads: list[Download]) -> None
             sources |= {top: each.folder / top for top in {name.partition("/")[0] for name in each.sizes}}
     view.mkdir()
     for name, source in sources.items():
-        # DuckDB and `export` look for other files next to the recording's real path.
+        # Hard-link the recording, because DuckDB and `export` look for other files next to its resolved path.
         (os.link if name.startswith(RECORDING) and source.is_file() else os.symlink)(source, view / name)

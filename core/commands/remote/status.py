@@ -1,4 +1,4 @@
-"""`tradetui status`: one line per member, and an exit code that tells whether the swarm is trading."""
+"""`tradetui status`: prints one line per member; the exit code indicates whether the swarm is trading."""
 
 from __future__ import annotations
 
@@ -22,13 +22,12 @@ if TYPE_CHECKING:
     from core.runtime.session import Session
 
 EXIT_CODES: Final = {"trading": 0, "not trading": 1, "unknown": 3}
-"""2 is the code of every command for bad arguments or a missing key."""
+"""Exit code for each state of the swarm. Code 2 is taken: every command uses it for bad arguments or a missing key."""
 REPORTS_S: Final = 2.0
 _STYLES: Final = {"trading": "bold green", "not trading": "bold red", "unknown": "bold yellow"}
 
 
 def add_status_command(commands: Any) -> None:
-    """Add the sub-command to an argparse sub-parser collection."""
     status = commands.add_parser(
         "status", help="show each member's state; exit code 0 if the swarm is trading, 1 if not, 3 if that is unknown"
     )
@@ -70,7 +69,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def read_status(session: Session) -> dict[str, Any]:
-    """Ask every member, and return the JSON document. Raises SessionError if this host has no key for that."""
+    """Query every member and return the status as a JSON document. Raises SessionError if this host has no key."""
     from core.client.alerts import instruments_out
     from core.client.link import SwarmLink, UnreachableError
     from core.client.remote.contacts import Contact, contact_members
@@ -105,7 +104,8 @@ async def read_status(session: Session) -> dict[str, Any]:
         document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
     elif snapshot.gateway_connected:
         document["trading"] = snapshot.trading
-    for entry in link.roster if session.is_spread() else ():  # They run no process, but `revoke` needs their names.
+    # Operators and observers run no process, but `revoke` needs their names.
+    for entry in link.roster if session.is_spread() else ():
         if role_of(entry) in ("operator", "observer"):
             document[f"{entry.role}s"].append(entry.name)
     document["instruments"] = [each.as_dict() for each in instruments_out(snapshot)]

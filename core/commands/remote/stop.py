@@ -19,7 +19,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if not session.is_remote():
         console.print(f"{name}: {'stopped' if await stop_session(session) else 'was not running'}", highlight=False)
         return True
-    from core.client.seats import MissingKeyError  # These imports bring QUIC, which a local stop must not wait for.
+    from core.client.seats import MissingKeyError  # Imported late: it loads QUIC, which would delay a local stop.
 
     if not local:
         try:

@@ -19,9 +19,10 @@ from core.runtime.settings import ConfigError, Settings, shown_value
 
 
 def check_alerts(settings: Settings, named: str, console: Console, *, has_file: bool = False) -> bool:
-    """Return whether the receiver accepted a test message. Raises ConfigError if `on_alert` is not set.
+    """Send a test alert and return whether the receiver accepted it. Raises ConfigError if `on_alert` is not set.
 
-    `named` is a session, or empty. `has_file`: `settings` were read from a file that the user named.
+    `named` is a session's name or directory, or empty. `has_file` means that `settings` come from a file that the user
+    named.
     """
     name = "doctor"
     if named or (not settings.on_alert and not has_file and any(sessions_root().glob("*/session.toml"))):

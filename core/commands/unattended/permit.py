@@ -1,4 +1,4 @@
-"""`tradetui permit`: an operator's lasting permission for live trading."""
+"""`tradetui permit`: signs an operator's permission for live trading, which is valid until revoked."""
 
 from __future__ import annotations
 

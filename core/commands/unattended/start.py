@@ -99,7 +99,8 @@ def _refuse_second_copies(session: Session) -> None:
 
 
 def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
-    """Return the roles of a joined host that its supervisor has given up, or that got a key after it started."""
+    """Return a joined host's roles that its supervisor stopped restarting, or whose key is newer than the
+    supervisor."""
     from core.runtime.hosts.own_keys import usable_key_files
 
     absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}
@@ -111,7 +112,7 @@ def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
 
 
 def _wait_until_up(swarm: StartedSwarm) -> str:
-    """Return the supervisor's phase once each process runs or was given up. Raises SessionError if it ends."""
+    """Return the supervisor's phase once each process is running or stopped. Raises SessionError if it exits first."""
     from core.launch.start import why_it_stopped
     from core.runtime.session import SessionError
 
