@@ -1,6 +1,6 @@
-"""One node: it leads cycles, judges, votes and answers operators."""
+"""A swarm node: it runs cycles while it leads, judges proposals, votes, and serves operators' requests."""
 
 from net.former_names import forward
 
-# core.node was a module
+# Release 0.1 had `core.node` as a module; its names remain importable.
 __getattr__ = forward("core.node.node")

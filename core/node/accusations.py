@@ -1,4 +1,4 @@
-"""Evidence of misbehaviour that consensus found against other nodes, stored on disk with one record per culprit."""
+"""Stores the evidence of misbehaviour that consensus found against other nodes, and summarises it per culprit."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import Final
 from core.model.records import Accusation
 
 KEPT_PER_CULPRIT: Final = 16
-"""Pieces of evidence written per culprit; more are counted only."""
+"""Pieces of evidence written to disk per culprit. Further ones are only counted, unless they are the first proof."""
 
 
 class Accusations:
-    """Evidence by culprit. The file has one JSON object a line: time_ns, culprit, reason, proof (hexadecimal)."""
+    """Evidence by culprit. The file has one JSON object per line: time_ns, culprit, reason, proof (hexadecimal)."""
 
     def __init__(self, file: Path) -> None:
-        """Reads what an earlier life of this node wrote; a torn last line is left out."""
+        """Load the evidence that this node stored before it restarted, skipping damaged lines."""
         self._file = file
         self._found: dict[int, Accusation] = {}
         self._written: dict[int, int] = {}
@@ -30,10 +30,10 @@ class Accusations:
             self._written[int(row["culprit"])] = self._written.get(int(row["culprit"]), 0) + 1
 
     def add(self, culprit: int, reason: str, proof: bytes) -> bool:
-        """Take one piece of evidence; True when it is news: the first against this node, or the first with proof.
+        """Record a piece of evidence; return whether it is the first against `culprit`, or the first with a proof.
 
-        `proof` is checked by consensus (`net.consensus.simplex.votes`), or empty. Raises OSError when it cannot be
-        written.
+        `proof` is empty or has been verified by consensus (`net.consensus.simplex.votes`). Raises OSError if the file
+        cannot be written.
         """
         before = self._found.get(culprit)
         after = self._count(culprit, reason, proof)
@@ -47,11 +47,12 @@ class Accusations:
         return news
 
     def all(self) -> tuple[Accusation, ...]:
-        """By culprit."""
+        """Return one accusation per culprit, sorted by node id."""
         return tuple(self._found[culprit] for culprit in sorted(self._found))
 
     def _count(self, culprit: int, reason: str, proof: bytes) -> Accusation:
-        """A proof replaces a suspicion; otherwise the first reason stays."""
+        """Update the culprit's accusation. It keeps its first reason, unless this evidence is the first with a
+        proof."""
         before = self._found.get(culprit)
         proven = bool(proof)
         if before is None:

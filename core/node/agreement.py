@@ -28,15 +28,15 @@ from net.transport.endpoint import Endpoint
 PENDING_MAX = 4_096
 
 Decided = tuple[Committed, Applied]
-"""An entry of the log, and what one payload of it did."""
+"""A committed log entry, and the result of applying one of its payloads."""
 
 
 class LeadershipLostError(ConnectionError):
-    """This node does not lead any more; the log or the next leader finishes what it began."""
+    """This node has lost the leadership. Its unfinished work is completed by the log or by the next leader."""
 
 
 class RefusedError(RuntimeError):
-    """The voters of the running epoch do not vote for what this node proposed: it must be made anew."""
+    """The voters of the current epoch rejected a payload that this node proposed. The payload must be rebuilt."""
 
 
 class PendingCommits:
@@ -44,14 +44,14 @@ class PendingCommits:
 
     def __init__(self) -> None:
         self._futures: dict[bytes, list[asyncio.Future[Decided]]] = {}
-        """A payload can have several waiters: a gateway repeats its halt until the log has it."""
+        """Waiters by payload. There can be several, because a gateway repeats a halt until it is committed."""
         self._waiting = 0
 
     async def agree(self, payloads: list[bytes], propose: Callable[[list[bytes]], None]) -> list[Decided]:
-        """Propose and wait until every payload is committed and applied.
+        """Propose the payloads, and wait until all are committed and applied.
 
-        Raises LeadershipLostError when the lead goes to another node first, RefusedError for what the voters do not
-        vote for, RuntimeError for too many at once.
+        Raises LeadershipLostError if another node becomes leader first, RefusedError if the voters reject a payload,
+        and RuntimeError if more than `PENDING_MAX` payloads would be pending.
         """
         if self._waiting + len(payloads) > PENDING_MAX:
             raise RuntimeError(
@@ -77,7 +77,7 @@ class PendingCommits:
                 future.set_result(decided)
 
     def refused(self, payload: bytes, reason: str) -> None:
-        """This payload will not be decided, whoever leads."""
+        """Fail the waiters of a payload that the voters will not commit under any leader."""
         _end(self._futures.pop(payload, []), RefusedError(reason))
 
     def fail(self, reason: str) -> None:
@@ -96,7 +96,7 @@ def _end(futures: list[asyncio.Future[Decided]], error: Exception) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """Consensus rounds, and what went between this node and the others, since the process started."""
+    """Consensus rounds, and the traffic between this node and the other nodes, since the process started."""
 
     rounds: int
     messages: int
@@ -105,18 +105,18 @@ class Traffic:
 
 
 class Agreement:
-    """Has the swarm decide what this node proposes while it leads."""
+    """Submits the leader's payloads to consensus and waits for their commit."""
 
     def __init__(self, node: int, replica: Replica, endpoint: Endpoint) -> None:
         self._node = node
         self._replica = replica
         self._endpoint = endpoint
         self.pending = PendingCommits()
-        """For the replica's observer to tell what was decided."""
+        """The uncommitted payloads. The replica's observer resolves them."""
         self._shell: ReplicaShell | None = None
 
     def start(self, log: DurableLog, wire: Wire, observer: Observer) -> None:
-        """Run the replica; `observer` hears at once what it recovered from the log."""
+        """Start the replica. `observer` immediately receives the entries recovered from the log."""
         self._shell = ReplicaShell(self._replica, log, wire, observer)
         self._shell.start()
 
@@ -126,15 +126,15 @@ class Agreement:
 
     @property
     def shell(self) -> ReplicaShell:
-        """The running replica; there is none before `start`."""
+        """The running replica; available only after `start`."""
         assert self._shell is not None
         return self._shell
 
     async def agree(self, payloads: list[bytes], prepare: Callable[[int, int, bytes], None] | None) -> list[Decided]:
-        """Put payloads to the vote; returns when all are committed.
+        """Propose the payloads, and return once all are committed.
 
-        `prepare(epoch, index, payload)` is told where decisions are expected to stand in the log. Raises
-        LeadershipLostError, and RefusedError for what the voters of the epoch do not vote for.
+        `prepare(epoch, index, payload)` is called for each payload that holds decisions, with its expected log index.
+        Raises LeadershipLostError, or RefusedError if the voters reject a payload.
         """
         return await self.pending.agree(payloads, lambda values: self._propose(values, prepare))
 
@@ -144,30 +144,30 @@ class Agreement:
         if prepare is None:
             return
         epoch, last = self._replica.epoch, self._replica.last_index
-        one_each = last - before >= len(payloads)  # else they travel as one batch
+        one_each = last - before >= len(payloads)  # otherwise the payloads share one entry
         for back, payload in enumerate(reversed(payloads)):
             if payload_kind(payload) in HOLDS_DECISIONS:
                 prepare(epoch, last - back if one_each else last, payload)
 
     def set_pipelined(self, is_on: bool) -> None:
-        """Say whether the next proposal follows right after each commit."""
+        """Set whether each commit will be followed immediately by the next proposal."""
         self.shell.set_pipelined(is_on)
 
     async def commit(self, payload: bytes) -> Applied:
-        """Have one payload decided; what it did. Raises LeadershipLostError and RefusedError."""
+        """Commit one payload and return the result of applying it. Raises LeadershipLostError or RefusedError."""
         ((_, applied),) = await self.agree([payload], None)
         return applied
 
     def leads(self) -> bool:
-        """Whether the running epoch's leader is this node."""
+        """Return whether this node is the leader of the current epoch."""
         return self._replica.leader == self._node
 
     def place(self) -> tuple[int, int]:
-        """Present epoch and term."""
+        """Return the current epoch and term."""
         return self._replica.epoch, self._replica.term
 
     def traffic(self) -> Traffic:
-        """With the other nodes: orders to the gateway and telemetry are no part of coming to agree."""
+        """Return the traffic between nodes, which excludes orders and telemetry."""
         return Traffic(self._replica.rounds, *self._endpoint.traffic(GATEWAY_ID))
 
 
@@ -180,7 +180,10 @@ def recover_replica(
     roster: Roster,
     faults: FaultyWire,
 ) -> Replica:
-    """This node's replica as its log has it. It votes for what `state` finds right, unless a fault is on."""
+    """Rebuild this node's replica from its log.
+
+    The replica validates entries against `state`, unless `Fault.OVERLIMIT` is injected.
+    """
     keys = state.membership.voter_keys
     timeout_s = settings.election_timeout_ms / 1e3
 
@@ -188,12 +191,12 @@ def recover_replica(
         if faults.fault is Fault.OVERLIMIT:
             return True
         leads = replica.leader == node
-        # On the fast path all replicas must judge alike whenever they are asked (`net.consensus.simplex.fast_path`,
-        # F5).
+        # The fast path requires all replicas to reach the same verdict, whenever they validate
+        # (`net.consensus.simplex.fast_path`, F5).
         limits = not settings.fast_path
         verdict = judge_entry(state, kind, payload, members, leads=leads, limits=limits, index=index)
-        # A vote does not wait: replicas apply what the leader judged on a moment after they vote. What they could not
-        # check is denied as it is applied, where the limits are checked again.
+        # A replica may vote before it has applied the entries that the leader judged on, and it does not wait for them.
+        # The limits are checked again when the entry is applied, and violations are denied then.
         return verdict is not ContentVerdict.REFUSE
 
     replica = Replica.recover(

@@ -1,4 +1,4 @@
-"""What a node keeps for the monitors' charts: equity by market step, beside the prices that its feed has."""
+"""Data for the monitors' charts: the equity at each market step, and the prices from the node's feed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.state.machine import SwarmState
 
 
 class ChartHistory:
-    """Follows the log, and answers from memory: never from what lies ahead of the present step."""
+    """Records the equity as the log is applied, and serves charts from memory. Never reveals future steps."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class ChartHistory:
         self._equity = np.zeros(STEPS_MAX)
 
     def applied(self) -> None:
-        """An entry of the log was applied."""
+        """Record the equity at the last decided step. Call it after each applied entry."""
         state = self._state
         step = int(state.decided_step.max())
         if step >= 0:
@@ -40,7 +40,7 @@ class ChartHistory:
             self._steps[slot], self._equity[slot] = step, equity * state.spec.quantum
 
     def chart(self, symbol: str, steps: int) -> PriceChart:
-        """The last `steps` of an instrument, fewer where fewer are known; without fills. Raises ValueError."""
+        """Return a chart of up to `steps` recent steps of an instrument, without fills. Raises ValueError."""
         symbols = self._data.spec.symbols
         if symbol not in symbols:
             raise ValueError(f"cannot draw a chart: {symbol!r} is not traded in this session")
@@ -55,7 +55,7 @@ class ChartHistory:
         return PriceChart(symbol, numbers, self._data.times_ns(rows), closes, self._equity_at(numbers))
 
     def _closes(self, last: int, steps: int) -> NDArray[np.float64]:
-        """Up to row `last`, [n, rows]: of a live market fewer steps may be kept than were asked for."""
+        """Return the closes up to row `last`, [n, rows]. A live market may hold fewer than `steps` rows."""
         for length in (steps, min(steps, self._data.layout.history_rows)):
             try:
                 return self._data.closes(max(0, last + 1 - length), last + 1)
@@ -64,7 +64,7 @@ class ChartHistory:
         raise ValueError("cannot draw a chart: this node has no prices yet")
 
     def _equity_at(self, steps: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Where nothing was decided at a step, the equity of the one before stands."""
+        """Return the equity at each step. A step without a decision repeats the previous value."""
         slots = steps % STEPS_MAX
         known = (steps >= 0) & (self._steps[slots] == steps)
         latest = np.maximum.accumulate(np.where(known, np.arange(len(steps)), -1))

@@ -1,12 +1,13 @@
-"""A node's part in checkpoints of the log: the state's bytes, and the proofs that are no part of them.
+"""Takes and restores a node's checkpoints: the serialised state, and the proofs that are stored separately.
 
-The bytes are equal on all nodes, so they cannot hold the signatures that this node happened to see. Those of open
-decisions are written to a file beside the log at every checkpoint. Where they are missing after a restore (the snapshot
-came from a peer), any peer that saw the decision can give them; nobody needs to be trusted for that.
+The serialised state is identical on all nodes, so it cannot contain the signatures that one node happened to receive.
+The proofs of open decisions are therefore written to a file next to the log at every checkpoint. If they are missing
+after a restore, because the snapshot came from a peer, any peer that saw the decision can supply them; that peer need
+not be trusted.
 
-A node's memory of trades (`core.strategy.memory`) is its own and no part of a checkpoint: it is in a file already,
-lessons of closed trades are written before each checkpoint, and trades that closed while the node was away leave no
-lesson in it, as before: it saw none of their situations.
+A node's memory of trades (`core.strategy.memory`) is local and not part of a checkpoint. It has its own file, to which
+the lessons of closed trades are written before each checkpoint. Trades that closed while the node was offline leave no
+lesson, because the node never saw their market situations.
 """
 
 from __future__ import annotations
@@ -26,17 +27,20 @@ class NodeCheckpoint:
     """Takes and restores checkpoints of one node's state."""
 
     def __init__(self, state: SwarmState, file: Path, *, durable: bool) -> None:
-        """`file` keeps the proofs; `durable`: synced to disk before the checkpoint is promised."""
+        """Store the proofs in `file`. If `durable`, sync it to disk before `take` returns."""
         self._state = state
         self._file = file
         self._durable = durable
         self.history = OrderHistoryWriter(file.with_name(HISTORY_FOLDER))
         """Must be given every applied entry: it keeps the orders that a checkpoint drops from the log."""
         self.entries_unproven = 0
-        """Entries of open decisions whose proof this node lacks since the last restore."""
+        """Number of entries with open decisions whose proof has been missing since the last restore."""
 
     def take(self, index: int) -> bytes:
-        """The state behind entry `index`. Raises RuntimeError when it stands elsewhere, OSError for a full disk."""
+        """Return the serialised state after entry `index`.
+
+        Raises RuntimeError if the state is at another index, and OSError if the disk is full.
+        """
         if self._state.applied_index != index:
             raise RuntimeError(
                 f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
@@ -46,7 +50,10 @@ class NodeCheckpoint:
         return take_snapshot(self._state)
 
     def restore(self, index: int, data: bytes) -> None:
-        """Become what `data` says, with the proofs of the file. Raises ValueError when it is no state at `index`."""
+        """Restore the state from `data`, and the proofs from the file.
+
+        Raises ValueError if `data` is not a snapshot at `index`.
+        """
         restore_snapshot(self._state, data)
         if self._state.applied_index != index:
             raise ValueError(f"the snapshot is at entry {self._state.applied_index}, expected {index}")
@@ -55,14 +62,15 @@ class NodeCheckpoint:
         try:
             self.adopt(kept)
         except ValueError:
-            self.adopt(proofs_of(self._state))  # the file is damaged: peers will be asked
+            self.adopt(proofs_of(self._state))  # the file is damaged, so the proofs will be requested from peers
 
     def adopt(self, proofs: bytes) -> None:
-        """Take proofs of this node's file or of a peer. Raises ValueError for other bytes."""
+        """Attach proofs from this node's file or from a peer to the state. Raises ValueError if they are malformed."""
         self.entries_unproven = adopt_proofs(self._state, proofs)
 
     def answer(self, message: Application) -> Application | None:
-        """What to reply to a peer that asks for proofs; None to one that gives some: they are adopted where needed."""
+        """Return the response to a peer's request for proofs. If the message brings proofs, adopt those still
+        missing."""
         if message.kind == Control.PROOFS_WANTED:
             return Application(Channel.CONTROL, Control.PROOFS, 0, 0, 0, b"", proofs_of(self._state))
         if message.kind == Control.PROOFS and self.entries_unproven:

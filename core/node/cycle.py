@@ -1,4 +1,4 @@
-"""One trading cycle on the leading node: from the market step to its orders, every stage under its span."""
+"""One trading cycle on the leader, from the market step to its orders. Each stage is timed as a span."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from kernels.readiness import postponed
 from net.consensus.batch import Batcher, BatchPolicy
 
 ANSWER_INTERVAL_S = 0.01
-"""A cycle that has computed for so long lets the loop have a turn."""
+"""After computing for this long, a cycle yields to the event loop between two stages."""
 
 
 class Cycle:
@@ -60,20 +60,19 @@ class Cycle:
         prices: LivePrices | None = None,
         single_round: SingleRound | None = None,
     ) -> None:
-        """`overlimit` tells whether to propose beyond the limits: a fault on purpose (`core.node.faults`). `prices`: of
-        a live market.
-        """
+        """`overlimit()` returns whether to propose beyond the limits, as an injected fault (`core.node.faults`).
+        `prices` is None on a recording."""
         self._prices = prices
         self._single_round = single_round
         # Peers run a user's strategy on a recording only when asked, and a single round cannot renew its deadline.
         self._may_take_one_round = single_round is not None and (
             not settings.strategy or 2 * settings.strategy_time_max_ms <= 1e3 * settings.order_lifetime_s
         )
-        """On a live market it is set for each step, by whether a quorum has confirmed the bars."""
+        """Whether single rounds are allowed. On a live market this requires a quorum to confirm each step's bars."""
         self._after_index = 0
-        """The entry that peers must apply before they judge, if they have only just been told that it is committed."""
+        """Index of a just-committed entry that peers must apply before they judge, or 0."""
         self._first_answered: asyncio.Future[None] | None = None
-        """Nothing of a live step is put to the vote before a quorum has answered the first question."""
+        """Resolves when a quorum has responded to a live step's first request. No batch is proposed before that."""
         self._node = node
         self._settings = settings
         self._state = state
@@ -84,7 +83,7 @@ class Cycle:
         self._tracer = tracer
         self._overlimit = overlimit
         self._cuts: dict[int, int] = {}
-        """The cuts of the present step for the log, as a mask by instrument."""
+        """The current step's cuts to record in the log, as one bit mask per instrument."""
         self._last_end_ns = 0
         self._processor = ProcessorClock()
         self._answered_s = 0.0
@@ -92,10 +91,10 @@ class Cycle:
         self.record_activity: Callable[[tuple[int, int, int]], None] = lambda interval: None
         """Receives the intervals in which this node's own code runs during coordination."""
         self.settle: Callable[[int], Awaitable[None]] | None = None
-        """If set, the strategy is asked only after this has booked the orders of earlier steps."""
+        """If set, books the orders of earlier steps; it is awaited before the strategy is called."""
 
     def forget_last(self) -> None:
-        """The next cycle does not follow at once upon the last: the wait between them belongs to neither."""
+        """Mark a pause between two cycles, so that its time is attributed to neither."""
         self._last_end_ns = 0
 
     def learn(self) -> None:
@@ -103,14 +102,14 @@ class Cycle:
         self._trader.learn()
 
     def begins_lap(self, step: int) -> bool:
-        """Whether the recording begins at `step`, or begins again."""
+        """Return whether `step` is the first step of a pass through the recording."""
         return self._trader.begins_lap(step)
 
     async def run(self, step: int, toggles: Toggles) -> CycleRecord:
-        """One cycle at market step `step`.
+        """Run one cycle at market step `step` and return its record.
 
-        Raises LeadershipLostError, RefusedError or GatewayAwayError, and in a live market OtherBarsError or
-        StepMissedError; then nothing is half-done that the log does not finish.
+        Raises LeadershipLostError, RefusedError or GatewayAwayError, and on a live market also OtherBarsError or
+        StepMissedError. Any work left unfinished can be completed from the log.
         """
         tracer, trader = self._tracer, self._trader
         if not self._last_end_ns:
@@ -122,7 +121,7 @@ class Cycle:
         before = self._agreement.traffic()
         epoch, term = self._agreement.place()
         if self._single_round is not None:
-            self._single_round.take_vetoed()  # those of a cycle that failed
+            self._single_round.take_vetoed()  # discard the count left by a failed cycle
         trader.ingest(step, tracer)
         await trader.match_patterns(toggles.dtw_kernel, tracer)
         trader.read_news(tracer)
@@ -164,7 +163,7 @@ class Cycle:
             self._opinions.after_index = self._state.applied_index
 
     def _orders_of(self, step: int) -> list[OpenDecision]:
-        """Return the orders of a whole step, with those that a previous leader decided, by instrument."""
+        """Return all open orders of a step, including those that a previous leader decided, sorted by instrument."""
         found = (each for each in self._state.open_decisions.values() if each.step == step)
         return sorted((each for each in found if is_proven(each.committed)), key=lambda each: each.instrument)
 
@@ -172,10 +171,10 @@ class Cycle:
         return self._orders.take_reports(self._state.last_report)
 
     async def _answer_others(self) -> None:
-        """Between two stages: in a large market each takes long, and heartbeats are due all the time."""
+        """Yield to the event loop if it is overdue, so that the long stages of a large market delay no heartbeat."""
         if time.perf_counter() - self._answered_s < ANSWER_INTERVAL_S:
             return
-        for _ in range(2):  # what the first turn of the loop reads, the second one handles
+        for _ in range(2):  # the first iteration of the event loop reads messages, and the second handles them
             await asyncio.sleep(0)
         self._answered_s = time.perf_counter()
 
@@ -186,7 +185,7 @@ class Cycle:
     async def _coordinate_live(
         self, prices: LivePrices, step: int, proposals: NDArray[np.void], toggles: Toggles
     ) -> list[Decided]:
-        """Coordinate a live step, but not for ever: peers never respond about bars that they lack or no longer keep."""
+        """Coordinate a live step with a timeout, because peers never respond about bars that they do not have."""
         is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
         self._may_take_one_round = is_wanted and await prices.bar_check.is_confirmed(step)
         self._first_answered = None
@@ -197,19 +196,19 @@ class Cycle:
             raise StepMissedError(f"step {step} abandoned: no quorum responded before its orders expired") from None
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
-        """Opinions and consensus on every proposal: one after another, or in batches under way together."""
+        """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
         if not toggles.batching:
             rows = (proposals[row : row + 1] for row in range(proposals.size))
             return await self._decide_in_turn(step, rows, toggles, reports=True)
         critical = self._critical(proposals, toggles)
         lines = [[batch] for batch in await self._batches(proposals.compress(~critical))]
         if critical.any():
-            # One after another: whether a batch needs its witness depends on what those before it have added.
+            # Critical batches run in sequence: whether one needs a witness depends on the exposure added before it.
             lines.append(await self._batches(proposals.compress(critical)))
         rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
         if len(rounds) == 1:
             return await rounds[0]
-        # Where one fails the others still come to their end: the next cycle must not begin beside them.
+        # If one round fails, wait for the others, so that they do not overlap the next cycle.
         timed = [with_steps_timed(each, self.record_activity) for each in rounds]
         ended = await asyncio.gather(*timed, return_exceptions=True)
         return [item for part in ended for item in _result(part)]
@@ -217,18 +216,18 @@ class Cycle:
     async def _decide_in_turn(
         self, step: int, batches: Iterable[NDArray[np.void]], toggles: Toggles, *, reports: bool
     ) -> list[Decided]:
-        """`reports`: whether the first batch takes the gateway's along."""
+        """Decide the batches in sequence. If `reports`, commit the gateway's reports with the first batch."""
         decided = []
         for k, rows in enumerate(batches):
             decided += await self._decide(step, rows, toggles, reports=reports and k == 0)
         return decided
 
     def _critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
-        """bool[k]: the rows that go to the Byzantine vote in auto mode, in batches of their own.
+        """Return a mask, bool[k], of the proposals that need the Byzantine vote in auto mode, in separate batches.
 
-        Where there are any, all orders that may add exposure go with them. Among the others they would reach just up
-        to the soft limit: a price that moves before their batch is applied would make it critical, and without a
-        witness all of it is denied.
+        If any proposal is critical, the mask includes all orders that may add exposure. In an ordinary batch those
+        orders could come just under the soft limit. A price move before it is applied would then make that batch
+        critical, and all of it would be denied for lack of a witness.
         """
         if toggles.consensus is not Consensus.AUTO:
             return np.zeros(proposals.size, np.bool_)
@@ -238,8 +237,10 @@ class Cycle:
         return critical
 
     def _bars_of(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
-        """What the log is told of the market beside the proposals, BAR_DTYPE[k]. A recorded one is seen by the limit
-        prices, unless a strategy names its own, or its stops may need the closes.
+        """Return the bars to log with the proposals, BAR_DTYPE[k], or None.
+
+        On a recording the limit prices serve as market prices, so bars are logged only if a strategy sets its own limit
+        prices, or if its stops may need the closes.
         """
         if self._prices is not None:
             return self._prices.question(proposals)
@@ -249,14 +250,14 @@ class Cycle:
 
     async def _batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:
         settings = self._settings
-        if settings.batch_policy == BatchPolicy.ADAPTIVE:  # all are here at once, so it never waits
+        if settings.batch_policy == BatchPolicy.ADAPTIVE:  # all proposals are already here, so this policy never waits
             return [proposals[at : at + settings.batch_max] for at in range(0, proposals.size, settings.batch_max)]
         batcher: Batcher[int] = Batcher(settings.batch_policy, settings.batch_max, settings.batch_wait_ms / 1e3)
         now = time.monotonic()
         ready = [batch for row in range(proposals.size) for batch in batcher.add(row, now)]
         ready += batcher.pipe_idle(now)
         while (deadline := batcher.next_deadline()) is not None:
-            # The timer policy waits for company, which in a cycle does not come: that is what the adaptive one saves.
+            # The timer policy waits for more proposals, which never come. The adaptive policy saves this wait.
             await asyncio.sleep(max(0.0, deadline - time.monotonic()))
             ready += batcher.poll(time.monotonic())
         return [proposals[list(batch.items)] for batch in ready]
@@ -264,7 +265,7 @@ class Cycle:
     async def _decide(
         self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
     ) -> list[Decided]:
-        """Gather opinions on these proposals, put them to the vote, return what was decided."""
+        """Gather opinions on these proposals, commit them as one batch, and return the result."""
         overlimit = self._overlimit()
         if overlimit:
             proposals = beyond_limits(proposals, self._state.limits)
@@ -329,7 +330,11 @@ class Cycle:
     async def _ask(
         self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int, *, first: bool
     ) -> tuple[SignedOpinions, ...]:
-        """Opinions on proposals; of a live market the `first` question of a step brings all its bars, and in time."""
+        """Gather opinions on proposals.
+
+        On a live market, the `first` request of a step carries all of the step's bars. It raises StepMissedError unless
+        a quorum responds before the next step ends.
+        """
         if self._prices is None:
             return await self._opinions.ask(step, proposals, bars, deadline_ms, self._after_index)
         if not first:
@@ -362,7 +367,7 @@ class Cycle:
         accepted: list[OpenDecision],
     ) -> CycleRecord:
         used = self._processor.lap()
-        # Monitors of earlier releases, which may follow a session under their rules, reject unknown fields.
+        # Monitors of earlier releases reject unknown fields, and may be watching a session with an old log version.
         cpu_ms, run_queue_ms = used if self._state.rules >= RULES_OF_PROCESSOR_TIME else (None, None)
         self._last_end_ns, times = self._tracer.finish()
         after = self._agreement.traffic()
@@ -406,7 +411,7 @@ def _now_ms() -> int:
 
 def _fail(waiting: asyncio.Future[None], error: BaseException) -> None:
     waiting.set_exception(error if isinstance(error, Exception) else LeadershipLostError("the cycle was aborted"))
-    waiting.exception()  # perhaps nobody waits
+    waiting.exception()  # Mark the exception as retrieved, so that asyncio does not log it.
 
 
 def _result(ended: list[Decided] | BaseException) -> list[Decided]:

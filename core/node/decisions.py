@@ -22,14 +22,14 @@ DENIED_KEPT: Final = 100
 DENIED_OF_A_STEP: Final = 20
 """Denied decisions kept per step. In a large market, thousands may be denied at once for the same reason."""
 LATE_OPINIONS_KEPT: Final = 256
-"""Batches of single-round execution whose opinions are kept until the gateway has reported their vetoes."""
+"""Number of single-round batches whose opinions are kept, to explain vetoes that the gateway reports later."""
 ENTRIES_SEARCHED: Final = 64
-"""How far after a single-round entry the log is searched for its opinions."""
+"""Number of log entries after a single-round entry that are searched for its opinions."""
 
 Opinions = Sequence[tuple[int, np.void]]
 """Pairs of a peer and its row of OPINION_DTYPE."""
 Place = tuple[int, int]
-"""Log index of an entry, and which of its payloads."""
+"""A payload's location: the log index of its entry, and its position within that entry."""
 
 
 class DeniedDecisions:
@@ -40,7 +40,7 @@ class DeniedDecisions:
         self._kept: deque[tuple[int, np.void, list[tuple[int, np.void]], int]] = deque(maxlen=DENIED_KEPT)
         self._late: deque[LateOpinions] = deque(maxlen=LATE_OPINIONS_KEPT)
         self._unexplained: deque[tuple[Place, np.void, list[tuple[int, np.void]]]] = deque(maxlen=DENIED_KEPT)
-        """Kept decisions whose opinions are still to come, each with the list to put them in."""
+        """Kept decisions whose opinions are not logged yet, each with the list that will receive them."""
 
     def applied(self, batch: DecisionBatch, vetoes: Iterable[int], place: Place = (0, 0)) -> None:
         """Keep the denied rows of a batch; `vetoes` has a code for each row."""
@@ -54,7 +54,7 @@ class DeniedDecisions:
             self._keep(decision.batch(), decision.position, veto, (decision.committed.entry.index, decision.part))
 
     def opinions_logged(self, late: LateOpinions) -> None:
-        """Take the opinions on an earlier entry."""
+        """Attach newly logged opinions to the denied decisions of the earlier entry that they refer to."""
         self._late.append(late)
         for _ in range(len(self._unexplained)):
             place, row, opinions = waiting = self._unexplained.popleft()
@@ -64,7 +64,7 @@ class DeniedDecisions:
                 self._unexplained.append(waiting)
 
     def _keep(self, batch: DecisionBatch, at: int, veto: int, place: Place) -> None:
-        row = batch.proposals[at].copy()  # a view would keep all the others
+        row = batch.proposals[at].copy()  # a view would keep the whole array alive
         signed = batch.opinions or next((each.opinions for each in self._late if (each.index, each.part) == place), ())
         opinions = _opinions(signed, row)
         self._kept.append((batch.proposer, row, opinions, veto))
@@ -89,8 +89,9 @@ class DeniedDecisions:
 
 
 def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, index: int, position: int) -> Decision:
-    """The decision that an order comes from; the last three say where in the log. Raises ValueError where the log has
-    none, or does not reach back so far.
+    """Return the decision behind an order, located in the log by `epoch`, `index` and `position`.
+
+    Raises ValueError if the entry holds no such decision or has been compacted away.
     """
     found = history.between(index, index)
     if not found:
@@ -143,7 +144,7 @@ def _veto(code: int) -> str:
 
 
 def _words(kind: type[Side | Veto | Reason], code: int) -> str:
-    """The name in words; the number of what is of another release, or of an agent that was added."""
+    """Return an enumeration member's name as words, or "number N" for a code of another release or an added agent."""
     try:
         return kind(int(code)).name.lower().replace("_", " ")
     except ValueError:

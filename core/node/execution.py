@@ -1,9 +1,11 @@
 """The leader's side of order execution: sends committed decisions to the gateway and receives its reports.
 
-The toggles decide how much is under way at once and what is waited for:
-parallel orders: up to `in_flight` positions at the venue at once, else one after another;
-async confirmation: go on at once, with at most one cycle's orders not yet journalled, else wait for each one's end;
-optimistic execution: the gateway may have built the orders during the vote, and may need the opinions with them.
+Three toggles control the concurrency and the waiting:
+
+- Parallel orders: up to `in_flight` orders are at the venue at once. Otherwise they are sent one at a time.
+- Async confirmation: the leader continues immediately, with at most one cycle's orders not yet journalled. Otherwise it
+  waits for each order to end.
+- Optimistic execution: the gateway may build the orders during the vote, and may need the opinions sent with them.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from net.wire.kinds import CodecKind
 
 WAITING_MAX = 10_000
 BATCHES_KEPT = 8
-"""Report batches that wait for the next entry. Reports that are dropped here are requested again."""
+"""Maximum number of report batches queued for the next log entry. Dropped reports are requested again."""
 _ANSWERS = (OrderKind.JOURNALED, OrderKind.PLACED, OrderKind.CLOSED)
 """The stages of an order, in order. Each implies the earlier ones."""
 _JOURNALED, _PLACED, _CLOSED = range(len(_ANSWERS))
@@ -41,15 +43,15 @@ class Wire(Protocol):
 
 
 class GatewayAwayError(ConnectionError):
-    """The gateway or its venue went away while orders were under way; they are reconciled when it is back."""
+    """The gateway or its venue was lost with orders in flight. They are reconciled when it returns."""
 
 
 class GatewayTroubleError(GatewayAwayError):
-    """The gateway is there and can take no order for now, as where its disk is full."""
+    """The gateway is reachable but temporarily cannot accept orders, for example because its disk is full."""
 
 
 class _Waiting:
-    """Orders that were handed to the gateway together."""
+    """Tracks the progress of orders that were sent to the gateway together."""
 
     __slots__ = ("background", "before", "reached", "sent_ns")
 
@@ -76,14 +78,14 @@ class _Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """Who speaks: the gateway refuses a lower epoch or term than it has seen."""
+    """The leader's fencing token. The gateway rejects an epoch or term lower than one that it has already seen."""
 
     epoch: int
     term: int
 
 
 class OrderFlow:
-    """Sends decisions to the gateway and waits for what the toggles say."""
+    """Sends decisions to the gateway, and waits for the stage of confirmation that the toggles require."""
 
     def __init__(
         self,
@@ -94,7 +96,7 @@ class OrderFlow:
         on_refused: Callable[[str], None],
         single_round: SingleRound | None = None,
     ) -> None:
-        """`certify` gives a decided entry this node's word where its certificate has no signer (Raft, taken over)."""
+        """`certify` adds this node's signature to an entry whose certificate has no signer, as in Raft."""
         self._wire = wire
         self._single_round = single_round
         self._gateway = gateway_id
@@ -104,24 +106,24 @@ class OrderFlow:
         self._on_refused = on_refused
         self._waiting: dict[str, _Waiting] = {}
         self.given: set[str] = set()
-        """The orders that the leader has dealt with: `execute` adds to them, and the leader removes ended ones."""
+        """Ids of the orders that this leader has handled. `execute` adds ids, and `Leader` removes closed orders."""
         self._filled = 0
         self._unfilled = 0
         self._unjournalled: asyncio.Future[None] | None = None
-        """Ends when the gateway has journalled the latest orders, if `execute` did not wait for that."""
+        """Resolves when the gateway has journalled the latest orders; None if `execute` has waited for that."""
         self._reports: deque[ReportBatch] = deque(maxlen=BATCHES_KEPT)
         self._last_report: Callable[[], int] | None = None
         self.reports_arrived = asyncio.Event()
-        """Set by the answer to `request_reports`."""
+        """Set when the response to `request_reports` arrives, or the gateway is lost."""
 
     def turn_to(self, gateway_id: int, generation: int) -> None:
-        """Deal with a newly appointed gateway generation from now on."""
+        """Switch to a newly appointed gateway generation, and fail all waits for the previous one."""
         self._gateway, self._generation = gateway_id, generation
         self._reports.clear()
         self.gateway_lost(f"gateway generation {generation} was appointed")
 
     def take_closed(self) -> tuple[int, int]:
-        """Orders that ended filled, and otherwise, since the last call."""
+        """Return how many orders closed as filled, and how many closed otherwise, since the last call."""
         counts = (self._filled, self._unfilled)
         self._filled = self._unfilled = 0
         return counts
@@ -131,23 +133,23 @@ class OrderFlow:
         return len(self._waiting)
 
     def prepare(self, epoch: int, index: int, payload: bytes) -> None:
-        """Optimistic execution: let the gateway build the orders of a payload that is being voted on.
+        """Let the gateway build a payload's orders while it is being voted on (optimistic execution).
 
-        `epoch` and `index` are where the entry is expected in the log; the certificate says where it came to stand.
+        `epoch` and `index` are the entry's expected position in the log; the certificate gives the actual one.
         """
         body = pack({"epoch": epoch, "index": index, "payload": payload})
         self._wire.send(self._gateway, Application(Channel.ORDER, OrderKind.PREPARE, 0, 0, 0, b"", body))
 
     async def execute(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
-        """Place these decisions. Raises GatewayAwayError when the gateway or the venue goes away meanwhile."""
+        """Send the orders of these decisions. Raises GatewayAwayError if the gateway or venue is lost meanwhile."""
         self.given.update(each.client_order_id for each in decisions)
-        decisions = [each for each in decisions if each.generation == self._generation]  # no other may be sent
+        decisions = [each for each in decisions if each.generation == self._generation]  # others must not be sent
         if not decisions:
             return
         if self._single_round is not None:
             await self._single_round.complete(decisions)
         if toggles.parallel_orders or toggles.async_confirmation:
-            # Confirmed in the background, they are journalled together; the gateway still sends one after another.
+            # With async confirmation alone, the orders are journalled together but still sent one at a time.
             await self._place(decisions, toggles, in_flight if toggles.parallel_orders else 1, fence)
             return
         for decision in decisions:
@@ -159,7 +161,8 @@ class OrderFlow:
             with tracer.span("order_placement") as span:
                 span.count = 0  # the calls were counted in the cycle that sent the orders
                 await self.journalled()
-        # A gateway of rules 1 and 2 may be of an earlier release, and only its journal keeps an order from repeating.
+        # Without a generation (log versions 1 and 2) the gateway may be of an earlier release, in which only the
+        # journal prevents duplicate orders.
         last_report = self._last_report if toggles.async_confirmation and self._generation else None
         with tracer.span("order_validation") as span:
             span.count = len(names)
@@ -179,7 +182,7 @@ class OrderFlow:
                     await waiting.reached[_JOURNALED if toggles.async_confirmation else _PLACED]
                 else:
                     self._unjournalled = waiting.reached[_JOURNALED]
-                    await asyncio.sleep(0)  # the transport sends at the end of this turn of the loop
+                    await asyncio.sleep(0)  # the transport sends at the end of this iteration of the event loop
         except BaseException:
             self._unjournalled = None
             for name in names:
@@ -192,11 +195,12 @@ class OrderFlow:
 
     @property
     def awaits_journal(self) -> bool:
-        """Whether the gateway's response to the latest orders is still to come. It will bring reports."""
+        """Whether the gateway has yet to confirm that it journalled the latest orders. Its response brings reports."""
         return self._unjournalled is not None and not self._unjournalled.done()
 
     async def journalled(self) -> None:
-        """Wait until the gateway has journalled the latest orders. Raises GatewayAwayError if it has not taken them."""
+        """Wait until the gateway has journalled the latest orders. Raises GatewayAwayError if it did not accept
+        them."""
         unjournalled, self._unjournalled = self._unjournalled, None
         if unjournalled is not None:
             await unjournalled
@@ -209,9 +213,9 @@ class OrderFlow:
         self._unjournalled, self._last_report = None, last_report
 
     async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool:
-        """Wait at most `timeout_s` for the gateway to announce the end of these orders.
+        """Wait up to `timeout_s` for the gateway to report that these orders have closed.
 
-        Return False if none of them awaits an announcement: they have ended, or this node has not sent them.
+        Return False if none of them is being tracked, because they have closed already or this node did not send them.
         """
         waiting = {self._waiting[name].reached[_CLOSED] for name in names if name in self._waiting}
         if waiting:
@@ -219,13 +223,13 @@ class OrderFlow:
         return bool(waiting)
 
     def request_reports(self, since: int) -> bool:
-        """Ask the gateway for its execution reports after number `since`; False where it cannot be reached."""
+        """Request the execution reports after number `since`. Return False if the gateway is unreachable."""
         self.reports_arrived.clear()
         message = application(Channel.ORDER, OrderKind.REPORTS_SINCE, {"sequence": since})
         return self._wire.send(self._gateway, message)
 
     def take_reports(self, since: int) -> ReportBatch | None:
-        """Remove and return the signed batch that continues furthest from report number `since`, if there is one."""
+        """Remove and return the signed batch that reaches furthest past report `since` without a gap, or None."""
         batch = self._continuing(since)
         end = since if batch is None else batch.reports["sequence"][-1]
         later = [each for each in self._reports if batch is not None and each.reports["sequence"][-1] > end]
@@ -242,12 +246,12 @@ class OrderFlow:
         return found
 
     def _last_at_hand(self, since: int) -> int:
-        """Return the number of the last report that the next entry can take, so that the gateway repeats none."""
+        """Return the number of the last report received without a gap, so that the gateway does not resend it."""
         batch = self._continuing(since)
         return since if batch is None else int(batch.reports["sequence"][-1])
 
     def deliver(self, message: Application) -> None:
-        """Handle a message of the gateway about orders."""
+        """Handle a message from the gateway about orders."""
         if message.kind == OrderKind.REPORTS:
             if message.step != self._generation:
                 return
@@ -268,7 +272,7 @@ class OrderFlow:
             self._filled += filled
             self._unfilled += len(values["states"]) - filled - values["states"].count(VETOED)
         self._advance(values["ids"], _ANSWERS.index(message.kind))
-        if in_doubt := values.get("in_doubt"):  # that can last long, and must not hold up the other instruments
+        if in_doubt := values.get("in_doubt"):  # doubt can last long, and must not hold up other instruments
             self._advance(in_doubt, _CLOSED, is_confirmed=False)
 
     def _advance(self, names: list[str], stage: int, *, is_confirmed: bool = True) -> None:
@@ -288,7 +292,7 @@ class OrderFlow:
             waiting.fail(error)
 
     def gateway_lost(self, reason: str) -> None:
-        """Nobody will answer any more: whoever waits must reconcile."""
+        """Fail all waits for the gateway with GatewayAwayError, so that the leader reconciles."""
         for name in list(self._waiting):
             self._fail(name, GatewayAwayError(reason))
         self.reports_arrived.set()

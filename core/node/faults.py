@@ -1,4 +1,4 @@
-"""Fault injection, to see how the swarm reacts. Off unless a setting names a node."""
+"""Fault injection, to see how the swarm reacts. Off unless a setting or an operator enables a fault on a node."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Wire(Protocol):
 
 
 class PeerWire(Protocol):
-    """The transport, as far as other nodes are concerned."""
+    """The part of the transport that sends messages to other nodes."""
 
     def broadcast(self, peer_ids: Sequence[int], message: Message, *, round_id: int = 0) -> None: ...
 
@@ -37,7 +37,7 @@ class PeerWire(Protocol):
 
 
 class FaultyWire:
-    """Between a node and its peers: passes everything on, until a fault is switched on."""
+    """Forwards a node's messages to its peers, and delays or drops them while a network fault is injected."""
 
     def __init__(self, wire: PeerWire, fault: Fault = Fault.NONE) -> None:
         self._wire = wire
@@ -45,7 +45,7 @@ class FaultyWire:
 
     @property
     def hears(self) -> bool:
-        """Whether what other nodes send reaches this one."""
+        """Whether this node accepts messages from other nodes."""
         return self.fault is not Fault.CUT
 
     @property
@@ -79,7 +79,7 @@ _VOTES = (Phase.NOTARIZE, Phase.FAST)
 
 
 class EquivocatingWire:
-    """Votes twice: once a second a vote of this node for a block is followed by one for another, rightly signed."""
+    """Injects equivocation: once per second, follows a vote with a validly signed vote for a different block."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ class EquivocatingWire:
         active: Callable[[], bool],
         fast_path: bool = False,
     ) -> None:
-        """`context` gives the digest that signatures of the present epoch cover; it lies only while `active`."""
+        """`context()` returns the digest that the epoch's signatures cover. Equivocates only while `active()`."""
         self._fast_path = fast_path
         self._active = active
         self._wire = wire
@@ -111,7 +111,7 @@ class EquivocatingWire:
             contradictory: tuple[tuple[Phase, bytes], ...] = ((message.phase, sha256(message.digest).digest()),)
         elif isinstance(message, Propose) and message.leader == self._node:
             digest = sha256(message.signature).digest()
-            # Of the leader's own FAST vote nobody hears, so it takes two to contradict each other.
+            # The leader's own FAST vote is never sent, so a visible contradiction needs two forged votes.
             contradictory = (
                 ((Phase.FAST, digest), (Phase.FAST, sha256(digest).digest()))
                 if self._fast_path
@@ -123,13 +123,14 @@ class EquivocatingWire:
         for phase, digest in contradictory:
             signature = self._sign(signed_bytes(self._context(), phase, message.view, message.height, digest))
             other = Vote(message.epoch, phase, message.view, message.height, digest, self._node, signature)
-            # Only some hear both; the others must learn of it from those.
+            # Only one peer receives both votes; the others must learn of the equivocation from that peer.
             self._wire.broadcast(peer_ids[:1], other, round_id=round_id)
 
 
 def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:
-    """The opposite of what was judged, OPINION_DTYPE[k], with full confidence: a lie that its signer cannot be shown to
-    have told, since an opinion is its own.
+    """Return the opposite opinions with full confidence, OPINION_DTYPE[k].
+
+    This lie cannot be proved, because a node is free to hold any opinion.
     """
     changed = opinions.copy()
     changed["side"] = -opinions["side"]
@@ -139,7 +140,7 @@ def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:
 
 
 def beyond_limits(proposals: NDArray[np.void], limits: Limits) -> NDArray[np.void]:
-    """The same proposals, the first of them made an order of twice the largest notional."""
+    """Return a copy of the proposals in which the first is a buy of twice the maximum order notional."""
     changed = proposals.copy()
     price = max(1, int(changed["limit_price"][0]))
     changed["limit_price"][0] = price

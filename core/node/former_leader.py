@@ -1,4 +1,4 @@
-"""`core.leader.Leader` as release 0.1 had it: with one `swarm` in place of the node's parts."""
+"""`core.leader.Leader` with the interface of release 0.1, which takes one `swarm` instead of the node's components."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from net.messages import Application
 
 
 class Swarm(Protocol):
-    """What that leader needs of its node."""
+    """What the `Leader` of release 0.1 needs from its node."""
 
     def place(self) -> tuple[int, int]: ...
 
@@ -33,7 +33,7 @@ class Swarm(Protocol):
 
 
 class _Parts:
-    """A swarm in the place of today's agreement and checkpoint."""
+    """Adapts a `Swarm` to the interfaces of `Agreement` and `NodeCheckpoint`."""
 
     def __init__(self, swarm: Swarm) -> None:
         self.shell = swarm
@@ -50,7 +50,7 @@ class _Parts:
 
 
 class Leader(leader.Leader):
-    """Today's leader. It asks the gateway for reports over the wire of `orders`."""
+    """The current leader behind the constructor of release 0.1. It requests reports through `orders`."""
 
     def __init__(
         self,
@@ -65,9 +65,9 @@ class Leader(leader.Leader):
         super().__init__(settings, state, cycle, orders, parts, parts, parts.event, on_cycle)
 
     def deliver(self, message: Application) -> None:
-        """A message of the gateway."""
+        """Handle a message from the gateway."""
         self._orders.deliver(message)
 
     def take_reports(self) -> ReportBatch | None:
-        """The gateway's newest signed batch, if it says something that is not committed yet."""
+        """Return the gateway's newest signed batch of reports, or None if all of them are committed."""
         return self._orders.take_reports(self._state.last_report)

@@ -1,4 +1,4 @@
-"""`Node` and `Cycle` as release 0.1 had them, when the node itself did the work of its parts."""
+"""Keeps the interfaces that `Node` and `Cycle` had in release 0.1."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Cycle(NodeCycle):
 
 
 class FormerNodeMethods:
-    """Methods of `Node` that moved to its parts. The node does not call them, so overriding one has no effect."""
+    """Released methods of `Node` that delegate to its components. Overriding one does not affect the node."""
 
     _agreement: NodeAgreement
     _checkpoint: NodeCheckpoint

@@ -29,36 +29,36 @@ HASH_EVERY_ENTRIES: Final = 64
 HASHES_TOLD: Final = 16
 HASHES_KEPT: Final = 1_024
 LIVE_S: Final = 2.0
-"""A peer that gossiped nothing new for so long, four rounds, may be dead."""
+"""A peer that has gossiped nothing new for this long (four gossip rounds) may be dead."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
 
 class Topic(IntEnum):
-    """Keys of the gossip."""
+    """Keys under which a node publishes its gossip."""
 
     LIVENESS = 0
-    """Step, applied index, the hashes of the state behind the last multiples of `HASH_EVERY_ENTRIES`, and the newest
-    rules that the node knows."""
+    """The node's step, applied index, state hashes at recent multiples of `HASH_EVERY_ENTRIES`, and newest supported
+    log version."""
     HOLDINGS = 1
-    """Hash of positions and cash, and gross exposure in quanta, behind the last such index."""
+    """Hash of positions and cash, and gross exposure in quanta, at the last multiple of `HASH_EVERY_ENTRIES`."""
     MEMORY = 2
-    """Number and digest of the lessons remembered."""
+    """Number and digest of the lessons in the node's memory of trades."""
     STRATEGY = 3
-    """SHA-256 of the user's own strategy; not there where the built-in agents trade."""
+    """SHA-256 of the user's strategy; not published if the built-in agents trade."""
     GATEWAY_LINK = 4
     """One byte: 1 while the node reaches the gateway."""
 
 
 class Liveness(NamedTuple):
-    """What a peer last said of itself."""
+    """The progress that a peer last gossiped."""
 
     step: int
     applied: int
     hashes: tuple[tuple[int, bytes], ...]
-    """Hashes of its state, each with the index of the entry behind which it was taken."""
+    """Pairs of a log index and the hash of the peer's state after that entry."""
     rules: int
-    """The newest that it knows (`core.model.rules`)."""
+    """The newest log version that the peer supports (`core.model.rules`)."""
 
 
 class Wire(Protocol):
@@ -66,7 +66,7 @@ class Wire(Protocol):
 
 
 class NodeGossip:
-    """Publishes this node's news, spreads everybody's, and compares states."""
+    """Publishes this node's gossip, relays that of its peers, and compares their state hashes with its own."""
 
     def __init__(
         self,
@@ -81,9 +81,10 @@ class NodeGossip:
         strategy: bytes = b"",
         on_other_strategy: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """`memory()` gives the number of lessons and a 16-byte digest of them. `on_disagreement(peer, index)` is told
-        once for each peer whose state differs; `on_other_strategy(peer)` once for each whose code differs from
-        `strategy`, the SHA-256 of this node's.
+        """`memory()` returns the number of lessons and their 16-byte digest.
+
+        `on_disagreement(peer, index)` is called once for each peer whose state differs. `on_other_strategy(peer)` is
+        called once for each peer whose strategy hash differs from `strategy`, the SHA-256 of this node's strategy.
         """
         self._strategy = strategy
         self._on_other_strategy = on_other_strategy
@@ -99,14 +100,14 @@ class NodeGossip:
         self._hashes: OrderedDict[int, bytes] = OrderedDict()
         self._holdings = b""
         self.disagreements: dict[int, int] = {}
-        """First index behind which a peer said it holds another state, by peer."""
+        """For each diverged peer, the first log index at which its state hash differed."""
 
     def set_members(self, members: Mapping[int, bytes]) -> None:
-        """Who takes part from now on. This node does: one that is to join listens already."""
+        """Set the gossip's participants. This node is always included, so that it listens while waiting to join."""
         self._gossip.set_members({**members, self._node: self._key})
 
     def applied(self) -> None:
-        """An entry was applied."""
+        """Hash the state every `HASH_EVERY_ENTRIES` entries. Call it after each applied entry."""
         index = self._state.applied_index
         if index % HASH_EVERY_ENTRIES:
             return
@@ -118,20 +119,20 @@ class NodeGossip:
         self._holdings = msgpack.packb((index, portfolio.state_hash()[:_HASH_BYTES], gross))
 
     def forget_hashes(self) -> None:
-        """The state came from a snapshot: what was hashed on another way to it is compared no more."""
+        """Discard the state hashes from before a snapshot was restored, so that they are not compared."""
         self._hashes.clear()
 
     def digest(self) -> GossipDigest:
-        """The question what a peer has that this node has not."""
+        """Return a digest of the gossip that this node holds, from which a peer can tell what it lacks."""
         return self._gossip.digest()
 
     def deliver(self, sender: int, message: GossipMessage) -> None:
-        """A gossip message of an authenticated node."""
+        """Handle a gossip message from an authenticated node."""
         for send in self._gossip.step(sender, message, time.monotonic()):
             self._wire.send(send.to, send.message)
 
     async def run(self) -> None:
-        """Publish and exchange for ever."""
+        """Publish and exchange gossip until cancelled."""
         while True:
             self._publish()
             self._compare()
@@ -141,7 +142,7 @@ class NodeGossip:
 
     def _publish(self) -> None:
         newest = [(index, self._hashes[index]) for index in list(self._hashes)[-HASHES_TOLD:]]
-        # The clock makes it new every time: an unchanged node is told from a dead one.
+        # The timestamp changes the value every time, which distinguishes an idle node from a dead one.
         liveness = (self._step(), self._state.applied_index, newest, (time.time_ns(), NEWEST_RULES))
         self._gossip.publish(Topic.LIVENESS, msgpack.packb(liveness))
         self._gossip.publish(Topic.HOLDINGS, self._holdings)
@@ -164,7 +165,7 @@ class NodeGossip:
                 self._on_disagreement(origin, index)
 
     def _liveness(self) -> dict[int, Liveness]:
-        """The newest word of each peer; what does not decode is its origin's own fault and left out."""
+        """Return each peer's latest liveness report, skipping malformed ones."""
         found = {}
         for entry in self._gossip.entries():
             if entry.origin == self._node or entry.key != Topic.LIVENESS:
@@ -182,18 +183,18 @@ class NodeGossip:
         self._gossip.publish(Topic.GATEWAY_LINK, bytes([is_up]))
 
     def peers_with_gateway_link(self) -> set[int]:
-        """Return the live peers that say they reach the gateway."""
+        """Return the live peers that report a working link to the gateway."""
         now = time.monotonic()
         said = (each for each in self._gossip.entries() if each.key == Topic.GATEWAY_LINK and each.value == b"\x01")
         heard = {each.origin: self._gossip.heard_at(each.origin) for each in said if each.origin != self._node}
         return {peer for peer, heard_s in heard.items() if heard_s is not None and now - heard_s < LIVE_S}
 
     def rules_known(self) -> dict[int, int]:
-        """The newest rules that each node says it knows; nodes that were not heard are left out."""
+        """Return the newest log version that each node supports, omitting nodes that have sent no gossip."""
         return {self._node: NEWEST_RULES} | {origin: said.rules for origin, said in self._liveness().items()}
 
     def news(self) -> tuple[PeerNews, ...]:
-        """What was last heard of each peer."""
+        """Return a summary of each peer's latest gossip."""
         now = time.monotonic()
         rows = []
         for origin, said in sorted(self._liveness().items()):
@@ -205,5 +206,5 @@ class NodeGossip:
 
 
 def _rules_in(last: Any) -> int:
-    """The rules in the last field of a liveness. Release 0.1 puts the time there alone, and knows the first rules."""
+    """Return the log version in the last field of a liveness report. Release 0.1 sends only a timestamp there."""
     return last[1] if type(last) is tuple and len(last) == 2 and type(last[1]) is int else FIRST_RULES

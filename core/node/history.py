@@ -1,4 +1,4 @@
-"""A node's lasting copy of the orders in its log: accepted decisions and the reports that the log counted.
+"""A node's permanent copy of the orders in its log: accepted decisions and booked execution reports.
 
 The log is truncated at each checkpoint, and a gateway's disk may be lost. So every node also keeps these rows in
 compressed files, and syncs them before it signs a checkpoint. A checkpoint needs a quorum of signatures, so a quorum of
@@ -25,7 +25,7 @@ from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, wr
 
 HISTORY_FOLDER: Final = "history"
 FILE_BYTES: Final = 1_000_000
-"""Uncompressed size at which a file is written, in the background."""
+"""Uncompressed size of the buffered rows at which they are written to a file, in the background."""
 
 DecisionRow = tuple[str, int, int, int, int, int, int]
 """Client order id, instrument, side, lots, limit in ticks, market step, gateway generation."""
@@ -38,7 +38,7 @@ _decision_row: Final = attrgetter(
 
 
 class EntryOrders(NamedTuple):
-    """What one log entry did to orders. `generation` and `last_report` are those after the entry."""
+    """The decisions and reports of one log entry. `generation` and `last_report` are the values after the entry."""
 
     entry: int
     generation: int
@@ -48,7 +48,7 @@ class EntryOrders(NamedTuple):
 
 
 class HistoryFile(NamedTuple):
-    """A file and the entries that it covers."""
+    """A history file, which covers the log entries after index `after` up to `last`."""
 
     after: int
     last: int
@@ -101,14 +101,14 @@ class OrderHistoryWriter:
         self._writing: threading.Thread | None = None
 
     def applied(self, state: SwarmState, applied: Applied) -> None:
-        """Take the entry that `state` has just applied."""
+        """Record the orders of the entry that `state` has just applied."""
         found = entry_orders(state, applied, self._generation)
         if found is not None:
             self._generation = found.generation
         self.add(state.applied_index, found)
 
     def add(self, index: int, found: EntryOrders | None) -> None:
-        """Take the rows of the next entry."""
+        """Buffer the rows of entry `index`, unless that entry is already stored."""
         if index <= self._last:
             return
         self._last = index
@@ -133,7 +133,7 @@ class OrderHistoryWriter:
             self._after = self._last = index
 
     def filled(self, after: int, last: int) -> None:
-        """Note that a file now covers this part of a gap."""
+        """Remove the range (after, last] from the gaps, because a file now covers it."""
         rests = (rest for a, b in self.gaps for rest in ((a, min(b, after)), (max(a, last), b)))
         self.gaps[:] = [(a, b) for a, b in rests if a < b]
 

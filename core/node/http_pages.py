@@ -26,13 +26,13 @@ PROMETHEUS: Final = "text/plain; version=0.0.4"
 
 
 def load_or_create_token(path: Path) -> str:
-    """The token in `path` (64 hexadecimal digits), made on the first start with mode 0600."""
+    """Return the token in `path` (64 hexadecimal digits), creating the file with mode 0600 if it is missing."""
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(secrets.token_hex(32) + "\n")
     try:
-        os.link(temporary, path)  # fails where another process was first: then its token counts
+        os.link(temporary, path)  # fails if another process was first, whose token is then used
     except FileExistsError:
         pass
     finally:
@@ -41,7 +41,7 @@ def load_or_create_token(path: Path) -> str:
 
 
 class ControlPages:
-    """Answers; reads only."""
+    """Serves a node's read-only HTTP routes."""
 
     def __init__(
         self,
@@ -55,10 +55,10 @@ class ControlPages:
         self._report = report
         self._events = events
         self.unanswered: Callable[[], int] = lambda: 0
-        """Requests over plain HTTP that got no answer."""
+        """Returns the number of plain HTTP requests that got no response."""
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
-        """The page, or why not."""
+        """Return the requested page, or an error response."""
         if not hmac.compare_digest(request.authorization.encode("latin-1", "replace"), self._wanted):
             text = b"send Authorization: Bearer and the token of keys/http.token\n"
             return HttpAnswer(401, "text/plain", text, (("www-authenticate", 'Bearer realm="tradetui"'),))
@@ -66,7 +66,7 @@ class ControlPages:
             return HttpAnswer(405, "text/plain", b"only GET\n", (("allow", "GET"),))
         path = request.path.partition("?")[0]
         if path == "/status":
-            # JSON knows no infinite number, where a parameter may have no bound: this says null
+            # An unbounded parameter has an infinite limit, which JSON cannot express; msgspec writes null.
             return HttpAnswer(200, JSON, msgspec.json.encode(self._report(()), enc_hook=plain_number))
         if path == "/events":
             rows = "".join(json.dumps(asdict(event)) + "\n" for event in self._events())
@@ -116,7 +116,7 @@ class ControlPages:
 
 
 class _Metrics:
-    """Prometheus' text format: samples of one name together, under its help and type."""
+    """Builds Prometheus' text format, grouping the samples of each metric under its HELP and TYPE lines."""
 
     def __init__(self) -> None:
         self._samples: dict[str, list[str]] = {}

@@ -1,4 +1,4 @@
-"""What the leading node does: take over, trade cycle after cycle, apply toggles, reconcile with the gateway."""
+"""The leader's main loop: takes over, runs trading cycles, applies toggles and reconciles with the gateway."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ CHANGES_QUEUED_MAX = 64
 CHECK_INTERVAL_S = 0.05
 REPORTS_TIMEOUT_S = 2.0
 TROUBLE_AGAIN_S = 1.0
-"""A gateway that can take no orders is given them again after this time."""
+"""Delay before orders are sent again to a gateway that could not accept them."""
 SWITCH_TIMEOUT_S = 10.0
 PROOFS_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
-"""An order may rest at the venue for ever: the next lap waits no longer for it."""
+"""Longest wait for open orders before the recording restarts. An order could rest at the venue indefinitely."""
 
 
 @dataclass(frozen=True, slots=True)
 class ToggleAnswer:
-    """What became of a change of the toggles, in a sentence."""
+    """The outcome of a toggle change, with a sentence for the user."""
 
     text: str
     stale: bool = False
-    """The epoch that it was signed for is over: it counts for nothing until it is signed anew."""
+    """Whether the epoch that the change was signed for has ended. It must then be signed again to take effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +55,11 @@ class _Asked:
 
 
 class NotLeadingError(RuntimeError):
-    """The change may have been taken; the node that leads now tells, or takes it."""
+    """This node lost the leadership during a toggle change, which may have been committed. Retry at the new leader."""
 
 
 class Leader:
-    """Trades while its node leads; `run` ends by LeadershipLostError or by being cancelled."""
+    """Trades while its node is the leader. `run` ends only with LeadershipLostError or cancellation."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Leader:
         prices: LivePrices | None = None,
         single_round: SingleRound | None = None,
     ) -> None:
-        """`prices`: of a live market, which says when its next step is there."""
+        """`prices` paces the cycles on a live market, and is None on a recording."""
         self._prices = prices
         self._single_round = single_round
         self._settings = settings
@@ -90,21 +90,21 @@ class Leader:
         self._task: asyncio.Task[None] | None = None
         self._next_start = 0.0
         self.cycles_max = settings.cycles
-        """Trade so many, then rest; 0 is without end. Whoever waits for so many records asks for more where some were
-        lost (`Control.CYCLES`)."""
+        """Number of cycles after which trading stops; 0 means no limit. A client that has lost some cycle records
+        raises it with `Control.CYCLES`."""
         self.venue = VenueState.UNKNOWN
         self.activity = "following"
         self._trouble = ""
-        """Why the gateway can take no orders for now. Decided all the same, they would go out late, at old prices."""
+        """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
         self._settlement: Settlement | None = None
-        """Only for a user's strategy on a recording, whose trades must not depend on timing."""
+        """Set only for a user's strategy on a recording, whose trades must not depend on timing."""
         if settings.strategy and prices is None:
             patience_s = settings.gateway_drain_s
             self._settlement = Settlement(state, orders, self._book_reports, self._reconcile, event, patience_s)
             cycle.settle = self._settlement.settle
 
     async def change_toggles(self, change: ToggleChange) -> ToggleAnswer:
-        """Have the toggles that an operator signed from the next cycle boundary on."""
+        """Queue an operator's signed toggle change, and wait until the next cycle boundary has applied it."""
         if len(self._asked) >= CHANGES_QUEUED_MAX:
             return ToggleAnswer(f"{CHANGES_QUEUED_MAX} toggle changes are already queued")
         future: asyncio.Future[ToggleAnswer] = asyncio.get_running_loop().create_future()
@@ -112,7 +112,7 @@ class Leader:
         return await future
 
     def venue_changed(self, state: VenueState) -> None:
-        """The gateway's word on the venue, or UNKNOWN when the gateway itself is away."""
+        """Record the venue state that the gateway reported; UNKNOWN if the gateway itself is unreachable."""
         if state is self.venue:
             return
         self.venue = state
@@ -121,16 +121,16 @@ class Leader:
 
     @property
     def leads(self) -> bool:
-        """Whether it was started and not stopped since."""
+        """Whether this leader has been started and not stopped since."""
         return self._task is not None
 
     def start(self) -> None:
-        """The lead came to this node. A failure of the cycle ends the process."""
+        """Start leading. An unexpected error in a cycle ends the process."""
         if self._task is None or self._task.done():
             self._task = essential(self._lead())
 
     def stop(self) -> None:
-        """The lead went to another node."""
+        """Stop leading, because another node has taken over."""
         self.stand_down()
         if self._task is not None:
             self._task.cancel()
@@ -152,7 +152,7 @@ class Leader:
                 raise
 
     async def run(self) -> None:
-        """Lead until cancelled or until the lead is lost."""
+        """Run trading cycles until cancelled or until the leadership is lost."""
         self._cycle.forget_last()
         try:
             await self._reconcile()
@@ -189,7 +189,7 @@ class Leader:
                     continue
                 if self._state.is_decided(record.step):
                     self._on_cycle(record)
-                else:  # what was committed decided nothing: the step is traded again, and told of then
+                else:  # the commit decided nothing, so the step is traded again and its cycle is published then
                     self._cycle.forget_last()
                 await self._after_cycle()
         finally:
@@ -200,7 +200,7 @@ class Leader:
         """Make sure that every accepted order reaches the gateway, and that its reports come back."""
         orders, has_asked = self._orders, self._orders.awaits_journal
         is_complete = not self._has_late_decisions()
-        if not (has_asked and self._goes_straight_on()):  # else the next cycle checks before it sends its own orders
+        if not (has_asked and self._goes_straight_on()):  # otherwise the next cycle checks before it sends orders
             try:
                 await orders.journalled()
             except GatewayAwayError as error:
@@ -221,7 +221,7 @@ class Leader:
         return self._rest_reason() is None and self._next_start <= time.monotonic()
 
     def _has_late_decisions(self) -> bool:
-        """Return whether an open decision was never handed over, such as a former leader's that was committed late."""
+        """Return whether an open decision was never sent to the gateway, such as a former leader's late commit."""
         given, names = self._orders.given, self._state.open_decisions.keys()
         is_late = not given.issuperset(names)
         self._orders.given = set(names)
@@ -233,8 +233,10 @@ class Leader:
         return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
     async def _end_lap(self) -> None:
-        """Book the fills that closed the last lap's positions. Valued at the next lap's prices, they would show a loss
-        or a gain that never was, and limits would act on it.
+        """Book the fills that closed the last lap's positions, before the recording restarts.
+
+        Valued at the next lap's prices, those positions would show a false gain or loss, and the limits would act on
+        it.
         """
         self._cycle.forget_last()
         deadline = time.monotonic() + LAP_END_TIMEOUT_S
@@ -245,7 +247,7 @@ class Leader:
             await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _next_step(self, prices: LivePrices) -> int | None:
-        """That of a live market, once it is there; None where something else is to be done first."""
+        """Wait for the next live step and return it. Return None early if toggles must change or trading must pause."""
         self.activity = "leading, live"
         self._cycle.forget_last()
         coming = asyncio.ensure_future(prices.next_step())
@@ -253,7 +255,7 @@ class Leader:
             while not coming.done():
                 if self._asked or self._state.switch_order is not None or self._rest_reason() is not None:
                     return None
-                if self._state.open_decisions:  # the next decisions are to know of these fills
+                if self._state.open_decisions:  # the next decisions should take these fills into account
                     await self._commit_reports()
                     self._cycle.learn()
                 await asyncio.wait({coming}, timeout=CHECK_INTERVAL_S)
@@ -262,7 +264,7 @@ class Leader:
             coming.cancel()
 
     async def _between_cycles(self) -> None:
-        """Apply changes of the toggles; wait while trading must rest, and say why."""
+        """Apply toggle changes, wait while trading is paused (with the reason in `activity`), and keep the pace."""
         waited = False
         while True:
             if await self._apply_changes():
@@ -301,7 +303,7 @@ class Leader:
         return f"paused: venue is {self.venue.value}"
 
     async def _apply_changes(self) -> bool:
-        """Commit the toggles that were asked for, and switch the protocol where an operator ordered it. True if any."""
+        """Commit queued toggle changes and perform any ordered consensus switch. Return whether there was either."""
         if not self._asked and self._state.switch_order is None:
             return False
         await self._follow_order()
@@ -315,7 +317,8 @@ class Leader:
         return True
 
     async def _carry_out(self, change: ToggleChange) -> ToggleAnswer:
-        """Commit `change`, unless another leader has, and switch where it orders that."""
+        """Commit `change` unless another leader already has, and switch the consensus mode if the change requires
+        it."""
         state, before = self._state, self._state.toggles
         if state.toggles_signed_ns != change.signed_ns:
             try:
@@ -338,12 +341,12 @@ class Leader:
         return ToggleAnswer(text, stale=True)
 
     def stand_down(self) -> None:
-        """Another node leads: changes that wait here are for it to take. Each counts once, whoever is asked again."""
+        """Fail the queued toggle changes, so that clients resend them to the new leader. Each is applied only once."""
         while self._asked:
             _tell(self._asked.popleft().future, None)
 
     async def _follow_order(self) -> None:
-        """Switch the protocol as the log has an operator's order for it, until another epoch runs."""
+        """Perform the consensus switch that an operator ordered in the log, if any, and wait for the new epoch."""
         order = self._state.switch_order
         if order is None:
             return
@@ -360,8 +363,10 @@ class Leader:
             await asyncio.sleep(0.002)
 
     async def _reconcile(self) -> None:
-        """After taking over, or after the gateway or the venue was away: commit every report there is, then hand over
-        every accepted decision whose order has not ended. The gateway sends no order twice.
+        """Commit all outstanding reports, then resend every accepted decision whose order is still open.
+
+        This runs after a takeover and after an outage of the gateway or the venue. The gateway never sends an order
+        twice.
         """
         while self.venue is not VenueState.CONNECTED:
             self.activity = self._rest_reason() or "waiting for the venue"
@@ -380,7 +385,7 @@ class Leader:
         orphans = [each for name, each in self._state.open_decisions.items() if name not in in_doubt]
         orphans = [each for each in orphans if is_proven(each.committed)]
         if self._settlement is not None and self._state.trading is not TradingState.HALTED:
-            # Orders of a half-decided step go out with the rest of it: their fills would change what that rest sees.
+            # Hold back the orders of a partly decided step: their fills would influence its remaining decisions.
             orphans = [each for each in orphans if self._state.is_decided(each.step)]
         if orphans:
             epoch, term = self._agreement.place()
@@ -404,7 +409,7 @@ class Leader:
         self._trouble = ""
 
     async def _wait_for_proofs(self) -> None:
-        """After a restore from a peer's snapshot, certificates of open decisions are still on their way."""
+        """Wait for peers to send the certificates of open decisions, which a peer's snapshot does not include."""
         deadline = time.monotonic() + PROOFS_TIMEOUT_S
         while missing := self._checkpoint.entries_unproven:
             self.activity = f"waiting for the proofs of {missing} entries"
@@ -449,7 +454,7 @@ class Leader:
 
 
 def _tell(future: asyncio.Future[ToggleAnswer], answer: ToggleAnswer | None) -> None:
-    """Answer, or say that this node cannot."""
+    """Resolve `future` with `answer`, or fail it with NotLeadingError if `answer` is None."""
     if future.done():
         return
     if answer is None:

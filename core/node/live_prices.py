@@ -33,27 +33,27 @@ from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
 LATE_MS_MAX: Final = 2_000
-"""A leader waits for its own bar for half a step behind the close, and no longer than this; then it asks its peers."""
+"""Longest wait for a node's own bars after a step closes, or half a step if shorter. Then a leader asks its peers."""
 WRONG_BY: Final = 0.01
-"""What `Fault.WRONG_PRICES` adds to a price."""
+"""Relative error that `Fault.WRONG_PRICES` adds to each price."""
 LATE_STEPS: Final = 2
-"""How late prices are under `Fault.LATE_PRICES`."""
+"""Delay of the prices under `Fault.LATE_PRICES`, in steps."""
 BARS_ASKED_MAX: Final = 10_000
-"""In one question, 500 kB: of a longer gap the last steps are compared."""
+"""Maximum number of bars in one opinion request (500 kB). After a longer gap, only the latest steps are compared."""
 ASK_AGAIN_S: Final = 10.0
-"""Between questions to the exchange about bars that differ: a leader that lies must not have its peers banned."""
+"""Minimum interval between refetches of disputed bars, so that a lying leader cannot get its peers rate-limited."""
 STEPS_AHEAD_MAX: Final = 2
 """How far a request may be ahead of the current step, by this node's estimate of the exchange's time."""
 NOTABLE_LATE_MS: Final = 5_000
-"""An instrument that is late for this long in total, and for two steps, within `RECENT_STEPS` deserves an alert."""
+"""An instrument raises an alert if, within `RECENT_STEPS`, it is late for this long in total and for two steps."""
 RECENT_STEPS: Final = 30
 OUTAGE_MS: Final = 15_000
 OUTAGE_STEPS_MIN: Final = 3
-"""An outage is decided only within this time, or so many steps, of the last decided step."""
+"""A step without bars is decided only within `OUTAGE_MS` of the last decided step, or this many steps if longer."""
 _OLD_RULES: Final = (
     "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
 )
-_WANTED: Final = struct.Struct("<Q")  # the first step; the message names the last
+_WANTED: Final = struct.Struct("<Q")  # the first step wanted; the message's `step` is the last
 
 
 class Wire(Protocol):
@@ -65,7 +65,7 @@ class StepMissedError(RuntimeError):
 
 
 class LivePrices:
-    """Beside the trader, which looks at the same bars."""
+    """Decides which live bars a node uses: those from its own feed, or those that its peers agree on."""
 
     def __init__(
         self,
@@ -93,14 +93,14 @@ class LivePrices:
         self._event = event
         self._instruments = range(len(market.traded.symbols))
         self._told: dict[int, set[tuple[int, ...]]] = {}
-        """The BAR_DTYPE rows that each peer sent when it was asked about the step `_asked_about`."""
+        """The BAR_DTYPE rows that each peer returned for the step `_asked_about`."""
         self._asked_about = -1
         self._started_at = feed.newest_closed()
         self._leading: tuple[int, list[Cause]] = (-1, [])
         """The step that this node last began as leader, and the causes that it proposes for it."""
         self._overruled: tuple[int, dict[int, Cause]] = (-1, {})
         self._prepared = (-1, b"")
-        """The step that the trader was last prepared for, and which of its bars were known."""
+        """The step that the trader was last prepared for, and which of that step's bars were known then."""
         self._reported = [Cause.NONE for _ in self._instruments]
         self._last_opposed = -RECENT_STEPS - 1
         self._ask_again_s = 0.0
@@ -128,7 +128,7 @@ class LivePrices:
             take(bar)
 
     async def run(self) -> None:
-        """Listen to the exchange until cancelled."""
+        """Receive bars from the exchange until cancelled."""
         self._started_at = self._feed.newest_closed()
         self.restored()
         await self._feed.run()
@@ -136,7 +136,8 @@ class LivePrices:
     # This node's view of each instrument
 
     def listed_cause(self, instrument: int) -> Cause:
-        """Return why the exchange's listing rules out trading. Without a newer reading, the log's state stands."""
+        """Return the cause for which the exchange's listing blocks trading, or the log's cause if no reading is
+        newer."""
         listings, logged = self._feed.listings, self._agreed.causes[instrument]
         if listings is not None and listings.knows(instrument):
             return Cause.of_status(listings.obstacles[instrument])
@@ -148,7 +149,7 @@ class LivePrices:
         return self.listed_cause(instrument) or (Cause.NONE if self._feed.is_ready(step, instrument) else Cause.NO_BAR)
 
     def _causes(self, step: int) -> list[Cause]:
-        """Return the causes at a step. Those of a cycle stay as they were when it began, whatever arrives later."""
+        """Return why each instrument is not traded at `step`. The causes are frozen when this node begins its cycle."""
         if self._leading[0] == step:
             return self._leading[1]
         return [self._own_cause(step, instrument) for instrument in self._instruments]
@@ -163,19 +164,19 @@ class LivePrices:
         return await self._feed.until(step, closing_ms)
 
     def _patience_ms(self, step: int) -> int:
-        """Return until when a node waits for the first bar of a step before it considers other sources."""
+        """Return the time until which a node waits for a step's first bar before it considers other sources."""
         return self._market.closing_ms(step) + min(self._market.step_ms // 2, LATE_MS_MAX)
 
     def _is_outage(self, step: int) -> bool:
-        """Return whether no bar is to be expected: every instrument is halted, or the step before had none either."""
-        # Only the clock says that such a step is over, and deciding a future one would stop trading until then.
+        """Return whether no bar is expected, because every instrument is halted or the previous step had none."""
+        # Only the clock shows that such a step has ended. Deciding a future step would stop trading until that step.
         is_near = step <= self._agreed.newest_step + max(OUTAGE_STEPS_MIN, OUTAGE_MS // self._market.step_ms)
         had_none = step > self._started_at + 1 and self._feed.punctuality.deadline_ms(step - 1) is None
         is_all_halted = all(map(self.listed_cause, self._instruments))
         return self._has_states and ((is_near or self.source.clock.is_known) if is_all_halted else is_near and had_none)
 
     def prepare(self, step: int) -> None:
-        """Let the trader read up to `step`, with the bars that have arrived since it last looked.
+        """Let the trader read up to `step`, including any bars that have arrived since the last call.
 
         This makes the trader start its step again, so never call it during a cycle.
         """
@@ -190,7 +191,7 @@ class LivePrices:
     # The leader's side
 
     async def next_step(self) -> int:
-        """Return the newest step that is over and not decided, as soon as it waits for no more bars.
+        """Return the newest step that has ended and is undecided, once no more bars are awaited for it.
 
         A step without any bar is returned only if deciding it changes the state of an instrument.
         """
@@ -208,7 +209,8 @@ class LivePrices:
                 return step
 
     async def _without_own_bars(self, step: int) -> bool:
-        """Take the bars that f + 1 peers have in common; return whether the step should be decided."""
+        """Request the step's bars from the peers, adopt those that f + 1 share, and return whether to decide the
+        step."""
         first = max(0, step + 1 - BARS_KEPT, int(self._state.decided_step.max()) + 1)
         self._told, self._asked_about = {}, step
         message = Application(Channel.OPINION, OpinionKind.BARS_WANTED, 0, step, 0, b"", _WANTED.pack(min(first, step)))
@@ -239,17 +241,17 @@ class LivePrices:
         return proposals
 
     def left_s(self, step: int) -> float:
-        """Until the bar after that of `step` closes."""
+        """Return the seconds left until the step after `step` closes."""
         return max(0.0, (self._market.closing_ms(step + 1) - self._feed.now_ms()) / 1e3)
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        """The bar of each proposal, BAR_DTYPE[k]."""
+        """Return the bar of each proposal, BAR_DTYPE[k]."""
         step = int(proposals["step"][0])
         rows: NDArray[np.void] = self._rows(step, step)[proposals["instrument"]]
         return rows
 
     def question_of_step(self, step: int) -> NDArray[np.void]:
-        """The bars of all instruments at `step`, and those that were missed since the last step that was decided."""
+        """Return the bars of all instruments at `step`, and of the steps missed since the last decided one."""
         decided = int(self._state.decided_step.max())
         most = min(BARS_KEPT, max(1, BARS_ASKED_MAX // len(self._market.traded.symbols)))
         first = max(decided + 1, step + 1 - most) if decided >= 0 else step
@@ -280,7 +282,7 @@ class LivePrices:
         return self._steps_differing > differing
 
     def adopt(self, rows: NDArray[np.void]) -> None:
-        """Believe these bars, BAR_DTYPE, whatever the exchange told this node."""
+        """Use these agreed bars (BAR_DTYPE) in place of any that this node received from the exchange."""
         changed = []
         for row in rows.tolist():
             if row[5] < 0:
@@ -307,7 +309,8 @@ class LivePrices:
     # The peers' side
 
     async def arrivals(self) -> AsyncIterator[int]:
-        """Yield each step as soon as this node has its bars, except those that come after the next one has closed."""
+        """Yield each step as soon as this node has its bars. Skip a step whose bars arrive after the next one
+        closes."""
         step = -1
         while True:
             step = max(0 if self._feed.is_far_ahead(step) else step + 1, self._feed.newest_closed())
@@ -317,8 +320,10 @@ class LivePrices:
                 yield step
 
     async def own_bars(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
-        """What this node has of the bars that a question brings, once it has them; None where it comes too late, or
-        where no honest node asks that. Bars that differ are asked for again before they are contradicted.
+        """Wait for this node's own versions of the bars in an opinion request, and return them.
+
+        Return None if they arrive too late, or if no honest node would send this request. Bars that differ from the
+        request are fetched again from the exchange first, at most once per `ASK_AGAIN_S`.
         """
         newest = self._feed.newest_closed()
         first = int(asked["step"].min())
@@ -342,7 +347,8 @@ class LivePrices:
         return own
 
     def _same_places(self, asked: NDArray[np.void], step: int) -> NDArray[np.void]:
-        """Return this node's version of each asked bar. It repeats those of earlier steps that it does not know."""
+        """Return this node's version of each bar in `asked`. Bars of earlier steps that it lacks are copied
+        unchanged."""
         row, first = self._bars.first, int(asked["step"].min())
         self._feed.carry(step)
         places = asked["step"] - first, asked["instrument"]
@@ -356,7 +362,7 @@ class LivePrices:
         return own
 
     def _judged_cause(self, step: int, instrument: int, proposed: int) -> Cause:
-        """Return this node's cause for an instrument, given the one that the leader proposes."""
+        """Return this node's cause for not trading an instrument, given the cause that the leader proposes."""
         own, punctuality = self._own_cause(step, instrument), self._feed.punctuality
         if own == proposed:
             return own
@@ -373,7 +379,7 @@ class LivePrices:
         return own
 
     def deliver(self, sender: int, message: Application) -> None:
-        """Handle a request from a leader that lacks its bars, a response to one, or a digest."""
+        """Handle a leader's request for bars that it lacks, a peer's response to that, or a digest of a peer's bars."""
         if message.kind == OpinionKind.BARS and message.step == self._asked_about:
             if len(message.body) % BAR_DTYPE.itemsize == 0:
                 self._told[sender] = set(np.frombuffer(message.body, BAR_DTYPE).tolist())
@@ -390,13 +396,13 @@ class LivePrices:
                 answer = Application(Channel.OPINION, OpinionKind.BARS, 0, step, 0, b"", rows.tobytes())
                 self._wire.broadcast((sender,), answer)
 
-    # What the log says
+    # Following the log
 
     def decided(self, leads: bool = False) -> None:
-        """Adopt the bars of the decisions that were just applied. The leader reports halts and their ends."""
+        """Adopt the bars of the decisions just applied. If `leads`, report instruments that halt or resume."""
         self.adopt(self._agreed.rows(1))
         listings, causes, marks = self._feed.listings, self._agreed.causes, self._state.marks
-        if any(causes):  # The mark of a holding that has had no bar is its cost; the tracks hold only closes.
+        if any(causes):  # A holding without any bar is marked at its cost, so use the tracks, which hold only closes.
             marks = np.array(self._state.tracks.before(self._agreed.newest_step + 1).closes, np.int64)
         self._bars.last_closes = np.where(marks > 0, marks, self._bars.last_closes)
         for at, (before, cause) in enumerate(zip(self._reported, causes, strict=True)):
@@ -419,7 +425,7 @@ class LivePrices:
 
     @property
     def status(self) -> MarketStatus:
-        """What a monitor shows."""
+        """The state of the live market, for monitors."""
         newest = self._feed.newest_closed()
         known = next((step for step in range(newest, max(-1, newest - 100), -1) if self._feed_has(step)), newest - 100)
         problem = self._feed.problem or ("prices differ from the other nodes" if self._differs else "")
@@ -443,7 +449,7 @@ class LivePrices:
 
     @property
     def _differs(self) -> bool:
-        """Whether its prices were other ones at the last step that was decided."""
+        """Whether this node's prices differed from the agreed ones at the last decided step."""
         decided = int(self._state.decided_step.max())
         return decided >= 0 and self._last_differing >= decided
 
@@ -459,7 +465,7 @@ def instruments_out(state: SwarmState) -> tuple[InstrumentStatus, ...]:
     late_steps_min = min(max(2, NOTABLE_LATE_MS // state.spec.step_ms), RECENT_STEPS)
     for at, (symbol, cause) in enumerate(zip(state.spec.symbols, agreed.causes, strict=True)):
         status = state.venue_rules.instruments[at].status if state.venue_rules.instruments else ""
-        if status and cause <= Cause.NO_BAR:  # Only the gateway knows, or it knows first.
+        if status and cause <= Cause.NO_BAR:  # Only the gateway has seen this status so far.
             kind = InstrumentState.DELISTED if status == UNLISTED else InstrumentState.HALTED
             found.append(InstrumentStatus(symbol, kind.value, state.venue_rules.why_stopped(at), -1))
         elif cause:

@@ -74,17 +74,17 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 LEARN_INTERVAL_S = 1.0
 ALONE_INTERVALS = 30
-"""After so many without a link to half of the members a node looks for those who may have taken their places."""
+"""Intervals with under half of its peers connected, after which a node dials all nodes to find their replacements."""
 STEPS_AHEAD_MAX = 256
-"""Beyond the newest decision: a node that judged a proposal of the far future would leave its own present behind."""
+"""How far past the last decided step a proposal is judged. Judging advances the node's feed, which cannot go back."""
 _ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST)
 
 
 class Node(FormerNodeMethods):
-    """Puts the parts of one node together and runs them; see `run_node_process` for its life."""
+    """Builds and runs the components of one node. `run_node_process` controls its life cycle."""
 
     def __init__(self, node: int, session: Session, listen: str | None = None, *, compiles: bool = False) -> None:
-        """`compiles`: nobody else compiles the kernels."""
+        """If `compiles`, this node compiles the kernels itself."""
         self._node = node
         self._compiles = compiles
         self._settings = settings = session.settings(to_run=True)
@@ -144,7 +144,7 @@ class Node(FormerNodeMethods):
         self._answer(session, accusations)
 
     def _live_prices(self, session: Session, settings: Settings, data: MarketData) -> LivePrices:
-        """This node's own connection to the exchange."""
+        """Set up this node's own feed of live prices from the exchange."""
         market, bars = live_market(session), data.events
         assert isinstance(bars, LiveBars)
         pause = Pause(session.pause_file)
@@ -168,7 +168,7 @@ class Node(FormerNodeMethods):
         )
 
     def _trade(self) -> None:
-        """The parts that come to agree with the other nodes and trade while this one leads."""
+        """Build the components that gather opinions, run cycles and send orders."""
         if self._prices is not None:
             self._trader.clock_ns = self._prices.source.clock.now_ns
         self._opinions = Opinions(
@@ -219,7 +219,7 @@ class Node(FormerNodeMethods):
         )
 
     def _follow(self, accusations: Accusations) -> None:
-        """The parts that follow the log, and compare notes on it."""
+        """Build the components that follow the log and compare it with the peers' logs."""
         self._backfill = HistoryBackfill(
             self._checkpoint.history, self._endpoint, lambda: self._state.membership.voters, self._event
         )
@@ -267,7 +267,7 @@ class Node(FormerNodeMethods):
         )
 
     def _answer(self, session: Session, accusations: Accusations) -> None:
-        """The parts that answer monitors, operators and requests over HTTP."""
+        """Build the components that serve monitors, operators and HTTP requests."""
         self._reporter = NodeReporter(
             node=self._node,
             settings=self._settings,
@@ -326,14 +326,14 @@ class Node(FormerNodeMethods):
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
 
     def _answer_now(self, sender: int, request: Application) -> None:
-        """Judge with the built-in agents, which take no time. A bad request must not fail the entry being applied."""
+        """Judge a request synchronously with the built-in agents. A bad request must not fail the current entry."""
         try:
             self._opinions.deliver(sender, request, self._recorded_bars(request))
         except Exception as error:
             self._event(Severity.ERROR, f"cannot judge the proposals of node {sender}: {error!r}")
 
     async def _prepare_forever(self, prices: LivePrices) -> None:
-        """As a follower, think about each live step when its bars arrive, while the leader does the same."""
+        """On a follower, evaluate each live step as soon as its bars arrive, in parallel with the leader."""
         state, trader = self._state, self._trader
         async for step in prices.arrivals():
             leader = self._replica.leader
@@ -342,7 +342,7 @@ class Node(FormerNodeMethods):
             if self._single_round.is_on(state.toggles):
                 self._faults.send(leader, prices.bar_check.message(step))
                 self._faults.flush()
-            # The feed never goes back, so it stays at a step until the leader has no more to ask about it.
+            # The feed cannot go back, so it stays at a step until that step is decided.
             if state.is_decided(trader.step) and not trader.needs_books:
                 start_ns = time.perf_counter_ns()
                 prices.prepare(step)
@@ -350,13 +350,13 @@ class Node(FormerNodeMethods):
                 self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
     async def _catch_up_first(self, sender: int, message: Application) -> None:
-        """Judge on the same books as the leader. A node that lags too far stays silent; the leader will ask again."""
+        """Judge a request after applying the log entry that it names. On a timeout send nothing; the leader retries."""
         index, request = unwrapped(message)
         if await self._observer.progress.reached(index, ASK_AGAIN_S):
             await self._think_first(sender, request, always=not self._trader.needs_books)
 
     async def _think_first(self, sender: int, message: Application, *, always: bool = False) -> None:
-        """The user's own strategy takes its time, and a live market too: the log and the heartbeats go on meanwhile."""
+        """Judge a request after waiting for live bars or a user's strategy, without blocking the log or heartbeats."""
         own = self._recorded_bars(message)
         if self._prices is not None:
             asked = bars_in(message)
@@ -372,8 +372,9 @@ class Node(FormerNodeMethods):
         self._opinions.deliver(sender, message, own)
 
     def _recorded_bars(self, request: Application) -> NDArray[np.void] | None:
-        """This node's own bars in place of those that a request brings; None where it brings none, or those of another
-        step, or where the market is live.
+        """Return this node's own versions of the bars in a request.
+
+        Return None if the market is live, or if the request carries no bars or bars of another step.
         """
         asked = None if self._prices is not None else bars_in(request)
         if asked is None or (asked["step"] != request.step).any():
@@ -381,7 +382,7 @@ class Node(FormerNodeMethods):
         return self._trader.closing_bars(asked)
 
     def _certify(self, committed: Committed) -> Committed:
-        """A Raft core's proof has no signer; whoever leads gives its word to the gateway."""
+        """Add this node's signature for the gateway to a Raft certificate, which has no signer."""
         return with_word(committed, self._node, self._identity.sign)
 
     def _on_disagreement(self, peer: int, index: int) -> None:
@@ -400,7 +401,7 @@ class Node(FormerNodeMethods):
             self._telemetry.add_cycle(record)
 
     async def start(self) -> None:
-        """Bind the socket and take part; a node's first start on its own host waits for `take_part_when_confirmed`."""
+        """Bind the socket and join consensus. On a host's first start, `take_part_when_confirmed` joins instead."""
         await self._trader.start()
         if self._prices is not None:
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
@@ -412,13 +413,13 @@ class Node(FormerNodeMethods):
             self._take_part()
 
     async def take_part_when_confirmed(self) -> None:
-        """Complete a first start. Raises SessionError if the other nodes know this node from a disk that it lost."""
+        """Join consensus once the other nodes confirm a first start. Raises SessionError if this node lost its disk."""
         if not self._members.disks.is_confirmed:
             await self._members.confirm_first_start()
             self._take_part()
 
     def _take_part(self) -> None:
-        """Replay the log, and dial everybody."""
+        """Replay the log, dial the peers and gateways, and start the background tasks."""
         wire = EquivocatingWire(
             self._faults,
             self._node,
@@ -492,7 +493,7 @@ class Node(FormerNodeMethods):
         self._trader.close()
 
     def _spawn(self, work: Coroutine[Any, Any, object]) -> None:
-        """Run `work` beside the rest, until the node closes; its failure is an event."""
+        """Run `work` in the background until the node closes. A failure is written to the event log."""
         task = asyncio.get_running_loop().create_task(work)
         self._background.add(task)
         task.add_done_callback(self._finished)
@@ -515,7 +516,8 @@ class Node(FormerNodeMethods):
             self._event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
     async def _learn_forever(self) -> None:
-        """Learn from closed trades, and write the new lessons to disk, once a second."""
+        """Once per second, learn from closed trades, request missing proofs, and check whether this node is
+        isolated."""
         alone = 0
         while True:
             await asyncio.sleep(LEARN_INTERVAL_S)
@@ -527,7 +529,7 @@ class Node(FormerNodeMethods):
                 self._endpoint.broadcast(self._observer.peers(), application(Channel.CONTROL, Control.PROOFS_WANTED))
             self._trader.learn()
 
-    # What the transport tells.
+    # Callbacks from the transport
 
     def _on_peer(self, event: PeerEvent) -> None:
         peer = event.peer
@@ -569,7 +571,8 @@ class Node(FormerNodeMethods):
             if self._deliver is not None:
                 self._deliver(sender, message)
         elif message.channel is Channel.OPINION:
-            if self._deliver is None:  # An opinion is a vote too.
+            # An opinion counts as a vote, so it must wait until this node has joined consensus.
+            if self._deliver is None:
                 return
             if self._prices is not None and message.kind in _ABOUT_BARS:
                 self._prices.deliver(sender, message)
@@ -593,7 +596,8 @@ class Node(FormerNodeMethods):
 
 
 def _first_fault(node: int, settings: Settings, session: Session) -> Fault:
-    """What a setting says, or what an operator switched on before the process was started again."""
+    """Return the fault to start with: the one in the settings, or else one that an operator injected before a
+    restart."""
     if settings.fault_equivocate_node == node:
         return Fault.EQUIVOCATING
     if settings.fault_overlimit_node == node:
@@ -611,7 +615,7 @@ async def run_node_process(
     *,
     compiles: bool = False,
 ) -> None:
-    """The body of process `node-K`: run until `stopping` is set. `compiles`: no supervisor compiles the kernels."""
+    """Run the process `node-K` until `stopping` is set. If `compiles`, the node compiles the kernels itself."""
     body = Node(node, session, listen, compiles=compiles)
     await body.start()
     ready()

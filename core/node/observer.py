@@ -55,7 +55,7 @@ from net.wire.kinds import CodecKind
 
 
 class ConsensusObserver:
-    """Is told what the node's replica decides (`net.consensus.replica.shell.Observer`)."""
+    """Receives the replica's events and updates the node's components (`net.consensus.replica.shell.Observer`)."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class ConsensusObserver:
         results: NodeResults | None = None,
         gateways: GatewayLinks | None = None,
     ) -> None:
-        """`certify`: as of `OrderFlow`. `prices`: of a live market."""
+        """`certify` is the same as in `OrderFlow`. `prices` is None on a recording."""
         self._prices = prices
         self._results = results
         self._gateways = gateways
@@ -89,7 +89,7 @@ class ConsensusObserver:
         self._trader = trader
         self._checkpoint = checkpoint
         self._sought: set[int] = set()
-        """Nodes that were dialled though they may be no members."""
+        """Nodes that `dial_everybody` dialled, which may not be members."""
         self._gossip = gossip
         self._opinions = opinions
         self._orders = orders
@@ -102,7 +102,7 @@ class ConsensusObserver:
         self.on_applied: Callable[[Applied], None] = lambda applied: None
         """Called for each newly committed entry, but not for those recovered from the log."""
         self.on_members: Callable[[], None] = lambda: None
-        """Called first whenever the members may have changed."""
+        """Called whenever the membership may have changed, before any other reaction."""
         self._operators_entries: dict[type, Committed] = {}
         self.progress = LogProgress(state)
         self.denials: Counter[int] = Counter()
@@ -110,7 +110,7 @@ class ConsensusObserver:
         self.denied = DeniedDecisions(state.spec)
 
     def apply_toggles(self) -> None:
-        """Make the links of this node and of the gateways follow the toggles."""
+        """Apply the network toggles to this node's links, and send them to the gateways."""
         LinkToggles.of(self._state.toggles).apply(self._endpoint)
         self._tell_toggles()
 
@@ -171,7 +171,7 @@ class ConsensusObserver:
         self.denied.vetoed(part.vetoed)
 
     def _say_what_became_of(self, order: SwitchOrder) -> None:
-        """Another epoch began while `order` waited: by it, or before it."""
+        """Warn if a new epoch began without the consensus switch that `order` requested."""
         running = self._state.toggles.consensus
         if MODE_OF[running] is not order.mode and self._leader.leads:
             wanted = CONSENSUS_OF[order.mode]
@@ -196,8 +196,11 @@ class ConsensusObserver:
         self.tell_operators_words()
 
     def tell_operators_words(self) -> None:
-        """The gateway believes the certificate, whichever node brings it; a Raft one needs the leader's word. And it
-        believes f + 1 voters that say what they applied: a snapshot brings no certificate, and a leader may die.
+        """Send the latest changes of the trading state and the limits to the gateways.
+
+        A gateway accepts a change with its certificate from any node, though a Raft certificate needs the leader's
+        signature. It also accepts a change that f + 1 voters report as applied, because a snapshot contains no
+        certificate and the leader may die.
         """
         for word in self._operators_words():
             self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, {"applied": word}))
@@ -210,13 +213,13 @@ class ConsensusObserver:
             self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, body))
 
     def _operators_words(self) -> list[bytes]:
-        """The last changes that hold here, as payloads of the log, whether applied, recovered or of a snapshot."""
+        """Return the changes of the trading state and the limits that are in force, encoded as log payloads."""
         trading, limits = self._state.trading_change, self._state.limits_change
         words = [] if trading is None else [encode_trading_change(trading)]
         return words if limits is None else [*words, encode_limits_change(limits)]
 
     def checkpoint(self, index: int) -> bytes:
-        """The state behind entry `index`, which was applied last."""
+        """Return the serialised state after entry `index`, which must be the last applied entry."""
         self._trader.learn()
         state = self._checkpoint.take(index)
         if self._results is not None:
@@ -230,7 +233,7 @@ class ConsensusObserver:
         return state
 
     def restore(self, index: int, state: bytes) -> None:
-        """The log goes on from a snapshot: what was waited for may have been decided before it."""
+        """Restore the state from a snapshot, and fail all pending waits, since the snapshot may cover their entries."""
         self.on_members()
         self._checkpoint.restore(index, state)
         if self._results is not None:
@@ -250,7 +253,7 @@ class ConsensusObserver:
     def leader_changed(self, leader: int | None, term: int) -> None:
         if leader == self._node:
             mode = self._replica.mode
-            # A Byzantine leader that starts again has given up its view: another one may have led for long.
+            # A restarted Byzantine leader has given up its view, and another node may have been leading for long.
             if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
                 self._event(Severity.INFO, f"this node is the leader in term {term} (consensus mode {mode_name(mode)})")
             self.tell_operators_words()
@@ -278,9 +281,10 @@ class ConsensusObserver:
         self.tell_members()
 
     def dial_everybody(self) -> None:
-        """Dial all nodes of the session: others may have taken the places of all members that this node knows.
+        """Dial every node in the roster, because all members that this node knows may have been replaced.
 
-        Between two nodes the lower id dials (`net.transport.endpoint`), so it cannot wait for them.
+        Of two nodes, the one with the lower id dials (`net.transport.endpoint`), so this node cannot wait to be
+        dialled.
         """
         for entry in self._endpoint.roster.of_role("node"):
             if entry.id != self._node and entry.address is not None:
@@ -288,13 +292,14 @@ class ConsensusObserver:
                 self._sought.add(entry.id)
 
     def peers(self) -> tuple[int, ...]:
-        """The other nodes of the running epoch."""
+        """Return the other nodes of the current epoch."""
         return tuple(node for node in self._replica.membership.nodes if node != self._node)
 
     def tell_members(self) -> None:
-        """The gateway believes who votes, in which mode and under which rules, once f + 1 voters have said it.
+        """Send the gateways the voters, the consensus mode and the log version of the current epoch.
 
-        Where it was away and knows none of them, an operator's word tells it that they vote.
+        A gateway accepts them once f + 1 voters agree. If it was offline and knows none of the current voters, the
+        operator's signed warrant vouches for them.
         """
         replica = self._replica
         membership = encode_membership(replica.membership)
@@ -329,17 +334,17 @@ class ConsensusObserver:
         self._event(Severity.WARNING, text)
 
     def failed(self, error: Exception) -> None:
-        """What is on disk is all that this node can vouch for: the process that is started next recovers from it."""
+        """End the process. Only the state on disk is reliable after a replica's failure, and a restart recovers it."""
         end_process(error)
 
     def refused(self, payload: bytes) -> None:
-        """What this node proposed is not ordered: who waits for it hears why."""
+        """Fail the waiters of a payload that the voters rejected, with the reason."""
         what = payload_kind(payload).name.lower()
         epoch = self._replica.epoch
         reason = f"{what} refused by the voters of epoch {epoch}: outdated membership or invalid signature"
         self._pending.refused(payload, reason)
 
     def stop_leading(self) -> None:
-        """What this node proposed under its lead is for the next leader."""
+        """Stop the leader's loop and fail its pending commits, which the next leader takes over."""
         self._pending.fail("another node became leader")
         self._leader.stop()

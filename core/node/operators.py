@@ -41,7 +41,7 @@ from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
 AHEAD_MAX_S: Final = 60.0
-"""A claim dated further ahead is refused: it would keep older monitors out until then."""
+"""A claim timestamped further ahead than this is refused: it would block claims with earlier timestamps."""
 
 FREE_TO_READ: Final = frozenset(
     {
@@ -59,21 +59,21 @@ SIGNED: Final = frozenset({Control.TRADING, Control.CHANGE_MEMBERS, Control.LIMI
 
 
 class ControlClaims:
-    """The claims that one node has heard."""
+    """Tracks which operator is in control, from the claims that this node has received."""
 
     def __init__(self, roster: Roster, clock_ns: Callable[[], int] = time.time_ns) -> None:
         self.follow(roster)
         self._clock_ns = clock_ns
         self.latest_ns = 0
-        """The latest date of a claim: an earlier one was overtaken."""
+        """Timestamp of the newest claim. Claims with an earlier timestamp are refused."""
         self.holder: InControl | None = None
 
     def follow(self, roster: Roster) -> None:
-        """Take the operators of a new roster."""
+        """Update the list of operators from a new roster."""
         self._names = {entry.id: entry.name for entry in roster.of_role("operator")}
 
     def claim(self, sender: int, claim: Claim) -> str:
-        """Take or give up control; returns what happened, in a sentence. Raises ValueError where it is refused."""
+        """Take or give up control, and return a sentence that describes the result. Raises ValueError if refused."""
         name = self._names.get(member_id(sender))
         if name is None:
             raise ValueError("cannot take control: an observer has read-only access")
@@ -96,12 +96,12 @@ class ControlClaims:
         return self._held_by()
 
     def gone(self, sender: int) -> None:
-        """The link to a monitor is over: it is in control no more, until it is back with its claim."""
+        """End the control of a monitor that has disconnected. It must claim control again when it returns."""
         if self.holder is not None and self.holder.operator == sender:
             self.holder = None
 
     def refusal(self, sender: int, kind: int) -> str | None:
-        """Why `sender` may not ask for `kind`, or None where it may."""
+        """Return why `sender` may not make a request of this `kind`, or None if it may."""
         if kind in FREE_TO_READ:
             return None
         if member_id(sender) not in self._names:
@@ -115,7 +115,7 @@ class ControlClaims:
 
 
 class LoopProfiler:
-    """Profiles the node's event loop when an operator asks."""
+    """Profiles the node's event loop at an operator's request."""
 
     def __init__(self, node: int, state: SwarmState, event: Callable[[Severity, str], None]) -> None:
         self._node = node
@@ -128,7 +128,7 @@ class LoopProfiler:
         """Consecutive cycles that were excluded and not yet reported."""
 
     async def sample(self, seconds: float) -> dict[str, Any]:
-        """Return the packed `samples`, and the number of `decisions` meanwhile. Raises ValueError if already busy."""
+        """Profile the loop; return the packed `samples` and the count of `decisions`. Raises ValueError if busy."""
         if self._profiling:
             raise ValueError("cannot start profiling: this node is already being profiled")
         self._profiling = True
@@ -164,18 +164,18 @@ class LoopProfiler:
 
 
 def limits_text(state: SwarmState) -> str:
-    """The limits in force, in money."""
+    """Format the limits in force, with amounts in the quote currency."""
     return ", ".join(f"{name} {value:,.10g}" for name, value in state.limits_in_money().items())
 
 
 def parameters_text(state: SwarmState) -> str:
-    """The parameters of the user's own strategy, as far as they were set."""
+    """Format the parameters of the user's strategy that operators have set."""
     return ", ".join(f"{name} {value:.10g}" for name, value in sorted(state.parameters.items()))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatorCommands:
-    """Does what an operator asks, where it may."""
+    """Authorises and executes the requests that operators and observers send to a node."""
 
     node: int
     session_name: str
@@ -194,11 +194,11 @@ class OperatorCommands:
     denied: DeniedDecisions
     profiler: LoopProfiler
     strategies: Callable[[], Sequence[StrategyStatus]]
-    """The user's own, as this node runs them."""
+    """Returns the status of the user's strategies on this node."""
     event: Callable[[Severity, str], None]
 
     async def answer(self, sender: int, message: Application) -> None:
-        """Carry out a message on `Channel.CONTROL`, and reply."""
+        """Execute a request on `Channel.CONTROL` and send the response."""
         try:
             reply = await self._obey(sender, message.kind, unpack(message.body) if message.body else {})
         except (ValueError, KeyError, TypeError) as error:
@@ -206,7 +206,8 @@ class OperatorCommands:
         self.endpoint.send(sender, application(Channel.CONTROL, Control.REPLY, reply, request_id=message.request_id))
 
     async def _obey(self, sender: int, kind: int, values: dict[str, Any]) -> dict[str, object]:
-        """Do what a monitor asks; the answer. Raises ValueError, KeyError or TypeError where it may or can not."""
+        """Execute a request and return the response. Raises ValueError, KeyError or TypeError if denied or
+        malformed."""
         refusal = self.claims.refusal(sender, kind)
         if refusal is not None:
             raise ValueError(refusal)
@@ -273,7 +274,8 @@ class OperatorCommands:
         return f"node {self.node} behaves normally again"
 
     async def _change_toggles(self, data: bytes) -> dict[str, object]:
-        """Have the toggles that an operator signed; `stale` where the epoch that it was signed for is over."""
+        """Apply an operator's signed toggle change. The response is `stale` if the epoch it was signed for has
+        ended."""
         change = decode_toggles(data)
         if not self.state.may_change(change):
             raise ValueError("the toggle change is not signed by an operator")
@@ -290,7 +292,7 @@ class OperatorCommands:
         return {"text": answer.text, "stale": answer.stale}
 
     async def commit_trading(self, data: bytes) -> dict[str, object]:
-        """Put a signed change of the trading state to the vote at once, in the middle of a cycle too."""
+        """Commit a signed change of the trading state immediately, even in the middle of a cycle."""
         change = decode_trading(data)
         if not change.is_signed(self.state.trading_signers):
             raise ValueError("the trading state change is not signed by an authorised member")
@@ -302,7 +304,7 @@ class OperatorCommands:
         return {"text": f"committed: trading is {self.state.trading}"}
 
     async def _commit_limits(self, data: bytes) -> dict[str, object]:
-        """Put new limits that an operator signed to the vote."""
+        """Commit new limits that an operator signed."""
         change = decode_limits(data)
         if not self.state.may_change(change):
             raise ValueError("the change of the limits is not signed by an operator")
@@ -313,7 +315,7 @@ class OperatorCommands:
         return {"text": f"committed: {limits_text(self.state)}"}
 
     async def _commit_parameters(self, data: bytes) -> dict[str, object]:
-        """Put parameters of the user's own strategy that an operator signed to the vote."""
+        """Commit new parameters for the user's strategy that an operator signed."""
         change = decode_parameters(data)
         if not self.state.may_change(change):
             raise ValueError("the change of parameters is not signed by an operator")
@@ -331,7 +333,8 @@ class OperatorCommands:
         return {"text": f"committed: {parameters_text(self.state)}"}
 
     async def _commit(self, payload: bytes, advice: str) -> dict[str, object] | None:
-        """Put it to the vote; where that cannot be, or the vote refuses it, the answer that says so."""
+        """Commit `payload`. Return None on success, or an error response if this node is not leading or it is
+        refused."""
         if not self.leader.leads:
             return {"text": f"node {self.node} is not the leader; {advice}", "again": True}
         try:

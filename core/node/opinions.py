@@ -1,14 +1,13 @@
-"""Asking the peers' agents for their opinion on proposals, and answering such requests.
+"""Requests the peers' opinions on proposals, and responds to their requests.
 
-A request carries the proposals of one step; a peer judges them from its own feed at that step and signs its answer. The
-leader goes on as soon as the opinions of a quorum, its own included, are there.
+A request carries the proposals of one step. A peer judges them against its own feed at that step and signs its
+response. The leader continues as soon as it has the opinions of a quorum, including its own.
 
-In a live market a request also carries bars, and in a recorded one where a strategy names limit prices. A peer whose
-own bars differ vetoes what was decided on them, and returns its own; where f + 1 peers return the same ones, the
-leader's are wrong.
+A request also carries bars if the market is live, or if a strategy sets its own limit prices. A peer whose bars differ
+vetoes the affected proposals and returns its own bars. If f + 1 peers return the same bars, the leader's are wrong.
 
-A peer remembers its opinions on proposals with a deadline and never gives different ones, so that a new leader can
-recall those of an entry that was committed without them.
+A peer remembers its opinions on proposals with a deadline and never changes them, so that a new leader can recall the
+opinions on an entry that was committed without them.
 """
 
 from __future__ import annotations
@@ -34,13 +33,13 @@ from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
 REMEMBERED_BYTES_MAX = 512 * 1024
-"""Memory for this node's latest responses; enough for several steps of the largest market."""
+"""Memory budget for this node's latest responses; enough for several steps of the largest market."""
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
 _INDEX = struct.Struct("<Q")
 _DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
 _SIGNATURE_BYTES = 64
 ASK_AGAIN_S = 0.3
-"""A request is repeated to peers that did not answer (they may have been reconnecting)."""
+"""Interval at which a request is repeated to peers that have not responded, for example while reconnecting."""
 
 
 class OpinionKind(IntEnum):
@@ -54,12 +53,13 @@ class OpinionKind(IntEnum):
     RECALL = 9
     """A request for the opinions that the peer gave on these proposals before. If it has none, it vetoes them."""
     BARS_DIGEST = 10
-    """Follower to leader, when a live step ends; see `core.node.optimistic.bar_check`."""
+    """A digest of a follower's bars, sent to the leader when a live step ends; see `core.node.optimistic.bar_check`."""
 
 
 class OtherBarsError(RuntimeError):
-    """So many peers return the same other bars that an honest one is among them. `bars`: BAR_DTYPE, as they were asked
-    about.
+    """At least f + 1 peers, and so an honest one, returned the same bars, which differ from the leader's.
+
+    `bars` holds their version of the bars in the request, BAR_DTYPE.
     """
 
     def __init__(self, bars: NDArray[np.void]) -> None:
@@ -68,7 +68,7 @@ class OtherBarsError(RuntimeError):
 
 
 def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.void]:
-    """The bar of each proposal, BAR_DTYPE[k]. Raises ValueError where one is not among `bars`."""
+    """Return the bar of each proposal, BAR_DTYPE[k]. Raises ValueError if `bars` lacks one."""
     found = {place: at for at, place in enumerate(bars[["step", "instrument"]].tolist())}
     try:
         return bars[[found[place] for place in proposals[["step", "instrument"]].tolist()]]
@@ -93,16 +93,16 @@ class Request:
         self.after_index = after_index
         self.answers: dict[int, SignedOpinions] = {}
         self.other_bars: dict[int, bytes] = {}
-        """The bars of the peers that had different ones."""
+        """The bars returned by each peer that disagreed with those in the request."""
         self.accepts: Callable[[SignedOpinions], bool] | None = None
         self.awaited = 0
-        """Answers to wait for until the request is first repeated, even if fewer make a quorum."""
+        """Number of responses to wait for until the request is first repeated, even if fewer make a quorum."""
         self.timer: asyncio.TimerHandle | None = None
         self.done: asyncio.Future[tuple[SignedOpinions, ...]] = asyncio.get_running_loop().create_future()
 
 
 class Opinions:
-    """Both sides of the exchange in one node."""
+    """Sends this node's opinion requests, and responds to those of its peers."""
 
     def __init__(
         self,
@@ -115,9 +115,11 @@ class Opinions:
         clock_ns: Callable[[], int] = time.time_ns,
         deadlines: Deadlines | None = None,
     ) -> None:
-        """`judge(step, proposals, proposed_ns)` gives this node's own opinions, OPINION_DTYPE[k], on what was asked at
-        `proposed_ns` by the proposer's clock; None for what no honest node asks: nothing is answered then. `quorum`
-        counts this node too. Without `deadlines`, every request with a deadline is vetoed.
+        """`judge(step, proposals, proposed_ns)` returns this node's opinions, OPINION_DTYPE[k].
+
+        `proposed_ns` is the time of the request on the proposer's clock. `judge` returns None for a request that no
+        honest node would send, which then gets no response. `quorum` includes this node. Without `deadlines`, every
+        request with a deadline is vetoed.
         """
         self._deadlines = deadlines
         self._node = node
@@ -129,7 +131,7 @@ class Opinions:
         self._clock_ns = clock_ns
         self._last_id = 0
         self._given: dict[bytes, tuple[bytes, bytes]] = {}
-        """Records and body of this node's answers by `_key` of the request, oldest first."""
+        """Records and body of this node's responses, keyed by `_key` of the request, oldest first."""
         self._given_bytes = 0
         self.judges_again = False
         """Whether judging a step again gives the same opinions, so that a peer need not remember them."""
@@ -137,8 +139,9 @@ class Opinions:
         """If not 0, peers judge this node's requests only after they have applied this log entry."""
 
     def set_voters(self, peers: Sequence[int], quorum: int) -> None:
-        """Whom to ask from now on, and how many must have answered, this node counted; of open requests, too. This node
-        itself is asked nothing, whether among `peers` or not.
+        """Set the voters to ask and the quorum, for open requests too.
+
+        The quorum includes this node. `peers` may include it too, but it sends no request to itself.
         """
         self._peers = tuple(peer for peer in peers if peer != self._node)
         self._quorum = quorum
@@ -154,10 +157,11 @@ class Opinions:
         deadline_ms: int = 0,
         after_index: int = 0,
     ) -> tuple[SignedOpinions, ...]:
-        """Return the opinions of a quorum less this node, in the order of arrival.
+        """Return the opinions of enough peers to make a quorum with this node, in order of arrival.
 
-        `bars`: BAR_DTYPE, those of the proposals among them, where the log is told of any. Waits as long as it takes (a
-        caller that lost the lead cancels it). Raises OtherBarsError, and what `begin` raises.
+        `bars` (BAR_DTYPE) must include the bar of each proposal, or be None if the log records no bars. There is no
+        timeout; a caller that loses the leadership cancels the call. Raises OtherBarsError, or RuntimeError as `begin`
+        does.
         """
         request = self.begin(step, proposals, bars, deadline_ms, after_index)
         try:
@@ -187,7 +191,7 @@ class Opinions:
         return request
 
     def end(self, request: Request) -> None:
-        """Stop repeating a request, and ignore further answers."""
+        """Stop repeating a request, and ignore further responses."""
         if request.timer is not None:
             request.timer.cancel()
         del self._requests[request.message.request_id]
@@ -215,7 +219,7 @@ class Opinions:
         deadline_ms: int,
         after_index: int,
     ) -> Request:
-        """The body is the time of asking, by this node's clock, then the bars and the deadline."""
+        """Register a request. Its body holds the time of sending on this node's clock, the bars, and the deadline."""
         if len(self._requests) >= REQUESTS_IN_FLIGHT_MAX:
             raise RuntimeError(
                 f"cannot ask the other nodes to judge more proposals: more than {REQUESTS_IN_FLIGHT_MAX} opinion "
@@ -244,8 +248,9 @@ class Opinions:
             self._send(request, [peer for peer in self._peers if peer not in request.answers])
 
     def deliver(self, sender: int, message: Application, own_bars: NDArray[np.void] | None = None) -> None:
-        """Handle a message on `Channel.OPINION` from an authenticated node. `own_bars`: this node's, for a request that
-        brings bars (`bars_in`).
+        """Handle a message on `Channel.OPINION` from an authenticated node.
+
+        If it is a request with bars (`bars_in`), `own_bars` holds this node's versions of them.
         """
         if message.kind == OpinionKind.ANSWER:
             request = self._requests.get(message.request_id)
@@ -262,7 +267,7 @@ class Opinions:
             self._wire.broadcast((sender,), Application(*head, *answer), round_id=message.request_id)
 
     def _answer(self, message: Application, own_bars: NDArray[np.void] | None) -> tuple[bytes, bytes] | None:
-        """Return the records and the body of the answer to a request, or None to stay silent."""
+        """Return the records and the body of the response to a request, or None to send no response."""
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         if set(proposals["step"].tolist()) != {message.step} or (bars is None) != (own_bars is None):
             return None
@@ -287,7 +292,7 @@ class Opinions:
         return answer
 
     def _recalled(self, message: Application) -> tuple[bytes, bytes]:
-        """Return the earlier answer to these proposals. Without one, veto them: this node may have done so before."""
+        """Return this node's earlier response to these proposals. If none is kept, veto them, as it may have before."""
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         deadline_ms = _split(message)[1]
         key = _key(message.records, bars, deadline_ms)
@@ -337,7 +342,7 @@ def unwrapped(message: Application) -> tuple[int, Application]:
 
 
 def bars_in(request: Application) -> NDArray[np.void] | None:
-    """The bars that a request brings, BAR_DTYPE; None where it brings none, or what cannot be any."""
+    """Return the bars in a request, BAR_DTYPE, or None if they are missing or malformed."""
     bars = _split(request)[0]
     return np.frombuffer(bars, BAR_DTYPE) if bars and len(bars) % BAR_DTYPE.itemsize == 0 else None
 

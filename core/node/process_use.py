@@ -9,7 +9,6 @@ from core.runtime.process_care import resident_bytes
 
 
 def process_use() -> ProcessUse:
-    """Return this process's current resource usage."""
     try:
         memory_bytes = resident_bytes()
     except OSError:  # a sandbox may hide it

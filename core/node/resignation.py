@@ -21,7 +21,7 @@ from core.state.entries import Applied, DecisionBatch
 PATIENCE_S: Final = 3.0
 """How long a fault must last. Nodes notice the loss or the return of a gateway at slightly different times."""
 CYCLES_MIN: Final = 3
-"""Cycles in a row that must be denied before it counts as a fault."""
+"""Number of consecutive denied cycles that counts as a fault."""
 FIRST_ROUND_S: Final = 600.0
 
 _AS_ORDERED: Final = frozenset({Veto.NONE, Veto.DUPLICATE, Veto.HALTED, Veto.REDUCING})
@@ -31,7 +31,7 @@ _OF_THE_LEADER: Final = frozenset(
         *(Veto.PRICE_BAND, Veto.POSITION_LIMIT, Veto.EXPOSURE_LIMIT, Veto.NOTIONAL_LIMIT),
     }
 )
-"""Vetoes that point at the leader if it did not raise them itself. Any leader would get the others."""
+"""Vetoes that suggest a faulty leader, unless it raised them itself. The other vetoes would hit any leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,13 +67,13 @@ class _Streak:
 
 
 class ResignationPolicy:
-    """One node's view. Every node follows the log with it, so a new leader knows who has had a turn."""
+    """Decides when this node resigns. It runs on every node, so that a new leader knows which nodes have had a turn."""
 
     def __init__(self, node: int) -> None:
         self._node = node
         self._denied = _Streak()
         self._vetoed = _Streak()
-        """This node's own cycles since it became leader."""
+        """This node's own vetoed cycles since it became leader."""
         self._accepted_step = -1
         self._tried: set[int] = set()
         """Leaders that were vetoed in this round."""
@@ -86,14 +86,14 @@ class ResignationPolicy:
 
     @property
     def denied_cycles(self) -> str:
-        """A sentence for an alert while cycle after cycle is denied entirely; otherwise empty."""
+        """An alert text while every order of several consecutive cycles has been denied; otherwise empty."""
         streak = self._denied
         return (
             f"every order of the last {streak.cycles:,} cycles was denied: {streak.reason}" if streak.is_fault else ""
         )
 
     def applied(self, entry: Applied, now_s: float) -> None:
-        """Follow a committed entry."""
+        """Count the accepted and denied decisions of a committed entry."""
         for _, part in entry.parts:
             batch = part.payload
             if not isinstance(batch, DecisionBatch):
@@ -127,7 +127,7 @@ class ResignationPolicy:
     def check(
         self, now_s: float, *, leads: bool, reaches_gateway: bool, voters: Sequence[int], connected: Collection[int]
     ) -> Resignation | None:
-        """Return a resignation if one is due. `connected`: live peers that say they reach the gateway."""
+        """Return a resignation if one is due. `connected` holds the live peers that report a link to the gateway."""
         if self._tried and now_s >= self._round_ends_s:
             self._tried.clear()
             self._round_s, self._has_turn, self._vetoed = 2 * self._round_s, True, _Streak()
@@ -151,7 +151,7 @@ class ResignationPolicy:
         return None
 
     def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
-        """A handover can fail; the next attempt then goes to another candidate."""
+        """Choose a successor. A handover can fail, so each attempt picks the next candidate."""
         successor = candidates[self._attempts % len(candidates)]
         self._attempts += 1
         self._again_s = now_s + PATIENCE_S

@@ -1,4 +1,4 @@
-"""Carries out what `core.node.resignation` decides: feeds it the node's view, and hands over the lead."""
+"""Polls the policy in `core.node.resignation` with the node's state, and hands over the leadership when it says so."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def resign_when_unfit(
     gateways: GatewayLinks,
     event: Callable[[Severity, str], None],
 ) -> None:
-    """Run until cancelled, on every node: followers tell the leader whether they reach the gateway."""
+    """Gossip whether this node reaches the gateway, and resign when `policy` requires. Runs on every node."""
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
         reaches_gateway = gateways.reaches_gateway()
@@ -40,6 +40,6 @@ async def resign_when_unfit(
         )
         if due is not None:
             event(Severity.WARNING, f"resigning as leader: {due.reason}")
-            # Another handover or a change of the epoch is under way; the policy asks again if this node still leads.
+            # These errors mean that a handover or an epoch change is in progress. The policy retries if needed.
             with contextlib.suppress(RuntimeError, ValueError):
                 agreement.shell.resign(due.successor)

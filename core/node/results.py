@@ -37,11 +37,11 @@ from core.state.portfolio import Fill
 from net.storage.files import replace_file
 
 STEPS_WAITING_MAX: Final = 256
-"""Steps that may wait for an order to end. Beyond that they are valued without it, and the results are incomplete."""
+"""Maximum number of steps that wait for an open order. Older steps are valued without it, and marked inexact."""
 SETTLED_MAX: Final = 64
-"""Settled steps that are added to the drawdown together: one costs as much as many."""
+"""Number of settled steps that are added to the drawdown at once. A batch costs about as much as one step."""
 CHECKPOINTS_KEPT: Final = 3
-"""A node restarts from its last certified checkpoint, which need not be the last one that it took."""
+"""Checkpoints whose results are kept. A node restarts from its last certified one, which may not be its newest."""
 
 
 class _Step(msgspec.Struct):
@@ -49,11 +49,11 @@ class _Step(msgspec.Struct):
 
     number: int
     closes: list[int]
-    """Ticks, by instrument."""
+    """Closing price of each instrument, in ticks."""
     cash: int = 0
-    """Change of cash by the fills of this step's orders, in quanta."""
+    """Change in cash from the fills of this step's orders, in quanta."""
     lots: dict[int, int] = {}
-    """Change of each position by those fills."""
+    """Change in position from the fills of this step's orders, by instrument."""
 
 
 class _Curve(msgspec.Struct):
@@ -61,16 +61,16 @@ class _Curve(msgspec.Struct):
 
     cash: int
     positions: list[int]
-    """In lots. Both are from before the orders of `steps[0]`."""
+    """Positions in lots. Like `cash`, they exclude the orders of `steps`."""
     steps: list[_Step] = []
-    """Oldest first. The latest step always stays here."""
+    """The unsettled steps, oldest first. The latest step always stays in this list."""
     drawdown: Drawdown = Drawdown()
     is_complete: bool = True
     settled: list[float] = []
     """Equity at the settled steps that are not in `drawdown` yet."""
     sampler: ProfitSampler = msgspec.field(default_factory=ProfitSampler)
     starting_equity: int = 0
-    """What profit is measured from; 0 in the file of an earlier release."""
+    """The equity from which profit is measured; 0 in a file written by an earlier release."""
     first_closes: list[int] = []
     """On a live market, the first price of each instrument; empty if this node missed the start."""
 
@@ -107,7 +107,7 @@ class NodeResults:
         return np.array(self._curve.steps[-1].closes, np.int64) if self._curve.steps else None
 
     def applied(self, applied: Applied) -> None:
-        """Take an entry that the state has just applied."""
+        """Update the results from an entry that the state has just applied."""
         for _, part in applied.parts:
             if isinstance(part.payload, DecisionBatch) and part.vetoes:
                 self._decided(part.payload, part.vetoes)
@@ -141,7 +141,7 @@ class NodeResults:
 
     def _closes_at(self, step: int) -> list[int]:
         if self._data.spec.is_live:
-            # Until its first bar is agreed, a starting holding is worth what it cost.
+            # Until its first bar is agreed, a starting holding is valued at cost.
             cost = self._state.portfolio.average_price
             return [mark or round(cost(at)) for at, mark in enumerate(self._state.marks.tolist())]
         row = self._data.layout.row_of(step)
@@ -226,7 +226,7 @@ class NodeResults:
         )
 
     def save(self) -> None:
-        """Save the results at a checkpoint. A failure must not stop trading: `restore` notices what is missing."""
+        """Save the results at a checkpoint. Write errors are ignored, because `restore` detects missing results."""
         index = self._state.applied_index
         saved = _Saved(index, self._state.chain, self._curve, self._changes.counts(), self._are_changes_complete)
         kept = [*(each for each in self._read() if each.index < index), saved][-CHECKPOINTS_KEPT:]
@@ -240,7 +240,7 @@ class NodeResults:
             return []
 
     def restore(self) -> None:
-        """Continue after the state was restored from a checkpoint."""
+        """Load the saved results after the state was restored from a checkpoint, or mark them as incomplete."""
         state = self._state
         saved = next((each for each in reversed(self._read()) if each.index <= state.applied_index), None)
         if saved is not None and (saved.chain == state.chain or not self._curve.steps):
@@ -259,7 +259,7 @@ class NodeResults:
         self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), steps, drawdown, is_complete=False)
         self._curve.sampler, self._curve.starting_equity = before.sampler, portfolio.starting_cash
         self._curve.sampler.high = drawdown.high
-        if not steps or 0 not in before.first_closes:  # else a first price may lie in the gap
+        if not steps or 0 not in before.first_closes:  # otherwise a first price may lie in the gap
             self._curve.first_closes = before.first_closes
         self._are_changes_complete = False
 

@@ -1,4 +1,4 @@
-"""What monitors see of a node: its status, and what is pushed to those that subscribed."""
+"""Builds a node's status report, and pushes it with cycle records and events to subscribed monitors."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Wire(Protocol):
 
 
 class NodeTelemetry:
-    """Buffers records and events; pushes what each subscriber has not had yet, up to ten times a second."""
+    """Buffers cycle records and events, and pushes the new ones to each subscriber up to ten times per second."""
 
     def __init__(
         self,
@@ -62,9 +62,8 @@ class NodeTelemetry:
         report: Callable[[tuple[EventRow, ...]], NodeReport],
         leads: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`report(events)` builds the status push around the events that one subscriber has not had. `leads`: whether
-        this node does (`PushSchedule`).
-        """
+        """`report(events)` builds a status report that includes `events`. `leads()` returns whether this node is the
+        leader, for `PushSchedule`."""
         self._source = source
         self._wire = wire
         self._report = report
@@ -81,7 +80,7 @@ class NodeTelemetry:
         self._schedule.start()
 
     async def close(self) -> None:
-        """Tell everybody all that they have not had: nobody can ask later."""
+        """Push everything that subscribers have not received yet, because they cannot request it later."""
         for operator in self._next_cycle:
             while self._push_cycles(operator):
                 pass
@@ -89,7 +88,7 @@ class NodeTelemetry:
         await self._schedule.close()
 
     def deliver(self, operator: int, message: Application) -> None:
-        """A message on `Channel.TELEMETRY` from a monitor."""
+        """Handle a monitor's message on `Channel.TELEMETRY`."""
         if message.kind == Telemetry.SUBSCRIBE:
             wanted = unpack(message.body)
             since = int(wanted["from_cycle"]), int(wanted["events_after_ns"])
@@ -98,8 +97,9 @@ class NodeTelemetry:
     def subscribe(
         self, operator: int, from_cycle: int, events_after_ns: int, interval_s: float = PUSH_INTERVAL_S
     ) -> None:
-        """Push to `operator` the cycles from `from_cycle` on and the events behind the one of that time (Unix), each
-        `interval_s` (`PushSchedule.add`).
+        """Subscribe `operator` to the cycles from `from_cycle` on, and the events after Unix time `events_after_ns`.
+
+        It receives a push every `interval_s`; see `PushSchedule.add`.
         """
         self._schedule.add(operator, interval_s)
         self._next_cycle[operator] = from_cycle
@@ -120,11 +120,11 @@ class NodeTelemetry:
         self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
 
     def events(self) -> tuple[EventRow, ...]:
-        """The newest lines, oldest first."""
+        """Return the buffered events, oldest first."""
         return tuple(event for _, event in self._events)
 
     def _push_cycles(self, operator: int) -> bool:
-        """The oldest that it has not had; whether there were any, and they went out."""
+        """Send `operator` the oldest cycle records that it has not received. Return whether any were sent."""
         fresh = self._newest_first(self._next_cycle[operator])[::-1][:RECORDS_PER_MESSAGE]
         if not fresh:
             return False
@@ -142,7 +142,7 @@ class NodeTelemetry:
             self._next_event[operator] = self._events[-1][0]
 
     def _status_with(self, events: tuple[EventRow, ...]) -> Application:
-        """Made once for all that are told the same at the same time."""
+        """Return a status message with `events`. Subscribers that get the same events at the same time share it."""
         now_s = time.monotonic()
         if self._told is None or self._told[0] != events or now_s - self._told_s > SAME_TIME_S:
             self._told, self._told_s = (events, report_message(self._report(events))), now_s
@@ -159,7 +159,7 @@ class NodeTelemetry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeReporter:
-    """Says what monitors see of a node, as the parts that do its work have it."""
+    """Builds the status report for monitors from the node's components."""
 
     node: int
     settings: Settings
@@ -182,7 +182,7 @@ class NodeReporter:
     backfill: HistoryBackfill | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
-        """The state now, around these events."""
+        """Return the node's current status, with `events` attached."""
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
         marks = self._marks()

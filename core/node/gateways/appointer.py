@@ -11,13 +11,16 @@ from core.model.records import VenueState
 from core.state.generations import Candidacy, Generation
 
 ABSENT_S: Final = 1.0
-"""How long the active gateway may be unreachable before a standby replaces it. A link that flaps returns sooner."""
+"""How long the active gateway may be unreachable before a standby replaces it. Outlasts a flapping link."""
 CUT_OFF_S: Final = 2.0
-"""How long the active gateway may be without its venue before a standby tries."""
+"""How long the active gateway may be disconnected from its venue before a standby takes over."""
 TURN_S: Final = 5.0
 TURNS_MAX: Final = 4
-"""While no gateway reaches the venue, they take so many turns of `TURN_S`: the venue may return for only one of them,
-and a broken standby must not keep the job. More turns would postpone the halt of `kill_after_link_loss_s` for ever."""
+"""Maximum number of turns, each of `TURN_S`, that the gateways take while none of them reaches the venue.
+
+They alternate because the venue may return for only one of them, and a broken standby must not stay active. Unlimited
+turns would postpone the halt of `kill_after_link_loss_s` indefinitely.
+"""
 
 
 class Appointer:
@@ -31,7 +34,7 @@ class Appointer:
         self._trouble: tuple[int, float] | None = None
         """The generation that is not trading, and since when."""
         self._cut_off: int | None = None
-        """The first generation that lost the venue since it was last reached."""
+        """The first generation that lost the venue during the current outage."""
 
     @property
     def has_offers(self) -> bool:
@@ -89,7 +92,7 @@ class Appointer:
         return self.venue(current) is not VenueState.UNKNOWN or self.choose(current, now_s) is not None
 
     def choose(self, current: Generation, now_s: float) -> Candidacy | None:
-        """Return the candidacy that a leader should put into the log now, if any."""
+        """Return the candidacy that a leader should commit now, or None."""
         offers = {gateway: offer for gateway, offer in self._offers.items() if offer.succeeds == current.number}
         if current.gateway in offers:  # it has restarted, or has given up its generation
             return offers[current.gateway]

@@ -28,7 +28,7 @@ CHECK_INTERVAL_S: Final = 0.1
 
 
 class GatewayLinks:
-    """The I/O around `Appointer`."""
+    """Performs the I/O for `Appointer`: exchanges messages with the gateways and commits appointments."""
 
     def __init__(
         self,
@@ -42,9 +42,8 @@ class GatewayLinks:
         on_trading: Callable[[bytes], object],
         event: Callable[[Severity, str], None],
     ) -> None:
-        """`on_venue` receives the venue state of the appointed generation, and `on_trading` each signed change of the
-        trading state that a gateway wants committed.
-        """
+        """`on_venue` receives the venue state of the appointed generation. `on_trading` receives each signed change of
+        the trading state that a gateway submits for commit."""
         self._state = state
         self._wire = wire
         self._orders = orders
@@ -57,13 +56,13 @@ class GatewayLinks:
         self._rules = RulesRelay(state, agreement, event)
         self._known = state.generations.current
         self._handover: dict[str, bytes] = {}
-        """The signed handover of the current generation; empty if this node skipped the appointment by a snapshot."""
+        """The signed handover of the current generation; empty if the appointment arrived through a snapshot."""
         self._offered = asyncio.Event()
         self._wants_standby = False
 
     @property
     def active(self) -> int:
-        """Return the roster id of the appointed gateway."""
+        """The roster id of the appointed gateway."""
         return self._state.generations.current.gateway
 
     def reaches_gateway(self) -> bool:
@@ -90,7 +89,7 @@ class GatewayLinks:
         """Tell the gateways which generation is appointed. Only the appointed gateway gets the handover."""
         if self._state.rules < RULES_OF_GENERATIONS:
             return
-        self._offered.set()  # A standby may have been admitted, which `run` must start to watch for.
+        self._offered.set()  # Wake `run`, which must start watching any newly admitted standby.
         current = self._state.generations.current
         told: dict[str, object] = {"number": current.number, "nonce": current.nonce}
         for gateway in self._state.generations.keys:
@@ -131,7 +130,7 @@ class GatewayLinks:
             self._orders.deliver(message)
 
     async def run(self) -> None:
-        """Commit appointments and the venue's rules while this node leads. Neither waits for the other."""
+        """Commit gateway appointments and the venue's order rules, independently, while this node leads."""
         relaying = essential(self._rules.run())
         try:
             await self._appoint_forever()
@@ -139,7 +138,7 @@ class GatewayLinks:
             relaying.cancel()
 
     async def _appoint_forever(self) -> None:
-        """Tell the standbys when they are needed, and appoint a gateway while this node leads."""
+        """Notify the standbys when they are needed, and appoint a gateway while this node leads."""
         while True:
             has_standby = any(gateway != self.active for gateway in self._state.generations.keys)
             is_watching = has_standby or self._appointer.has_offers
@@ -159,7 +158,7 @@ class GatewayLinks:
         try:
             applied = await self._agreement.commit(encode_appointment(candidacy))
         except (LeadershipLostError, RefusedError):
-            return  # The offer stands, for this leader or the next.
+            return  # The candidacy remains valid, for this leader or the next.
         if applied.problem:
             return
         name, number = peer_name(candidacy.gateway), before.number + 1

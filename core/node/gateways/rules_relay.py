@@ -1,4 +1,4 @@
-"""Carries the venue's order rules from the active gateway into the log, and puts their changes into words."""
+"""Commits the venue's order rules that the active gateway reports, and describes their changes for the user."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from core.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, Ve
 
 RETRY_S: Final = 0.1
 NOTICE_MS: Final = 60_000
-"""How long monitors show a change. An instrument that is stopped is shown until it trades again."""
+"""How long monitors show a change of order rules. A stopped instrument is shown until it trades again."""
 
 
 class RulesRelay:
-    """Every node keeps each gateway's latest update, so that whichever node leads can commit it."""
+    """Keeps each gateway's latest update of the order rules on every node, so that any leader can commit it."""
 
     def __init__(self, state: SwarmState, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:
         self._state = state
@@ -41,13 +41,13 @@ class RulesRelay:
 
     @property
     def pending(self) -> RulesUpdate | None:
-        """The active gateway's update, if the log lacks it."""
+        """The active gateway's update, or None if there is none or it is already committed."""
         current = self._state.generations.current
         update = self._offers.get(current.gateway)
         return update if update is not None and self._state.venue_rules.is_news(update, current) else None
 
     async def run(self) -> None:
-        """Commit each update, until cancelled. A follower keeps trying until the log has it: it may become leader."""
+        """Commit each update, until cancelled. A follower polls until it is committed, in case it becomes leader."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -75,7 +75,7 @@ class RulesRelay:
 
 
 def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[RuleNotice, ...] | None:
-    """Return what monitors show now; None if no gateway has sent rules."""
+    """Return the notices about order rules that monitors should show now; None if no gateway has sent rules."""
     if not rules.instruments:
         return None
     latest = {note.instrument: note for note in rules.notes if note.kind is NoteKind.RULES}

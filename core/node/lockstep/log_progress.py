@@ -31,9 +31,10 @@ class LogProgress:
                 act()
 
     def when_reached(self, index: int, timeout_s: float, act: Callable[[], None]) -> None:
-        """Call `act` as entry `index` is applied, unless that takes longer than `timeout_s`. It must not raise.
+        """Call `act` when entry `index` is applied, unless that takes longer than `timeout_s`. `act` must not raise.
 
-        Unlike a task, it runs in the same turn of the event loop, so what it sends shares a packet with the vote.
+        Unlike a task, `act` runs in the same iteration of the event loop, so what it sends shares a packet with the
+        vote.
         """
         if self._state.applied_index >= index:
             act()

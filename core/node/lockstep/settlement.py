@@ -1,4 +1,4 @@
-"""The leader's wait for the orders of earlier steps, before it asks the strategy."""
+"""Makes the leader wait for the orders of earlier steps to close before it calls the strategy."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from core.model.records import Severity
 from core.state.machine import SwarmState
 
 POLL_S: Final = 0.05
-"""How often the gateway is asked for reports while it announces no end of an order."""
+"""Interval at which reports are requested from the gateway while it reports no closed order."""
 
 
 class OrderWatch(Protocol):
@@ -19,7 +19,8 @@ class OrderWatch(Protocol):
 
 
 class Settlement:
-    """Waits until the books are final, but not for ever: an order in doubt can stay open indefinitely."""
+    """Waits until all earlier fills are booked, with a timeout, because an order in doubt can stay open
+    indefinitely."""
 
     def __init__(
         self,
@@ -45,17 +46,17 @@ class Settlement:
         self._abandoned: set[str] = set()
 
     def will_ask(self) -> bool:
-        """Return whether the next step's `settle` will ask for reports. It does not for orders that it skips."""
+        """Return whether the next `settle` will request reports: some open order is neither in doubt nor abandoned."""
         in_doubt = self._state.generations.in_doubt
         return any(name not in in_doubt and name not in self._abandoned for name in self._state.open_decisions)
 
     def _pending(self, step: int) -> list[str]:
-        """Return the orders to wait for. One in doubt blocks only its own instrument."""
+        """Return the orders to wait for. An order in doubt is skipped, because it blocks only its own instrument."""
         skipped = self._abandoned.union(self._state.generations.in_doubt)
         return [name for name, each in self._state.open_decisions.items() if each.step < step and name not in skipped]
 
     async def settle(self, step: int) -> None:
-        """Return when the orders of the steps before `step` have ended and are booked. Raises what the calls raise."""
+        """Wait until the orders of all steps before `step` have closed and are booked. Callbacks' errors propagate."""
         state = self._state
         self._abandoned.intersection_update(state.open_decisions)
         deadline_s, is_handed_over, idle_polls = self._clock() + self._patience_s, False, 0
@@ -69,11 +70,11 @@ class Settlement:
             if state.last_report > booked:
                 deadline_s, idle_polls = self._clock() + self._patience_s, 0
             elif not is_watched and (idle_polls := idle_polls + 1) > 1:
-                # Not for the first empty response, which may belong to an earlier request.
+                # The first empty response is ignored, because it may belong to an earlier request.
                 if is_handed_over:
                     await asyncio.sleep(POLL_S)
                 else:
-                    # A predecessor's decision can be committed after this leader's takeover; nobody has sent it.
+                    # A former leader's decision may have been committed after the takeover, and so never sent.
                     is_handed_over = True
                     await self._hand_over()
 

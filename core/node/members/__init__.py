@@ -1,1 +1,1 @@
-"""A node's part in changes of the members."""
+"""A node's side of membership changes: following the roster, confirming a first start, and fetching history."""

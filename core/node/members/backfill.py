@@ -27,11 +27,11 @@ from net.transport.endpoint import Endpoint
 from net.wire.errors import MESSAGE_BYTES_MAX
 
 ROWS_MAX: Final = 2_000
-"""Decisions and reports after which a response ends."""
+"""Number of decisions and reports at which a response is cut off."""
 FILES_MAX: Final = 256
 PAUSE_S: Final = 0.25
 PAUSE_PER_WORK: Final = 9
-"""After each response a node pauses for `PAUSE_S`, or for this multiple of the time that it took, if that is longer."""
+"""After each response a node pauses for this multiple of the time spent on it, and for at least `PAUSE_S`."""
 RESPONSE_S: Final = 10.0
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 300.0
@@ -49,7 +49,10 @@ class Excerpt(NamedTuple):
 
 
 def read_excerpt(folder: Path, after: int, last: int) -> Excerpt:
-    """Return the start of the first unbroken part of a range that a history holds; an empty range if it holds none."""
+    """Return the earliest contiguous part of (after, last] that the history in `folder` holds, which may be empty.
+
+    The result is limited by `ROWS_MAX` and `FILES_MAX`.
+    """
     first = done = after
     entries: list[EntryOrders] = []
     rows = 0
@@ -100,14 +103,14 @@ class HistoryBackfill:
         self._request_id = 0
         self._awaited: set[int] = set()
         self._responses: asyncio.Queue[bytes] = asyncio.Queue()
-        """At most one for each voter that was asked."""
+        """Responses to the current request, at most one per voter."""
         self._requests: dict[int, Application] = {}
-        """The latest request of each node that waits for a response."""
+        """The latest unanswered request of each node."""
         self._is_requested = asyncio.Event()
 
     @property
     def problem(self) -> str:
-        """What the history lacks, for an operator; empty if it is complete."""
+        """A description of the gaps in the history, for an operator; empty if the history is complete."""
         if not self._history.gaps:
             return ""
         missing = sum(last - after for after, last in self._history.gaps)
@@ -175,7 +178,7 @@ class HistoryBackfill:
             after = starts[needed - 1]
 
     async def _ask(self, after: int, last: int, needed: int) -> list[Excerpt]:
-        """Return the voters' valid excerpts, without waiting for the rest once enough are equal."""
+        """Request a range from the voters and return their valid excerpts. Return early once `needed` are equal."""
         self._request_id += 1
         self._responses = asyncio.Queue()
         body = msgspec.msgpack.encode((after, last))

@@ -1,8 +1,8 @@
-"""Tells a node's first start from a start on a rebuilt host, which has forgotten its votes.
+"""Distinguishes a node's first start from a start on a rebuilt host, which has forgotten its votes.
 
-Nothing on the host can tell the two apart, so the other nodes do. Each node gives its folder a random id, and records
-the first id that it sees with each key. A node with a new folder takes no part in consensus until more than half of
-the others have recorded its id. Two folders cannot both achieve that.
+The host itself cannot tell the two apart, so the other nodes do. Each node gives its folder a random id, and records
+the first id that it sees with each key. A node with a new folder takes no part in consensus until more than half of the
+others have recorded its id. Two folders cannot both achieve that.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _ID_BYTES: Final = 16
 
 
 def lost_disk(name: str) -> SessionError:
-    """Return the error with which a node ends that must not vote any more."""
+    """Return the error that stops a node which has lost its log and must not vote again."""
     return SessionError(
         f"{name} has run before, but its log is gone, so it must not vote again. Join as a new member with `tradetui "
         f"join --role node --new-key`, and have an operator run `tradetui admit --replace {name}`"
@@ -39,11 +39,11 @@ class DiskRegister:
         self._folder, self._endpoint = folder / "disks", endpoint
         self._unconfirmed_file = self._folder / "unconfirmed"
         self._own = b""
-        """Empty on a single machine, where a marker beside the key does this job."""
+        """This node's disk id. Empty on a single machine, where a marker file next to the key detects a lost log."""
         self._verdicts: dict[int, bool] = {}
 
     def identify(self, *, is_new: bool) -> None:
-        """Give this disk its id. `is_new`: the node has no log yet; call this before the log gets its first record."""
+        """Load or create this disk's id. `is_new` means that the node has no log yet; call this before writing one."""
         if is_new and self.is_confirmed:
             (self._folder / "own").unlink(missing_ok=True)
             self._recorded(self._unconfirmed_file.name, b"")
@@ -54,7 +54,7 @@ class DiskRegister:
         return not self._unconfirmed_file.exists()
 
     def announce(self, node: int) -> None:
-        """Have another node record this disk."""
+        """Send this disk's id to another node, which records it."""
         if self._own:
             self._send(node, Control.DISK, self._own)
 
@@ -70,7 +70,7 @@ class DiskRegister:
             self._send(sender, Control.KNOWN_DISK, self._recorded(entry.public_key.hex(), message.body))
 
     async def confirm(self, name: str, others: Callable[[], Collection[int]]) -> None:
-        """Return once most of `others` have recorded this disk. Raises SessionError if one has recorded another."""
+        """Wait until most of `others` have recorded this disk's id. Raises SessionError if any holds a different id."""
         while True:
             if not all(self._verdicts.values()):
                 raise lost_disk(name)

@@ -1,4 +1,4 @@
-"""Connects a node's log to its roster: the node witnesses the changes that it applies, and follows the chain."""
+"""Keeps a node's roster in step with its log: the node signs the roster changes that it applies, as a witness."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from net.transport.roster.follower import RosterFollower
 
 
 class NodeMembers:
-    """What one node does about the roster, and about its own right to vote."""
+    """Follows changes of the roster for one node, and checks that the node is entitled to vote."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class NodeMembers:
         endpoint.roster_may_lag = self._is_spread or chain.revision > 0
 
     def claim_log(self, log: DurableLog, marker: Path) -> bool:
-        """Return whether `log` was lost, as `claim_incarnation`. Raises SessionError if the node must join again."""
+        """Return whether `log` was lost (see `claim_incarnation`). Raises SessionError if the node must join again."""
         if self._is_spread:
             is_empty = not log.read_all()
             if is_empty and marker.exists() and self._session.is_joined:
@@ -52,20 +52,20 @@ class NodeMembers:
         return claim_incarnation(log, marker, b"" if first and first.public_key == key else first_incarnation(key))
 
     def attach(self, replica: Replica, on_roster: Callable[[Roster], None]) -> None:
-        """Give it the recovered replica. `on_roster` is called with each new roster."""
+        """Attach the recovered replica. `on_roster` is called with each new roster."""
         self._replica, self._on_roster = replica, on_roster
         self._trust_operators()
         self.follow_log()
 
     def follow_log(self) -> None:
-        """Witness the newest change that the log has decided. Call it before acting on a new epoch or snapshot."""
+        """Sign the newest committed roster change as a witness. Call it before acting on a new epoch or snapshot."""
         if self._replica is not None and (keys := self._replica.membership.roster) is not None:
             self._endpoint.roster_may_lag = True
-            with contextlib.suppress(ValueError):  # An operator signed nonsense: no roster follows from it.
+            with contextlib.suppress(ValueError):  # An operator signed an invalid change, which yields no roster.
                 self._follower.decided(decode_change(keys.change), self._identity)
 
     async def run(self) -> None:
-        """Exchange changes of the roster with the other members, for ever."""
+        """Exchange roster changes with the other members until cancelled."""
         if self._chain.revision or not self.disks.is_confirmed:
             self._dial()
         await self._follower.run(asks_first=self._is_spread)
@@ -76,7 +76,7 @@ class NodeMembers:
         await self.disks.confirm(self._name, self._other_nodes)
 
     def _other_nodes(self) -> list[int]:
-        """Leave out the spare nodes that the first roster of a single-machine session lists."""
+        """Return the other nodes' ids, without the spare nodes in the first roster of a single-machine session."""
         chain, count = self._chain, self._session.settings().nodes
         spare = {entry.public_key for entry in chain.first if entry.id >= count}
         nodes = chain.roster.of_role("node")
@@ -95,6 +95,6 @@ class NodeMembers:
         vouchers.update((entry.id, entry.public_key) for entry in self._chain.roster.of_role("operator"))
 
     def _dial(self) -> None:
-        """Dial by the roster, not by the log: a log that lags may name only nodes that have left."""
+        """Dial all nodes and gateways in the roster. A lagging log might name only nodes that have left."""
         for peer in (*self._other_nodes(), *(entry.id for entry in self._chain.roster.of_role("gateway"))):
             self._endpoint.dial(peer)

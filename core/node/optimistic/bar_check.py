@@ -1,6 +1,7 @@
 """Confirms a live step's bars before a single round, because the log takes them as agreed before any opinion arrives.
 
-When a bar closes, each follower sends the leader a digest of its own bars. They travel while the leader thinks.
+When a step closes, each follower sends the leader a digest of its own bars. The digests travel while the leader
+computes its proposals.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ WAIT_S: Final = 0.05
 
 
 class BarCheck:
-    """Both sides of the check in one node."""
+    """Builds a follower's digest of a step's bars, and compares the digests on the leader."""
 
     def __init__(self, state: SwarmState, bars_at: Callable[[int], NDArray[np.void]]) -> None:
         """`bars_at(step)` returns this node's own bars of all instruments, BAR_DTYPE."""
@@ -43,7 +44,8 @@ class BarCheck:
             self._arrived.set()
 
     async def is_confirmed(self, step: int) -> bool:
-        """Return whether enough peers for a quorum have the same bars, and no earlier step has to be compared."""
+        """Return whether a quorum has the same bars at `step`. Always False unless the previous step is fully
+        decided."""
         if int(self._state.decided_step.min()) != step - 1:
             return False
         needed, own = self._state.opinion_quorum - 1, (step, self._digest(step))

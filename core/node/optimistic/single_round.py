@@ -24,7 +24,7 @@ from net.consensus.certificate import Verifier
 from net.consensus.payload_batch import payloads_of
 
 KEPT_MAX: Final = 4_096
-"""Batches whose opinions are kept. Opinions that are dropped are gathered again when they are needed."""
+"""Maximum number of batches whose opinions are kept. Dropped opinions are gathered again when needed."""
 CLOCK_JUMP_MS: Final = 1_000
 """If the leader's clock moves ahead by more than this, its deadlines must pass the peers' check again."""
 
@@ -47,7 +47,7 @@ class SingleRound:
         self._tracer = tracer
         self._is_optimistic = False
         self._approved_ms = -math.inf
-        """The last deadline that passed the peers' check, less the monotonic time at which it did."""
+        """The last deadline that the peers accepted, minus the monotonic time at which they did."""
         self._is_pipelined = False
         self._gathered: dict[tuple[int, int], bytes] = {}
         """Encoded `LateOpinions` by log index and part, oldest first."""
@@ -59,9 +59,10 @@ class SingleRound:
         return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
 
     def is_approved(self, deadline_ms: int) -> bool:
-        """Return whether a deadline is no further ahead than one that the peers accepted.
+        """Return whether a deadline lies no further in the future than the last one that the peers accepted.
 
-        Their veto would come too late: if the gateway fails first, the order is in doubt until its deadline.
+        In a single round their veto would come too late: if the gateway fails first, the order stays in doubt until its
+        deadline.
         """
         return deadline_ms - time.monotonic() * 1e3 <= self._approved_ms + CLOCK_JUMP_MS
 
@@ -70,16 +71,17 @@ class SingleRound:
         self._approved_ms = deadline_ms - time.monotonic() * 1e3
 
     def is_on(self, toggles: Toggles) -> bool:
-        """Return whether the toggles and the log's rules allow single rounds."""
+        """Return whether the toggles allow single rounds and a gateway generation has been appointed."""
         has_generation = self._state.generations.current.number > 0
         return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
 
     async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
-        """Commit `payloads`, of which the last is `batch`, while the peers judge it. Raises what `agree` raises."""
+        """Commit `payloads`, the last of which encodes `batch`, while the peers judge it. Raises as `Log.agree`
+        does."""
         if not self._is_pipelined:
             self._is_pipelined = True
             self._log.set_pipelined(True)
-        # The peers learn from this very entry that the previous one is committed, and judge on the state after it.
+        # This entry tells the peers that the previous one is committed; they judge after applying that one.
         request = self._opinions.begin(batch.step, batch.proposals, batch.bars, batch.deadline_ms, batch.judged_index)
         try:
             with self._tracer.span("quic_consensus"):
@@ -107,14 +109,16 @@ class SingleRound:
             self.approve(batch.deadline_ms)
 
     def _learn(self, vetoes: list[int]) -> None:
-        """Take two rounds while vetoes are likely to repeat: a vetoed order would hold its exposure for a cycle or two,
-        and the nodes would not see in the entries that the leader should resign.
+        """Fall back to two rounds while vetoes are likely to repeat.
+
+        In a single round, a vetoed order reserves its exposure for a cycle or two, and the entries do not show the
+        other nodes that the leader should resign.
         """
         if vetoes:
             self._is_optimistic = 0 in vetoes and set(vetoes) <= {0, Veto.MEMORY.value}
 
     def pause(self) -> int:
-        """Tell the peers the commit index now, because no single round follows at once.
+        """Send the commit index to the peers now, because no single round follows immediately.
 
         Return the index that they may not have applied yet, or 0.
         """
@@ -125,7 +129,7 @@ class SingleRound:
         return self._state.applied_index
 
     async def start_over(self) -> None:
-        """After a takeover or a fault: return to two rounds, and gather the opinions that open decisions lack."""
+        """Return to two rounds after a takeover or a fault, and gather the opinions that open decisions lack."""
         self.pause()
         self._is_optimistic = False
         state, verifier = self._state, Verifier(self._state.membership.voter_keys)
@@ -144,7 +148,7 @@ class SingleRound:
         await self.complete(sendable)
 
     async def complete(self, decisions: Iterable[OpenDecision]) -> None:
-        """Gather the opinions on those of `decisions` that have none, in their entry or here."""
+        """Gather the opinions on any of `decisions` whose opinions are neither in the log entry nor kept here."""
         for place, decision in _by_place(decisions).items():
             if place not in self._gathered and not (batch := decision.batch()).opinions:
                 verifier = Verifier(self._state.membership.voter_keys)
@@ -152,7 +156,7 @@ class SingleRound:
                 self._keep(LateOpinions(*place, opinions, is_recalled=True))
 
     def opinions_on(self, index: int, part: int) -> bytes | None:
-        """Return what the gateway needs with the certificate; None if the entry itself holds the opinions."""
+        """Return the encoded opinions that the gateway needs with the certificate; None if the entry contains them."""
         return self._gathered.get((index, part))
 
     def take_unlogged(self) -> list[bytes]:
@@ -176,5 +180,5 @@ class SingleRound:
 
 
 def _by_place(decisions: Iterable[OpenDecision]) -> dict[tuple[int, int], OpenDecision]:
-    """Return one decision of each batch that names a generation. Only those can lack opinions."""
+    """Return one decision per batch, keyed by index and part. Only batches with a generation can lack opinions."""
     return {(each.committed.entry.index, each.part): each for each in decisions if each.generation}
