@@ -22,23 +22,23 @@ from core.market.live.source import MarketSource, OpenedBar, SourceError, Unknow
 
 LOOK_S: Final = 0.1
 LATE_MS: Final = 1_000
-"""A bar that the stream has not brought this long after its end is requested."""
+"""A bar is requested if the stream has not delivered it this long after its end."""
 PAGE_ROWS: Final = 900
 STEPS_AWAITED_MAX: Final = 5
 FULL_PAGE_ROWS: Final = 50
-"""After a response with so many new bars, the next page is requested at once."""
+"""If a response holds at least this many new bars, the next page is requested immediately."""
 ANCHOR_STEPS_MAX: Final = 20
-"""How far before a gap a request may start, to include a bar that the exchange lists."""
+"""How many steps before a gap a request may start, in order to include a bar that the exchange lists."""
 UNHURRIED_MS: Final = 5_000
-"""Time between an instrument's requests if steps are so short that a requested bar is too late to trade."""
+"""Interval between an instrument's requests if steps are so short that a requested bar is too late to trade."""
 REQUESTED_STEP_MS_MIN: Final = 15_000
-"""A step of at least this length has time to wait for a bar that must be requested."""
+"""Minimum step length that leaves time to wait for a bar that has to be requested."""
 SLOW_REQUEST_S: Final = 1.0
-"""A request that takes longer no longer holds up those of other instruments."""
+"""After this long, a pending request stops holding up the requests for other instruments."""
 
 
 class BarFeed:
-    """One connection to the exchange. Implements `BarTeller`."""
+    """Fills `LiveBars` from one connection to the exchange. Implements `BarTeller`."""
 
     def __init__(
         self,
@@ -50,8 +50,10 @@ class BarFeed:
         history: int = HISTORY,
         listings: ListingWatch | None = None,
     ) -> None:
-        """`event` is called when the link goes, and when it is back. `wanted()` is the first step that must not be
-        missing; by default it lies `history` steps back. `run` also runs `listings`.
+        """`event` receives status messages, such as the loss and recovery of the connection.
+
+        `wanted()` returns the earliest step whose bars are needed, by default `history` steps back. `run` also runs
+        `listings`.
         """
         self._market = market
         self._source = source
@@ -63,7 +65,7 @@ class BarFeed:
         self._instruments = range(len(market.traded.symbols))
         self._gaps = [Gap(market.step_ms) for _ in self._instruments]
         self._running = market.step_at(self.now_ms())
-        """The latest step that the clock has shown."""
+        """The highest step that the clock has reached."""
         self._requests: dict[int, asyncio.Task[None]] = {}
         self._paused_until_s = 0.0
         self._heard_s = 0.0
@@ -72,7 +74,7 @@ class BarFeed:
         self._priceless: set[int] = set()
         """Instruments for which a bar without prices has been reported."""
         self.problem = "connecting"
-        """Why nothing comes; empty while it does."""
+        """Why no data is arriving; empty while it is."""
         self.pass_on: Callable[[Callable[[Bar], None], Bar], None] = lambda take, bar: take(bar)
         """Lets an injected fault change, delay or drop each bar."""
 
@@ -83,20 +85,20 @@ class BarFeed:
         return self._source
 
     def now_ms(self) -> int:
-        """The exchange's time, as far as it was heard."""
+        """Return the current estimate of the exchange's time."""
         return self._source.clock.now_ms()
 
     def is_far_ahead(self, step: int) -> bool:
-        """Return whether nobody would wait for a step, unless the clock has been corrected backwards meanwhile."""
+        """Return whether a step is too far ahead to wait for, as happens after the clock is corrected backwards."""
         return step > self.newest_closed() + STEPS_AWAITED_MAX
 
     def newest_closed(self) -> int:
-        """The last step whose bar is over."""
+        """Return the latest step whose bar has closed."""
         return self._market.step_at(self.now_ms()) - 1
 
     @property
     def age_s(self) -> float:
-        """Since the exchange said anything."""
+        """Seconds since the last message from the exchange; 0 before the first."""
         return time.monotonic() - self._heard_s if self._heard_s else 0.0
 
     # BarTeller
@@ -115,7 +117,8 @@ class BarFeed:
         if before is None:
             self._gaps[instrument].restart()
         if self.listings is not None:
-            # In the status HALT, Binance streams empty bars: so they can mean a halt, and need not mean its end.
+            # Binance streams empty bars in the status HALT, so an empty bar may indicate a halt and does not prove that
+            # one has ended.
             if self._is_halted(instrument):
                 if opened.bar[4] or before is None:
                     self.listings.doubt(instrument, "trade" if opened.bar[4] else "bar", may_be_back=True)
@@ -129,7 +132,7 @@ class BarFeed:
             self._gaps[instrument].begun = self._market.step_at(opening_ms)
 
     def _step_of(self, opened: OpenedBar) -> int | None:
-        """Return the step of a bar; None if it covers other times than any step does."""
+        """Return the step of a bar, or None if the bar is not aligned with the session's steps."""
         step = self._market.step_at(opened.opening_ms)
         shift_ms = opened.opening_ms - self._market.opening_ms(step)
         if shift_ms and not self._has_shifted_bars:
@@ -142,7 +145,7 @@ class BarFeed:
             if instrument not in self._priceless:
                 self._priceless.add(instrument)
                 self._event(f"ignoring bars of {self._market.traded.symbols[instrument]} that have no positive price")
-        # Beyond what is kept a bar would push out one that is still wanted.
+        # A bar further ahead would evict a bar that is still needed from the ring buffer.
         elif step < self._wanted() + ROWS_KEPT:
             self.pass_on(lambda passed: self._take(step, instrument, passed), opened.bar)
 
@@ -151,7 +154,7 @@ class BarFeed:
             self._advance(instrument)
             self._changed.set()
 
-    # What is there
+    # Availability
 
     def _advance(self, instrument: int) -> Gap:
         """Move an instrument's gap past the bars that have arrived, and record which steps that completes."""
@@ -176,7 +179,7 @@ class BarFeed:
         return listings is not None and bool(listings.obstacles[instrument]) and listings.knows(instrument)
 
     def is_ready(self, step: int, instrument: int) -> bool:
-        """Return whether an instrument's bar is there, and no earlier one is still being fetched for the first time."""
+        """Return whether an instrument's bar has arrived, and no earlier bar still awaits its first fetch."""
         return step < self._gaps[instrument].complete and not self._bars.lacks(self._bars.first + step, instrument)
 
     def has(self, step: int) -> bool:
@@ -184,7 +187,7 @@ class BarFeed:
         return all(self.is_ready(step, instrument) for instrument in self._instruments)
 
     def is_settled(self, step: int, also: Collection[int] = ()) -> bool:
-        """Return whether a step has some bars and waits for no others. It does wait for the instruments in `also`."""
+        """Return whether a step has some bars and awaits no more. Instruments in `also` are awaited even if late."""
         deadline_ms = self.punctuality.deadline_ms(step)
         if deadline_ms is None:
             return self.has(step)
@@ -201,7 +204,7 @@ class BarFeed:
         return gap.lost_until(now_ms, self._market.step_at(now_ms), is_halted=self._is_halted(instrument))
 
     def is_stalled(self, instrument: int) -> bool:
-        """Return whether the latest request for an instrument's missing bars brought none."""
+        """Return whether the latest request for an instrument's missing bars returned none."""
         return self._gaps[instrument].stalled_ms is not None
 
     def carry(self, step: int) -> None:
@@ -209,14 +212,14 @@ class BarFeed:
         self._bars.carry(self._bars.first + max(0, min(step, self._wanted()) - 1), self._bars.first + step + 1)
 
     def agreed_unknown(self, step: int, instrument: int) -> None:
-        """Let later steps go ahead without a bar that the swarm has done without. It is still requested."""
+        """Let later steps proceed without a bar that the swarm has agreed is unknown. The bar is still requested."""
         gap = self._advance(instrument)
         if gap.complete == step:
             gap.examined = step + 1
             self._advance(instrument)
 
     def woken(self) -> None:
-        """Take note of bars that somebody else has put."""
+        """Update the gaps and wake waiting tasks after other code has stored bars in `LiveBars`."""
         for instrument in self._instruments:
             self._advance(instrument)
         self._changed.set()
@@ -224,7 +227,7 @@ class BarFeed:
     # Waiting
 
     async def until(self, step: int, closing_ms: int) -> bool:
-        """Wait for all bars of a step, until the exchange's clock is at `closing_ms`; return whether they are there."""
+        """Wait for all bars of a step, at most until `closing_ms` in exchange time. Return whether they arrived."""
         while not self.has(step):
             if self.is_far_ahead(step) or not await self._wait(closing_ms):
                 return False
@@ -241,7 +244,7 @@ class BarFeed:
         return True
 
     async def _wait(self, until_ms: int) -> bool:
-        """Wait for the next change, at most until a time; return False if that time had already come."""
+        """Wait for the next change, at most until `until_ms`. Return False if that time had already passed."""
         left_s = (until_ms - self.now_ms()) / 1e3
         if left_s <= 0.0:
             return False
@@ -251,10 +254,10 @@ class BarFeed:
                 await self._changed.wait()
         return True
 
-    # The link
+    # Connection
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Follow the stream and request missing bars until cancelled."""
         tasks = [asyncio.create_task(self._ask_forever())]
         if self.listings is not None:
             tasks.append(asyncio.create_task(self.listings.run()))
@@ -281,7 +284,7 @@ class BarFeed:
             await self._ask_for_missing()
 
     def _follow_clock(self) -> None:
-        """Start again after the clock was corrected backwards: the gaps would skip the steps that it had passed."""
+        """Reset the gaps if the clock was corrected backwards; otherwise they would skip the steps that repeat."""
         running = self._market.step_at(self.now_ms())
         if running < self._running - 1:
             self._running, self._gaps = running, [Gap(self._market.step_ms) for _ in self._instruments]
@@ -289,7 +292,7 @@ class BarFeed:
         self._running = max(self._running, running)
 
     async def _ask_for_missing(self) -> None:
-        """Request what the stream has not brought in time, one instrument after another."""
+        """Request the bars that the stream has not delivered in time, one instrument after another."""
         for instrument in self._instruments:
             now_ms, gap = self.now_ms(), self._gaps[instrument]
             last = self._market.step_at(now_ms - LATE_MS) - 1
@@ -315,7 +318,7 @@ class BarFeed:
                 self.listings.delisted(instrument)
             if not error.wait_s:
                 gap.back_off(self.now_ms())
-                if any(other.first > gap.first for other in self._gaps):  # the failure is this symbol's alone
+                if any(other.first > gap.first for other in self._gaps):  # only this symbol is failing
                     gap.stall(self.now_ms(), last + 1)
         else:
             now_ms, gained = self.now_ms(), self._advance(instrument).first - missing
@@ -334,7 +337,7 @@ class BarFeed:
         self._changed.set()
 
     def _anchor(self, instrument: int, missing: int) -> int:
-        """Return the last step before `missing` with a trade: a response that lists it covers what follows."""
+        """Return the last step before `missing` with a trade. A response that includes it confirms later empty bars."""
         for step in range(missing - 1, missing - ANCHOR_STEPS_MAX, -1):
             bar = self._bars.bar(self._bars.first + step, instrument)
             if bar is None or bar[4]:
@@ -342,7 +345,7 @@ class BarFeed:
         return missing - 1
 
     async def ask(self, instrument: int, first: int, count: int) -> None:
-        """Request so many steps of an instrument from `first` on, and take what comes. Raises SourceError."""
+        """Request `count` steps of an instrument, starting at `first`, and store the bars. Raises SourceError."""
         page = await self._source.bars(instrument, self._market.opening_ms(first), count)
         steps = [self._step_of(opened) for opened in page.bars]
         if None in steps:
@@ -357,9 +360,9 @@ class BarFeed:
             elif bars.lacks(bars.first + step, instrument) and step < self._wanted() + ROWS_KEPT:
                 bars.put_empty(bars.first + step, instrument)
         if first <= gap.first:
-            if listed and stop > gap.first:  # the exchange has forgotten what precedes its first bar
+            if listed and stop > gap.first:  # the exchange has no data before the first bar it listed
                 gap.first = max(gap.first, min(begin, stop))
-            elif page.searched_ms:  # no response can show both ends of so long a gap
+            elif page.searched_ms:  # the gap is too long for one response to include both ends
                 gap.first = max(gap.first, self._market.step_at(page.searched_ms))
         self._advance(instrument)
         self._changed.set()

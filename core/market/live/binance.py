@@ -40,13 +40,13 @@ from core.market.spec import Instruments
 from core.market.symbol_rules import TRADING, SymbolRules
 
 FEE_PPM: Final = 1_000
-"""What an account without discounts pays, maker or taker. Its own rates are told to the account alone."""
+"""Maker and taker fee without discounts. An account's actual rates are not available without its API key."""
 PAGE: Final = 1_000
-"""Most klines of one answer."""
+"""Maximum number of klines in one response."""
 SETTLED_MS: Final = 1_500
-"""The last bar of a response counts as final this long after its end, on exchanges that list no bar without a trade."""
+"""A response's last bar counts as final this long after its end, on exchanges that omit bars without trades."""
 KLINE_SETTLED_MS: Final = 10_000
-"""The same for Binance, where a later kline normally follows at once, and its absence suggests a lagging database."""
+"""Replaces `SETTLED_MS` for Binance, where the next kline normally follows at once unless its database lags."""
 SILENCE_S: Final = 20.0
 """A stream that has sent no event for this long after one was due is replaced."""
 ANSWER_BYTES_MAX: Final = RESPONSE_BYTES_MAX
@@ -55,7 +55,7 @@ _DEPTHS: Final = (5, 10, 20)
 _LIMITS: Final = "rateLimits"
 _INVALID_INTERVAL: Final = re.compile(r'"code":\s*-1120\b')
 _INVALID_SYMBOL: Final = re.compile(r'"code":\s*-(1121|1100)\b')
-"""Error codes for a symbol that does not exist, and for one whose characters no symbol has."""
+"""Error codes for a symbol that does not exist, and for one with illegal characters."""
 
 
 class BinanceMarket:
@@ -69,8 +69,9 @@ class BinanceMarket:
         pause: Pause | None = None,
         facts: Mapping[str, Any] | None = None,
     ) -> None:
-        """`address` is the setting `market_address`. A function returns the address of the session's own venue for
-        each connection, and raises OSError while the venue is away.
+        """`address` is the `market_address` setting, or a function that returns the address of the session's venue.
+
+        The function is called for each connection, and raises OSError while the venue is unavailable.
         """
         self._traded = traded
         self._step = step
@@ -110,7 +111,7 @@ class BinanceMarket:
         return await self.get("exchangeInfo", {"symbols": names, "showPermissionSets": "false"})
 
     async def _unknown(self, symbols: Sequence[str]) -> str:
-        """The first that the exchange does not know; it says only that one of them is wrong."""
+        """Find the first unknown symbol by bisection, because the exchange's error does not name it."""
         while len(symbols) > 1:
             half = len(symbols) // 2
             try:
@@ -123,7 +124,7 @@ class BinanceMarket:
         return symbols[0]
 
     async def clock_ms(self) -> int:
-        """The exchange's time."""
+        """Request the exchange's time, and update `clock` with it."""
         asked_s = time.monotonic()
         result = await self.get("time", {})
         with reading("time"):
@@ -147,7 +148,7 @@ class BinanceMarket:
             raise _unknown_symbol(self._traded.symbols[instrument]) from None
         settled_ms = self.clock.now_ms() - KLINE_SETTLED_MS
         with reading("klines"):
-            # One that others follow is final, whatever the clocks say.
+            # A kline that is followed by another is final, regardless of the clock.
             final = rows if rows and rows[-1][6] < settled_ms else rows[:-1]
             found = [self._opened(instrument, row[0], row[1:5], row[5]) for row in final[:count]]
             # Klines come from a database whose lag has no bound: only a later kline shows that none is missing.
@@ -176,7 +177,7 @@ class BinanceMarket:
         await self._follow([f"kline_{self._step}"], take, SILENCE_S + (step_s if step_s > 1 else 0))
 
     async def follow_books(self, levels: int, told: BookTeller, heard: Callable[[], None]) -> None:
-        """See `MarketSource.follow_books`. One level comes at every change, more ten times a second."""
+        """See `MarketSource.follow_books`. One level is sent on every change, deeper books ten times per second."""
         assert self._scale is not None
         scale, first_quotes = self._scale, FirstQuotes(self._best_quotes, told)
 
@@ -191,7 +192,7 @@ class BinanceMarket:
                 told(instrument, *scale.book(instrument, [[event["b"], event["B"]]], [[event["a"], event["A"]]]))
 
         deep = next((depth for depth in _DEPTHS if depth >= levels), _DEPTHS[-1])
-        # Books come when they change, klines always: they show that the link is alive.
+        # Books arrive only on changes; klines arrive every second and serve as a heartbeat.
         kinds = ["bookTicker" if levels == 1 else f"depth{deep}@100ms", "kline_1s"]
         requesting = [asyncio.create_task(first_quotes.run())] if levels == 1 else []
         try:
@@ -221,9 +222,9 @@ class BinanceMarket:
     async def _follow(
         self, kinds: Iterable[str], take: Callable[[int, Mapping[str, Any]], None], silence_s: float
     ) -> NoReturn:
-        """Hand every event to `take` with its instrument; raises SourceError when the link is gone."""
+        """Pass every event to `take` with its instrument. Raises SourceError when the connection is lost."""
         assert self._traded is not None
-        # A session's own venue has symbols of any exchange: some have a stroke, which no name of a stream may have.
+        # A session's own venue may use any exchange's symbols. Some contain a slash, which stream names must not.
         symbols = [symbol.lower().replace("/", "") for symbol in self._traded.symbols]
         names = {f"{symbol}@{kind}": at for at, symbol in enumerate(symbols) for kind in kinds}
         if len(names) > _STREAMS_MAX:
@@ -237,7 +238,7 @@ class BinanceMarket:
             def received(name: str, event: Mapping[str, Any]) -> None:
                 if sent_ms := event.get("E"):
                     self.clock.heard(time_ms_of(sent_ms))
-                # A kline may come twice, but an old book must not overwrite a new one.
+                # Duplicate klines are harmless, but an old book must not overwrite a newer one.
                 if "k" in event or newest.accepts(link, name):
                     take(names[name], event)
 

@@ -1,4 +1,4 @@
-"""The order books of a live market as they are now, for a paper venue to quote and for the gateway to check prices."""
+"""The current order books of a live market, from which a paper venue quotes and the gateway checks prices."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from core.market.live.source import Book as Book
 from core.market.live.source import BookTeller, Level, MarketSource
 
 FRESH_S_LEAST: Final = 2.0
-"""Also where steps are shorter: streams of quotes rest for a second when nothing changes."""
+"""Minimum time for which books stay fresh, even with shorter steps: a quiet quote stream pauses for a second."""
 HEARTBEAT_S_MAX: Final = 2.0
-"""A symbol's heartbeat comes every second, whatever the length of a step."""
+"""Maximum age of a symbol's heartbeat, which is sent every second regardless of the step length."""
 FROZEN_S: Final = 2.0
-"""A book that has not changed for so long is a reason to read the listings again."""
+"""A book that is unchanged for this long triggers a new reading of the listings."""
 CHECK_S: Final = 0.5
 
 NO_BOOK: Final[Book] = ((), ())
 
 
 class LiveBooks:
-    """By instrument, `levels` of each side.
+    """The best `levels` bids and asks of each instrument, kept current from a stream.
 
-    Streams report only changes, so a quiet book stays fresh while its link is alive, its symbol is listed as trading,
-    and, if the source has a heartbeat for each symbol (`book_silence_s`), that heartbeat continues.
+    Streams report only changes, so a quiet book stays fresh while its connection is alive, its symbol is listed as
+    trading, and, if the source has a heartbeat for each symbol (`book_silence_s`), that heartbeat continues.
     """
 
     def __init__(
@@ -51,9 +51,9 @@ class LiveBooks:
         self._heard_s = 0.0
         self._problem = ""
         self.changes = 0
-        """Counts up with every change of a book."""
+        """Incremented on every change of a book."""
         self.quoted: BookTeller = lambda instrument, bids, asks: None
-        """Is told of every change."""
+        """Called on every book update."""
 
     @property
     def is_fresh(self) -> bool:
@@ -66,16 +66,16 @@ class LiveBooks:
         return self.is_fresh and (self._silence_s is None or self._silence_s(instrument) <= HEARTBEAT_S_MAX)
 
     def book(self, instrument: int) -> Book:
-        """Bids and asks, best first; both empty where nothing fresh is known."""
+        """Return the bids and asks, best first. Both are empty if the book is stale or the symbol is halted."""
         return self._books[instrument] if self.is_usable(instrument) else NO_BOOK
 
     def middle(self, instrument: int) -> float | None:
-        """Ticks, between the best bid and the best ask; None without a fresh one of both."""
+        """Return the mid price in ticks, or None without a fresh bid and ask."""
         bids, asks = self.book(instrument)
         return (bids[0][0] + asks[0][0]) / 2 if bids and asks else None
 
     async def follow(self) -> None:
-        """Listen until cancelled."""
+        """Follow the order book stream until cancelled."""
         tasks = []
         if self.listings is not None:
             tasks = [asyncio.create_task(self.listings.run()), asyncio.create_task(self._doubt_forever(self.listings))]
@@ -88,7 +88,7 @@ class LiveBooks:
             await self._source.close()
 
     async def _doubt_forever(self, listings: ListingWatch) -> NoReturn:
-        """Have the listings read again when a book freezes, or when that of a halted symbol moves."""
+        """Trigger a reading of the listings when a book freezes, or when a halted symbol's book changes."""
         while True:
             await asyncio.sleep(CHECK_S)
             for at, changed_s in enumerate(self._changed_s if self.is_fresh else ()):
@@ -110,7 +110,7 @@ class LiveBooks:
         self._problem = ""
 
     def _lost(self, reason: str) -> None:
-        self._books = [NO_BOOK] * len(self._books)  # whatever changed meanwhile was not told
+        self._books = [NO_BOOK] * len(self._books)  # changes during the outage are lost
         self.changes += 1
         if reason != self._problem:
             self._problem = reason

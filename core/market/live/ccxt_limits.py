@@ -1,4 +1,4 @@
-"""Fits a ccxt exchange with what it has no options for: size limits, the proxy variables and the host's budget.
+"""Adds what ccxt has no options for to a ccxt exchange: size limits, proxy variables and the host's rate budget.
 
 Three of its methods are overridden: `init_throttler`, `open`, which creates the HTTP session, and `client`, which
 creates a WebSocket client. ccxt itself limits a WebSocket message to 10 MiB on the wire.
@@ -22,7 +22,7 @@ from net.bounded import MIB, LimitError, shorten, size_text
 from net.transport.proxy_connector import ProxyConnector
 
 UNPACKED_BYTES_MAX: Final = 16 * MIB
-"""Unpacked size of a WebSocket message that an exchange compresses itself."""
+"""Maximum unpacked size of a WebSocket message that the exchange compresses at the application level."""
 _SHUTDOWN: Final = '"serverShutdown"'
 _SHUTDOWN_LENGTH_MAX: Final = 200
 
@@ -83,7 +83,7 @@ def bounded_exchange(
             )
         return found
 
-    # ccxt brings certificates of its own, which lack that of a proxy that inspects TLS.
+    # ccxt bundles its own certificates, which do not include that of a TLS-inspecting proxy.
     if os.path.isfile(certificates := os.environ.get("SSL_CERT_FILE", "")):
         config = {"cafile": certificates, **config}
     methods = {"init_throttler": init_throttler, "open": open_session, "client": client}
@@ -107,7 +107,7 @@ def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> Non
     except Exception as error:
         from ccxt import BaseError, NetworkError
 
-        # ccxt would stop reading the stream without telling those who wait for it.
+        # ccxt would stop reading the stream without notifying the waiting tasks.
         reason = f"unreadable stream message: {shorten(error, 150)}"
         client.on_error(error if isinstance(error, BaseError) else NetworkError(reason))
 

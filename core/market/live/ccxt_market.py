@@ -34,9 +34,9 @@ from net.extras import install_command
 from net.transport.proxy import proxy_failure
 
 MARKETS_TIMEOUT_S: Final = 60.0
-"""For an exchange to list its markets."""
+"""Timeout for loading an exchange's list of markets."""
 SILENCE_S: Final = 120.0
-"""Streams speak only when something is traded, but pings are answered."""
+"""Silence after which a stream fails. A stream without trades sends no data, but still responds to pings."""
 REQUEST_TIMEOUT_S: Final = WAIT_S_MAX + 20.0
 """Includes the wait for the request's turn in the budget."""
 TAKEOVER_S: Final = 30.0
@@ -44,18 +44,18 @@ TAKEOVER_S: Final = 30.0
 CHECK_S: Final = 1.0
 CLOCK_EVERY_S: Final = 300.0
 _CLOCK_SHARE: Final = 0.005
-"""A session's process spends this share of the rate limit on reading the time, but reads it every `CLOCK_EVERY_S`."""
+"""Share of the rate limit that a process spends on reading the time; it reads at least every `CLOCK_EVERY_S`."""
 RESUBSCRIBE_S: Final = 60.0
-"""Time until a symbol that the exchange did not know is subscribed to again."""
+"""Delay before subscribing again to a symbol that the exchange did not recognise."""
 PAGE_LEAST: Final = 100
-"""Bars of one answer, where ccxt does not know how many an exchange gives."""
+"""Bars to request at a time if ccxt does not know the exchange's page size."""
 FEE: Final = 0.001
-"""Where ccxt does not know it."""
+"""Fee rate assumed if ccxt does not know a market's fee."""
 _SYMBOLS_PER_CONNECTION: Final = 100
 
 
 def ccxt_library() -> Any:
-    """The library, which takes a second to import and is optional. Raises SourceError where it is not installed."""
+    """Import `ccxt.pro`, which is optional and takes a second to load. Raises SourceError if it is not installed."""
     try:
         import ccxt.pro
     except ImportError:
@@ -64,8 +64,10 @@ def ccxt_library() -> Any:
 
 
 def spot_market(exchange: Any, name: str, quote: str = "") -> dict[str, Any]:
-    """ccxt's description of a market, by ccxt's name of it (BTC/USD), the exchange's own, its base where `quote` is
-    given, or both in one word (BTCUSD). Raises SourceError.
+    """Return ccxt's description of a spot market. Raises UnknownSymbolError.
+
+    `name` is ccxt's symbol (BTC/USD), the exchange's own id, the base currency if `quote` is given, or both currencies
+    without a slash (BTCUSD).
     """
     spot, wanted = [market for market in exchange.markets.values() if market.get("spot")], name.upper()
     for names in (
@@ -90,7 +92,7 @@ class CcxtMarket:
         pause: Pause | None = None,
         facts: Mapping[str, Any] | None = None,
     ) -> None:
-        """`exchange` is ccxt's id. Raises SourceError for one that cannot be followed by ccxt."""
+        """`exchange` is ccxt's id. Raises SourceError if ccxt cannot stream from that exchange."""
         self._library = ccxt_library()
         kind = getattr(self._library, exchange, None)
         if exchange not in self._library.exchanges or kind is None:
@@ -108,7 +110,7 @@ class CcxtMarket:
         self._refuse_unfit()
         self.facts = dict(facts or {})
         if self.facts:
-            # To read the thousands that an exchange lists takes ccxt seconds, in which a node could do nothing else.
+            # Reuse the stored markets: ccxt takes seconds to parse an exchange's full list, which would block a node.
             self._exchange.set_markets(self.facts["markets"])
 
     def _new_exchange(self) -> Any:
@@ -154,7 +156,7 @@ class CcxtMarket:
         return await self._call(work, timeout_s)
 
     async def _call(self, work: Callable[[], Awaitable[Any]], timeout_s: float | None = None) -> Any:
-        """Await a call into ccxt. Raises SourceError for whatever goes wrong."""
+        """Await a call into ccxt, converting every failure to SourceError."""
         try:
             async with asyncio.timeout(timeout_s):
                 return await work()
@@ -173,10 +175,10 @@ class CcxtMarket:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            # ccxt cancels whoever waits for a link that it closes.
+            # ccxt cancels the tasks that wait on a connection when it closes that connection.
             raise SourceError(f"{self._name} closed the stream") from None
         except Exception as error:
-            # ccxt and an exchange's odd answers raise anything at all.
+            # ccxt can raise any exception type on an unexpected response.
             raise SourceError(f"{self._name}: {_said(error)}") from error
 
     def _told_wait_s(self) -> float:
@@ -185,7 +187,7 @@ class CcxtMarket:
         return retry_after_s(told, PAUSE_S)
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
-        """See `MarketSource.listings`. It works for seconds: not for the loop of a node."""
+        """See `MarketSource.listings`. This blocks for seconds, so do not call it on a node's event loop."""
         await self._ask(self._exchange.load_markets, MARKETS_TIMEOUT_S)
         with reading(self._name):
             markets = [spot_market(self._exchange, name) for name in symbols]
@@ -193,7 +195,7 @@ class CcxtMarket:
             return tuple(self._listing(name, market) for name, market in zip(symbols, markets, strict=True))
 
     async def check_streams(self) -> None:
-        """Raise SourceError if ccxt refuses this market's streams whatever the exchange does. Nothing is sent."""
+        """Raise SourceError if ccxt itself refuses to subscribe to this market's streams. Nothing is sent."""
         if obstacle := await stream_obstacle(self._copy_exchange(), self._names()[0], self._step):
             raise SourceError(
                 f"ccxt cannot stream this market from {self._name}; choose another exchange or --step ({obstacle})"
@@ -219,7 +221,7 @@ class CcxtMarket:
         )
 
     async def clock_ms(self) -> int:
-        """See `MarketSource.clock_ms`; this machine's where the exchange does not tell it."""
+        """See `MarketSource.clock_ms`. Between the rate-limited requests, or if there are none, return the estimate."""
         asked_s = time.monotonic()
         if self._exchange.has.get("fetchTime") and asked_s >= self._clock_due_s:
             now_ms = await self._ask(self._exchange.fetch_time)
@@ -230,12 +232,13 @@ class CcxtMarket:
         return self.clock.now_ms()
 
     def _names(self) -> list[str]:
-        """ccxt's, of what is traded."""
+        """Return ccxt's symbols for the traded instruments."""
         return [market["symbol"] for market in self.facts["markets"]]
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
-        """See `MarketSource.bars`. Exchanges list no bar where nothing was traded, and give as many as they like: after
-        the last one of an answer there may be more, unless it has none at all.
+        """See `MarketSource.bars`.
+
+        Exchanges omit bars without trades and choose their own page size, so more bars may follow any non-empty page.
         """
         name, length = self._names()[instrument], length_ms(self._step)
         limit = min(count + 1, self._exchange.feature_value(name, "fetchOHLCV", "limit") or PAGE_LEAST)
@@ -263,7 +266,7 @@ class CcxtMarket:
         began = getattr(teller, "began", lambda instrument, opening_ms: None)
 
         async def follow(stream: _Stream, instrument: int, name: str) -> NoReturn:
-            running: Sequence[Any] | None = None  # ccxt keeps the row up to date, even when it tells another one
+            running: Sequence[Any] | None = None  # ccxt updates this row in place, even when it returns a different one
             while True:
                 # Waiting on an open stream sends nothing, so no pause applies to it.
                 rows = await self._call(lambda: stream.exchange.watch_ohlcv(name, self._step))
@@ -337,7 +340,7 @@ class _Stream:
         self._first_heard_s = math.inf
 
     def delivered(self, instrument: int) -> None:
-        """Note an update of an instrument."""
+        """Record that an update for the instrument has arrived."""
         self._missing.discard(instrument)
         self._alive()
 

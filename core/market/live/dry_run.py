@@ -1,7 +1,7 @@
-"""Finds out without a network whether ccxt can stream a market.
+"""Checks offline whether ccxt can stream a market.
 
-An exchange's `has` and `timeframes` promise too much: some streams need API keys, or lack spot markets or intervals
-that requests have. ccxt refuses those before it sends anything, so the check subscribes with sending disabled.
+An exchange's `has` and `timeframes` are not reliable: some streams need API keys, or lack spot markets or intervals
+that requests support. ccxt refuses those before it sends anything, so the check subscribes with sending disabled.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ TIMEOUT_S: Final = 1.0
 
 
 class _WouldSend(Exception):
-    """ccxt has accepted the subscription up to its first message."""
+    """Raised instead of sending, which shows that ccxt has accepted the subscription so far."""
 
 
 def _refuse_to_send(*arguments: object, **named: object) -> NoReturn:
@@ -38,7 +38,7 @@ async def stream_obstacle(exchange: Any, symbol: str, step: str) -> str:
             except (ArgumentsRequired, AuthenticationError, BadRequest, NotSupported) as error:
                 return shorten(error, 150)
             except Exception:
-                continue  # Only a real connection can tell.
+                continue  # inconclusive without a real connection
         return ""
     finally:
         await exchange.close()

@@ -14,25 +14,25 @@ from typing import Final
 MEMORY_S: Final = 60.0
 CHECK_EVERY_S: Final = 30.0
 LATE_MS: Final = 200
-"""A message that is older than this was either delayed, or the estimate is ahead. A request decides which."""
+"""An older message means either a network delay or that the estimate is ahead; a time request settles which."""
 PAUSES_S: Final = (1.0, 4.0)
 """The shortest and the longest pause between requests while messages are late or the exchange's time is unknown."""
 HOLD_MS: Final = 250
-"""After a smaller correction backwards the clock stands still, so that timestamps and nonces never decrease."""
+"""After a backward correction smaller than this, the clock holds still, so timestamps and nonces never decrease."""
 JUMP_MS_MAX: Final = 5_000
-"""A message from further beyond the upper bound does not move the clock, but causes a request."""
+"""A timestamp more than this above the upper bound does not move the clock, but triggers a time request."""
 SUSPENDED_S_MIN: Final = 1.0
 _WITH_SLEEP: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 _WITHOUT_SLEEP: Final = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)
-"""Linux has the first name, and macOS the second."""
+"""The clock that stops during a suspend. CLOCK_BOOTTIME exists on Linux, and CLOCK_UPTIME_RAW on macOS."""
 SHOWN_MS: Final = 250
-"""A smaller skew is not reported."""
+"""Smallest clock skew that is reported."""
 SKEW_LIMIT_MS: Final = 1_000
-"""A larger skew raises an alert, which ends below half of it. Binance refuses timestamps that are this far ahead."""
+"""A larger skew raises an alert, which clears below half this value. Binance refuses timestamps this far ahead."""
 
 
 class ExchangeClock:
-    """Times are Unix milliseconds. Until the exchange has sent a timestamp, this is the machine's clock."""
+    """An estimate of the exchange's Unix time in ms. Until the first timestamp arrives, it is the machine's time."""
 
     def __init__(self) -> None:
         self._offsets_ms: tuple[float, float] | None = None
@@ -63,7 +63,7 @@ class ExchangeClock:
         return self.now_ms() * 1_000_000
 
     def _add_suspended_time(self) -> None:
-        """The monotonic clock stands still during a suspend, after which an old decision must not count as recent."""
+        """Advance the estimate by the time spent suspended, so that an old decision does not look recent on resume."""
         slept_s = _suspended_s() - self._suspended_s
         if slept_s < SUSPENDED_S_MIN:
             return
@@ -73,7 +73,8 @@ class ExchangeClock:
         self._upper_ms = None
 
     def heard(self, sent_ms: int) -> None:
-        """Take the timestamp of a message. The fastest message counts; old ones are forgotten, because clocks drift."""
+        """Record a message's timestamp. The least delayed message sets the estimate; old ones expire, as clocks
+        drift."""
         self._add_suspended_time()
         now_s = time.monotonic()
         offset_ms = sent_ms - now_s * 1e3
@@ -87,7 +88,7 @@ class ExchangeClock:
         self._is_doubted = max(self._offsets_ms) - offset_ms > LATE_MS
 
     def measured(self, exchange_ms: int, asked_s: float) -> None:
-        """Take the response to a request for the time that was sent at the monotonic time `asked_s`."""
+        """Record the response to a time request that was sent at the monotonic time `asked_s`."""
         self._add_suspended_time()
         resolution_ms = 1 if exchange_ms % 1_000 else 1_000  # some exchanges report whole seconds
         self._upper_ms = exchange_ms + resolution_ms - asked_s * 1e3
@@ -97,7 +98,7 @@ class ExchangeClock:
         self._is_doubted = False
 
     def begin_check(self) -> bool:
-        """Return whether the exchange should be asked for its time now, and if so, count the request."""
+        """Return whether a time request is due, and if so, record that one is being made."""
         now_s = time.monotonic()
         is_in_doubt = self._is_doubted or self._upper_ms is None
         if now_s - self._checked_s < (self._pause_s if is_in_doubt else CHECK_EVERY_S):

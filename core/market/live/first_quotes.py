@@ -9,12 +9,12 @@ from typing import Final, NoReturn
 from core.market.live.source import Book, BookTeller, SourceError
 
 GATHER_S: Final = 0.1
-"""Lets the first events of all symbols arrive, so that one request serves them all."""
+"""Delay that lets the first events of all symbols arrive, so that one request covers them all."""
 RETRY_S: Final = 5.0
 
 
 class FirstQuotes:
-    """The instruments of one connection that are alive but have had no quote."""
+    """Fetches an initial quote for each instrument that has had events on a connection, but no quote."""
 
     def __init__(self, fetch: Callable[[Sequence[int]], Awaitable[Mapping[int, Book]]], told: BookTeller) -> None:
         """`fetch` returns the current quotes of some instruments, or raises SourceError."""
@@ -25,7 +25,7 @@ class FirstQuotes:
         self._is_due = asyncio.Event()
 
     def streamed(self, instrument: int, *, is_quote: bool) -> None:
-        """Take note of a stream's event. Silent symbols are never requested: a delisted one would fail the request."""
+        """Record a stream event. Silent symbols are never requested, because a delisted one would fail the request."""
         if is_quote:
             self._quoted.add(instrument)
         elif instrument not in self._quoted:
@@ -40,7 +40,7 @@ class FirstQuotes:
             wanted, self._wanted = sorted(self._wanted - self._quoted), set()
             try:
                 found = await self._fetch(wanted) if wanted else {}
-            except SourceError as error:  # until then the gateway denies these orders for lack of a quote
+            except SourceError as error:  # meanwhile the gateway denies these symbols' orders for lack of a quote
                 await asyncio.sleep(max(RETRY_S, error.wait_s))
                 continue
             for instrument, book in found.items():

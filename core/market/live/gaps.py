@@ -7,7 +7,7 @@ from typing import Final
 
 FIRST_RETRY_MS: Final = 600
 RETRY_MS_MAX: Final = 30_000
-"""For steps of more than two minutes, a quarter of the step."""
+"""Longest back-off between requests. For steps over two minutes, a quarter of the step applies instead."""
 PATIENCE_MS: Final = 60_000
 """How long a bar may be missing from the exchange's responses before `Gap.lost_until` gives it up."""
 
@@ -18,13 +18,13 @@ class Gap:
     first: int = 0
     """The first step whose bar is missing and may still be fetched."""
     examined: int = 0
-    """Before this step, each missing bar has been requested in vain, or the nodes have agreed that it is unknown."""
+    """Before this step, each missing bar was requested without success, or the nodes agreed that it is unknown."""
     complete: int = 0
     """Before this step, each bar is known or examined."""
     due_ms: int = 0
     """The earliest time for the next request."""
     stalled_ms: int | None = None
-    """Since when requests have brought nothing."""
+    """The time since which requests have returned no bars; None if they are not stalled."""
     begun: int = -1
     """The latest step in which the stream showed a trade before the bar had closed."""
     _hurried: int = -1
@@ -35,7 +35,7 @@ class Gap:
         self.due_ms, self.stalled_ms, self._retry_ms = due_ms, None, FIRST_RETRY_MS
 
     def hurry(self, step: int) -> None:
-        """End the back-off once for a step that is over and is known to have a bar."""
+        """End the back-off, once per step, if the closed `step` is known to have had a trade."""
         if step == self.begun != self._hurried:
             self._hurried = step
             self.restart()
@@ -45,7 +45,7 @@ class Gap:
         self._retry_ms = min(3 * self._retry_ms, max(RETRY_MS_MAX, self.step_ms // 4))
 
     def stall(self, now_ms: int, until: int) -> None:
-        """Record that a request for the steps before `until` brought nothing, although the exchange works."""
+        """Record that a request for the steps before `until` returned no bars, although the exchange is responding."""
         self.examined = max(self.examined, until)
         if self.stalled_ms is None:
             self.stalled_ms = now_ms

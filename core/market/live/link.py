@@ -11,13 +11,13 @@ from core.market.live.source import SourceError
 
 FIRST_WAIT_S: Final = 0.5
 WAIT_S_MAX: Final = 10.0
-"""The host's budget (`core.market.live.budget`) makes the waits longer when many streams are down."""
+"""Longest back-off. The host's budget (`core.market.live.budget`) lengthens it when many streams are down."""
 UPHELD_S: Final = 60.0
-"""A link that held for so long was a good one: the next wait is short again."""
+"""A connection that lasts this long resets the back-off."""
 
 
 async def keep_linked(follow: Callable[[], Awaitable[None]], lost: Callable[[str], None]) -> NoReturn:
-    """Call `follow` again and again, which raises SourceError when its link is gone; `lost` is told why. For ever."""
+    """Call `follow` forever. When it raises SourceError, pass the reason to `lost`, back off and call it again."""
     wait_s = FIRST_WAIT_S
     while True:
         began_s = time.monotonic()

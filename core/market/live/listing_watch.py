@@ -22,19 +22,19 @@ CCXT_INTERVALS_S: Final = (30.0, 900.0)
 """ccxt can only download all of an exchange's markets, which takes seconds of processor time."""
 CHECK_S: Final = 0.1
 QUIET_SHARE: Final = 1 / 6
-"""While a book stands still for this share of the routine interval, the listings are read as often."""
+"""While a book has been unchanged for this share of the routine interval, the listings are read at that period."""
 
 DOUBT_FACTOR: Final = 4
-"""A doubt that persists causes three readings, each wait this many times longer than the last."""
+"""Back-off factor between the readings that a persistent doubt triggers; there are three such readings."""
 
 Listings: TypeAlias = list[Listing | None]
-"""By instrument; None for a symbol that is not listed."""
+"""The listing of each instrument; None for a symbol that is not listed."""
 Reader: TypeAlias = Callable[[list[list[str]]], Awaitable[dict[str, Listing]]]
 """Reads groups of symbols, as `read_listings` does."""
 
 
 class ListingWatch:
-    """Reads at a routine interval, and sooner when a caller has a reason to doubt the last reading."""
+    """Reads the listings at a routine interval, and sooner when a caller has reason to doubt the last reading."""
 
     def __init__(
         self,
@@ -54,24 +54,24 @@ class ListingWatch:
         self._read_s = clock_s()
         self._retry_s = self._shortest_s
         self._doubts: dict[tuple[int, str], tuple[float, float, float]] = {}
-        """For each reason: when it was last given, when it last caused a reading, and the wait until it may again."""
+        """By instrument and reason: when it was last reported, when it last triggered a reading, and the back-off."""
         self.listings: Listings = [None] * len(symbols)
         self.obstacles = [""] * len(symbols)
-        """Why each symbol is not traded, as `Listing.obstacle` or `DELISTED`; empty if it is, or if nobody knows."""
+        """Why each symbol is not traded (`Listing.obstacle` or `DELISTED`); empty if it is traded or unknown."""
         self.is_current = False
         """Whether the latest reading succeeded."""
         self.on_problem: Callable[[str], None] = lambda text: None
-        """Called with the first of consecutive failures."""
+        """Called with a message for the first failure in a series."""
         self._has_failed = False
         self._outdated: set[int] = set()
         self._outdated_since_request: set[int] = set()
         self._delisted_due_s = 0.0
-        """Each delisted symbol needs a request of its own, so only some readings include them."""
+        """When delisted symbols are next checked. Each needs its own request, so only some readings include them."""
 
     def doubt(self, instrument: int, reason: str = "", *, may_be_back: bool = False) -> None:
-        """Ask for an early reading; with `may_be_back` it also checks whether a delisted symbol has returned.
+        """Schedule an early reading. With `may_be_back`, it also checks whether a delisted symbol has returned.
 
-        A reason that persists is followed up less and less often, and then left to the routine readings.
+        A persistent reason triggers readings less and less often, and is then left to the routine readings.
         """
         now_s = self._clock_s()
         given_s, read_s, wait_s = self._doubts.get((instrument, reason), (now_s, now_s, 0.0))
@@ -85,7 +85,7 @@ class ListingWatch:
         self._doubts[instrument, reason] = now_s, read_s, wait_s
 
     def note_quiet(self, quiet_s: float) -> None:
-        """Note for how long a trading symbol's book has stood still. Only its status can then reveal a halt."""
+        """Read sooner if a trading symbol's book has long been unchanged: only its status can then reveal a halt."""
         if quiet_s >= (interval_s := QUIET_SHARE * self._routine_s):
             self._due_s = min(self._due_s, self._read_s + interval_s)
 
@@ -143,7 +143,7 @@ class ListingWatch:
         return self.listings
 
     async def run(self) -> NoReturn:
-        """Read whenever it is due, until cancelled."""
+        """Read the listings whenever a reading is due, until cancelled."""
         while True:
             if self.is_due:
                 with contextlib.suppress(SourceError):
@@ -168,9 +168,9 @@ def watch_listings(market: LiveMarket, source: MarketSource, pause: Pause | None
 
 
 async def read_listings(source: MarketSource, groups: list[list[str]]) -> dict[str, Listing]:
-    """Return the listings of those symbols that are listed, with one request per group. Raises SourceError.
+    """Return the listings of the symbols that are listed, with one request per group. Raises SourceError.
 
-    One unknown symbol fails the request of its whole group, which is then repeated without it.
+    One unknown symbol fails the request for its whole group, which is then repeated without that symbol.
     """
     found: dict[str, Listing] = {}
     for group in map(list, groups):
@@ -186,7 +186,7 @@ async def read_listings(source: MarketSource, groups: list[list[str]]) -> dict[s
 
 
 async def _in_thread(reader: Reader, groups: list[list[str]]) -> dict[str, Listing]:
-    """Keep the event loop responsive. The thread is a daemon, so that a slow exchange cannot delay a shutdown."""
+    """Run `reader` off the event loop, in a daemon thread so that a slow exchange cannot delay a shutdown."""
     result: Future[dict[str, Listing]] = Future()
     result.set_running_or_notify_cancel()
 

@@ -11,7 +11,7 @@ from core.market.depth import DepthEvents
 from core.market.events import Bars
 
 ROWS_KEPT: Final = 2_048
-"""Rows kept after the initial history: twice the most that a strategy can ask for on a live market."""
+"""Rows kept after the initial history: twice the longest history that a strategy can request on a live market."""
 
 Bar: TypeAlias = tuple[int, int, int, int, int]
 """Open, high, low and close in ticks, volume in lots."""
@@ -20,22 +20,24 @@ UNKNOWN_VOLUME: Final = -1
 
 
 class LiveBars:
-    """Implements `core.market.events.Events`. Rows before `first` are there from the beginning; of later ones the last
-    `ROWS_KEPT` are kept, and each is whole once every instrument has its bar.
+    """The bars of a live market. Implements `core.market.events.Events`.
 
-    Indicators need a number at every step, so `carry` lets the last known close stand in for a bar that is missing.
-    Such a bar stays unknown (see `known`), and the real one replaces it when it arrives.
+    Rows before `first` are the initial history. The latest `ROWS_KEPT` of the later rows are kept in a ring buffer;
+    such a row is complete once every instrument has its bar.
+
+    Indicators need a number at every step, so `carry` substitutes the last known close for a missing bar. Such a bar
+    stays unknown (see `known`), and the real bar replaces it when it arrives.
     """
 
     def __init__(self, history: NDArray[np.int64]) -> None:
-        """`history` int64 [rows, n, 5], as `Bar`, with `UNKNOWN_VOLUME` where a bar is unknown."""
+        """`history` is int64 [rows, n, 5] in the layout of `Bar`, with `UNKNOWN_VOLUME` marking unknown bars."""
         self._history_known = history[:, :, 4] != UNKNOWN_VOLUME
         self._history = history.copy()
         self._history[~self._history_known, 4] = 0
         self.last_closes: NDArray[np.int64] = history[-1, :, 3].copy()
-        """Ticks, int64[n]: what `carry` starts from when the row before is no longer kept."""
+        """Closes in ticks, int64 [n], that `carry` starts from if the previous row is not available."""
         self.first = len(history)
-        """The first row that is to come."""
+        """Index of the first row after the initial history."""
         instruments = history.shape[1]
         self._bars = np.zeros((ROWS_KEPT, instruments, 5), np.int64)
         self._rows = np.full(ROWS_KEPT, -1, np.int64)
@@ -48,11 +50,11 @@ class LiveBars:
 
     @property
     def depth(self) -> tuple[DepthEvents, ...]:
-        """Books are the venue's business."""
+        """Always empty: live order books are kept by the venue."""
         return ()
 
     def put(self, row: int, instrument: int, bar: Bar, *, agreed: bool = False) -> bool:
-        """Take a bar; whether that changed anything. One that the swarm has agreed on stays, whatever comes later."""
+        """Store a bar, and return whether anything changed. Only an agreed bar can replace one the swarm agreed on."""
         slot = row % ROWS_KEPT
         if not self._occupy(row) or (self._agreed[slot, instrument] and not agreed):
             return False
@@ -66,7 +68,7 @@ class LiveBars:
         return changed
 
     def _occupy(self, row: int) -> bool:
-        """Give `row` its slot in the ring; return False if it is too old."""
+        """Assign `row` its slot in the ring buffer. Return False if the row is too old."""
         slot = row % ROWS_KEPT
         if row < self.first or row < self._rows[slot]:
             return False
@@ -76,7 +78,7 @@ class LiveBars:
         return True
 
     def carry(self, first: int, stop: int) -> None:
-        """Make rows first..stop-1 readable: the last known close, with volume 0, stands in for each missing bar."""
+        """Make rows first..stop-1 readable, substituting the last known close with volume 0 for each missing bar."""
         for row in range(max(first, self._carried_until), stop):
             slot = row % ROWS_KEPT
             if self._occupy(row):
@@ -88,12 +90,12 @@ class LiveBars:
         self._carried_until = max(self._carried_until, stop)
 
     def take_revised(self) -> int | None:
-        """Return the first row that changed after `carry` had passed it, since the last call."""
+        """Return and clear the earliest row that has changed after `carry` filled it; None if there is none."""
         revised, self._revised = self._revised, None
         return revised
 
     def put_empty(self, row: int, instrument: int) -> None:
-        """Nothing was traded: the last close stands. Does nothing where that is not known either."""
+        """Store a bar without trades, which repeats the previous close. Do nothing if that close is unknown."""
         if (before := self.bar(row - 1, instrument)) is not None:
             self.put(row, instrument, (before[3], before[3], before[3], before[3], 0))
 
@@ -119,12 +121,12 @@ class LiveBars:
         return table
 
     def lacks(self, row: int, instrument: int) -> bool:
-        """Whether the bar of a row is still to come, or no longer kept."""
+        """Return whether a bar has not arrived yet, or has been evicted."""
         slot = row % ROWS_KEPT
         return row >= self.first and not (self._rows[slot] == row and self._known[slot, instrument])
 
     def is_whole(self, row: int) -> bool:
-        """Whether every instrument has its bar."""
+        """Return whether every instrument has its bar in this row."""
         slot = row % ROWS_KEPT
         return row < self.first or bool(self._rows[slot] == row and self._known[slot].all())
 
@@ -133,32 +135,30 @@ class LiveBars:
         return bool(self._rows[slot] == row and self._is_filled[slot]) or self.is_whole(row)
 
     def _row(self, row: int) -> NDArray[np.int64]:
-        """int64 [n, 5]."""
+        """Return a row's bars, int64 [n, 5]."""
         found: NDArray[np.int64] = self._history[row] if row < self.first else self._bars[row % ROWS_KEPT]
         return found
 
     def table(self, first: int, stop: int) -> NDArray[np.int64]:
-        """Rows first..stop-1, int64 [rows, n, 5], copied. Raises LookupError for one neither whole nor carried."""
+        """Copy rows first..stop-1, int64 [rows, n, 5]. Raises LookupError if a row is neither complete nor carried."""
         missing = next((row for row in range(max(first, self.first), stop) if not self._is_readable(row)), None)
         if missing is not None:
             raise LookupError(f"the bars of row {missing} are missing or incomplete in the live price history")
         return np.stack([self._row(row) for row in range(first, stop)])
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
-        """See `Events`. Raises LookupError as `table`."""
+        """See `Events`. Raises LookupError like `table`."""
         table = self._history[first:stop] if stop <= self.first else self.table(first, stop)
         closes: NDArray[np.int64] = table[:, :, 3]
         return closes
 
     def bars(self, row: int) -> Bars:
-        """See `Events`."""
         return Bars(*np.ascontiguousarray(self.table(row, row + 1)[0].T))
 
     def count(self, first: int, stop: int) -> int:
-        """See `Events`."""
         return (stop - first) * int(self._bars.shape[1])
 
     def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """No quote is a part of the bars."""
+        """Return zeros, because bars contain no quotes."""
         none = np.zeros(self._bars.shape[1], np.int64)
         return none, none

@@ -1,4 +1,4 @@
-"""A session's live market: the exchange's data from when the session was created, and the start of step 0."""
+"""A session's live market: what was fetched from the exchange when the session was created, and when step 0 starts."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from core.market.symbols import distinct_symbols, plain_symbol
 from net.bounded import MIB, parse_json, read_bytes
 
 HISTORY_ROWS: Final = 1_000
-"""Bars from before step 0: all but the last 252 are for the pattern library."""
+"""Number of bars fetched from before step 0. All but the last 252 go to the pattern library."""
 HISTORY_LEAST: Final = 400
-"""An instrument that is listed for a shorter time cannot be traded yet."""
+"""Minimum number of past bars that an instrument needs in order to be traded."""
 INTERVALS_MS: Final = (1_000, 86_400_000)
-"""The shortest and the longest step. Weeks and months are not of one length by everybody's count."""
+"""The shortest and the longest step. Weeks and months are excluded because their definitions vary."""
 _ENDLESS: Final = 1 << 50
-"""Rows of a market that never ends: it has one lap."""
+"""Nominal row count of a live market, so large that the first lap never ends."""
 _YEAR_MS: Final = 365.25 * 86_400_000
 _UNITS: Final = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000))
 _MARKET, _HISTORY = "market.json", "history.npy"
@@ -37,16 +37,16 @@ _HISTORY_BYTES_MAX: Final = 512 * MIB
 
 @dataclass(frozen=True, slots=True)
 class MarketChoice:
-    """`binance:BTCUSDT,eth/usdt`, parsed."""
+    """A parsed market name such as `binance:BTCUSDT,eth/usdt`."""
 
     exchange: str
     symbols: tuple[str, ...]
 
 
 def parse_market(text: str) -> MarketChoice:
-    """Raises ValueError that says what is wanted."""
+    """Parse `EXCHANGE:SYMBOL,SYMBOL`. Raises ValueError that shows the expected format."""
     exchange, _, names = text.partition(":")
-    # Binance's own API knows no slash; ccxt resolves either spelling.
+    # Binance's own API uses no slash; ccxt resolves either spelling.
     spell = plain_symbol if exchange.strip().lower() == "binance" else str.upper
     symbols = distinct_symbols(filter(None, (spell(name.strip()) for name in names.split(","))))
     if not re.fullmatch(r"[a-z0-9_]+", exchange.strip().lower()) or not symbols:
@@ -55,7 +55,7 @@ def parse_market(text: str) -> MarketChoice:
 
 
 def parse_step(text: str) -> int:
-    """How long a step such as `1s` or `5m` is, in milliseconds. Raises ValueError."""
+    """Convert a step length such as `1s` or `5m` to milliseconds. Raises ValueError unless it is from 1s to 1d."""
     step_ms = length_ms(text)
     shortest, longest = INTERVALS_MS
     if not shortest <= step_ms <= longest:
@@ -67,52 +67,52 @@ def parse_step(text: str) -> int:
 
 @dataclass(frozen=True, slots=True)
 class LiveMarket:
-    """The same in every process of a session, from its creation on."""
+    """Describes a live market. It is fixed when the session is created, and identical in all of its processes."""
 
     exchange: str
     address: str
-    """Where it is asked; empty: where that exchange is."""
+    """Address of the market data host; empty for the exchange's default."""
     step: str
-    """The interval, as the exchange calls it."""
+    """The bar interval in the exchange's notation, such as `1m`."""
     start_ms: int
-    """When step 0 begins, in the exchange's time. Step N is the bar from `start_ms` + N steps on."""
+    """Start of step 0 in exchange time. The bar of step N opens N steps after it."""
     traded: Instruments
     quote: str
     """The currency that all instruments are priced in."""
     maker_ppm: int
-    """Fees in millionths of the traded value."""
+    """Maker fee in millionths of the traded value; `taker_ppm` has the same unit."""
     taker_ppm: int
     notional_min: float
-    """The least that an order is worth, quote currency."""
+    """Minimum value of an order, in the quote currency."""
     facts: dict[str, Any] = field(default_factory=dict)
-    """See `core.market.live.source.MarketSource`."""
+    """See `core.market.live.source.MarketSource.facts`."""
 
     @property
     def step_ms(self) -> int:
         return length_ms(self.step)
 
     def opening_ms(self, step: int) -> int:
-        """When the bar of a step begins; steps before 0 are of the history."""
+        """Return the opening time of a step's bar. Negative steps belong to the history."""
         return self.start_ms + step * self.step_ms
 
     def closing_ms(self, step: int) -> int:
         return self.opening_ms(step + 1)
 
     def step_at(self, time_ms: int) -> int:
-        """The step whose bar a time is in."""
+        """Return the step whose bar contains `time_ms`."""
         return (time_ms - self.start_ms) // self.step_ms
 
     def save(self, folder: Path, history: NDArray[np.int64]) -> None:
-        """`history` int64 [rows, n, 5]: the bars before step 0, oldest first."""
+        """Write the market and `history` (int64 [rows, n, 5]: the bars before step 0, oldest first) to `folder`."""
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         values = asdict(self)
-        del values["traded"]  # the session keeps it (`instruments.json`)
+        del values["traded"]  # the session stores it in `instruments.json`
         (folder / _MARKET).write_text(json.dumps(values, indent=1) + "\n", encoding="utf-8")
         np.save(folder / _HISTORY, history)
 
     @classmethod
     def load(cls, folder: Path, traded: Instruments) -> LiveMarket:
-        """Raises MarketDataError for a file that is damaged or beyond the limit."""
+        """Read the market that `save` wrote. Raises MarketDataError if the file is damaged or too large."""
         path = folder / _MARKET
         try:
             return cls(traded=traded, **parse_json(read_bytes(path, _MARKET_BYTES_MAX)))
@@ -145,8 +145,9 @@ class LiveMarket:
         )
 
     def data(self, folder: Path, since: NDArray[np.int64] | None = None) -> MarketData:
-        """With the history of `folder`, and the bars `since` step 0, int64 [steps, n, 5], where they are known. More
-        are put into its `events`, a `LiveBars`.
+        """Return the market data: the history stored in `folder`, followed by the bars in `since`.
+
+        `since` is int64 [steps, n, 5] and starts at step 0. Add later bars to the result's `events`, a `LiveBars`.
         """
         try:
             # Mapping checks the header's shape against the size of the file before anything is allocated.

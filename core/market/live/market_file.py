@@ -1,4 +1,4 @@
-"""The market of a live session as a CSV file that `--data` reads: every bar, the history before step 0 included.
+"""Stores every bar of a live session, including the history before step 0, in a CSV file that `--data` can read.
 
 The line of an unknown bar has a time and a symbol, but neither prices nor a volume.
 """
@@ -20,16 +20,16 @@ _HEADER: Final = b"ts_ns,instrument,open,high,low,close,volume\n"
 
 
 class MarketFile:
-    """Appends whole steps, one after the other. A process that was killed leaves at most half a step, which goes."""
+    """Appends complete steps in order. A partial step left by a killed process is removed on opening."""
 
     def __init__(self, path: Path, market: LiveMarket, history: NDArray[np.int64]) -> None:
-        """`history` int64 [rows, n, 5] is written into a new file. Raises OSError."""
+        """Resume the file, or start a new one with `history` (int64 [rows, n, 5]). Raises OSError."""
         self._market = market
         self._file: BinaryIO = path.open("r+b" if path.exists() else "w+b")
         self._places = [len(f"{size:.12f}".rstrip("0").partition(".")[2]) for size in market.traded.tick_sizes]
         resumed = self._resume()
         self.next_step = -len(history) if resumed is None else resumed
-        """The first that is not in the file."""
+        """The first step that is not in the file."""
         if resumed is None:
             self._file.seek(0)
             self._file.truncate()
@@ -38,7 +38,7 @@ class MarketFile:
                 self.append(row)
 
     def _resume(self) -> int | None:
-        """Cut off a last step that is not whole; None for a file without one that is."""
+        """Truncate the file after its last complete step, and return the next step; None if no step is complete."""
         instruments = len(self._market.traded.symbols)
         size = self._file.seek(0, os.SEEK_END)
         begin = max(0, size - 200 * (2 * instruments + 1))
@@ -56,7 +56,7 @@ class MarketFile:
         return None
 
     def append(self, bars: NDArray[np.int64]) -> None:
-        """The next step, int64 [n, 5]. Raises OSError."""
+        """Append the next step's bars, int64 [n, 5]. Raises OSError."""
         traded, ends_ns = self._market.traded, self._market.closing_ms(self.next_step) * 1_000_000
         lines = []
         for at, (symbol, bar) in enumerate(zip(traded.symbols, bars.tolist(), strict=True)):
@@ -76,7 +76,7 @@ class MarketFile:
 
 
 def read_steps(path: Path, market: LiveMarket) -> NDArray[np.int64]:
-    """Read the bars from step 0 on, int64 [steps, n, 5]; none if there is no file yet.
+    """Read the bars from step 0 onward, int64 [steps, n, 5]. The result is empty if the file does not exist yet.
 
     An unknown bar repeats the last known close, with `UNKNOWN_VOLUME`.
     """

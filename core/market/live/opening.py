@@ -22,7 +22,7 @@ from core.market.units import chosen_lots, units_for
 
 Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000
-"""Step 0 begins so long ago at least: every bar before it is final."""
+"""Step 0 begins at least this long ago, so that every bar before it is final."""
 _REMEDY: Final = "See docs/live.md"
 
 
@@ -42,7 +42,7 @@ def source_of(
     pause: Pause | None = None,
     facts: Mapping[str, Any] | None = None,
 ) -> MarketSource:
-    """Binance Spot by its own protocol, every other exchange by ccxt. Raises SourceError where there is no such one."""
+    """Return the native source for Binance Spot, or a ccxt source for another exchange. Raises SourceError."""
     if exchange == "binance":
         from core.market.live.binance import BinanceMarket
 
@@ -60,7 +60,7 @@ def source_for(market: LiveMarket, pause: Pause | None = None) -> MarketSource:
 
 
 def open_market(choice: MarketChoice, address: str, step: str, wanted: Wanted) -> OpenedMarket:
-    """Raises MarketDataError that says what the exchange has against it. May be called inside an event loop."""
+    """Fetch a market's listings and history. Safe to call inside an event loop. Raises MarketDataError."""
     name = f"{choice.exchange}:{','.join(choice.symbols)}"
     try:
         return _beside(_open(choice, address, step, wanted))
@@ -109,7 +109,10 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
 
 
 def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
-    """In the exchange's ticks and lots. Raises ValueError for what cannot be traded together, or not now."""
+    """Derive the instruments' units from the exchange's tick and lot sizes.
+
+    Raises ValueError if the symbols have different quote currencies, or if none of them is trading.
+    """
     if all(listing.obstacle for listing in listings):
         raise ValueError(f"{listings[0].symbol} is not traded now at the exchange ({listings[0].obstacle})")
     quotes = sorted({listing.quote for listing in listings})
@@ -123,7 +126,7 @@ def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
 
 
 async def _pages(source: MarketSource, market: LiveMarket, instrument: int) -> list[Page]:
-    """Fetch the bars before step 0. A page starts with the last bar of the one before, so that no gap lies between."""
+    """Fetch the bars before step 0. Consecutive pages overlap by one bar, so that there is no gap between them."""
     first, pages = -HISTORY_ROWS, []
     while first < 0:
         page = await source.bars(instrument, market.opening_ms(first), -first)
@@ -137,7 +140,7 @@ async def _pages(source: MarketSource, market: LiveMarket, instrument: int) -> l
 
 
 def _aligned(market: LiveMarket, pages: Sequence[Page]) -> LiveMarket:
-    """Move step 0 back onto the exchange's own grid: some start their days at midnight in their time zone."""
+    """Move step 0 back to one of the exchange's bar boundaries: some exchanges start a day at local midnight."""
     openings_ms = [bar.opening_ms for page in pages for bar in page.bars]
     shift_ms = (market.start_ms - max(openings_ms, default=market.start_ms)) % market.step_ms
     return replace(market, start_ms=market.start_ms - shift_ms)

@@ -15,16 +15,16 @@ REPORTED_S: Final = 10.0
 
 
 class Pause:
-    """An exchange counts the requests of an address, not those of a process."""
+    """A pause in requests, shared through a file because an exchange counts requests per address, not per process."""
 
     def __init__(self, file: Path | None = None) -> None:
         """`file` is shared by the processes of a session."""
         self._file = file
         self._until_s = 0.0
-        """On the monotonic clock."""
+        """End of this process's pause, on the monotonic clock."""
 
     def _shared(self) -> tuple[float, int, float]:
-        """Return the rest of the file's pause (negative once it is over), its HTTP status and its whole length."""
+        """Return the shared pause's remaining time (negative once it is over), HTTP status and total length."""
         if self._file is not None:
             with contextlib.suppress(OSError, ValueError):
                 # A file from the future was written before the clock was set back.
@@ -34,7 +34,7 @@ class Pause:
         return 0.0, 0, 0.0
 
     def left_s(self) -> float:
-        """Return the rest of the pause; 0 without one."""
+        """Return the remaining time of the pause, or 0 if there is none."""
         return min(max(0.0, self._until_s - time.monotonic(), self._shared()[0]), PAUSE_S_MAX)
 
     def refusal(self) -> tuple[int, float]:

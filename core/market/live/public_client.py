@@ -40,7 +40,7 @@ MESSAGE_BYTES_MAX: Final = 4 << 20
 PAUSE_S: Final = 60.0
 """Length of a pause if the refusal has no Retry-After header."""
 PACE_WAIT_S_MAX: Final = 5.0
-"""A paced request waits for its turn if that is at most so far away."""
+"""Longest time that a paced request waits for its turn; if the wait would be longer, the request fails."""
 _FIREWALL: Final = 403
 _REFUSALS: Final = (_FIREWALL, 418, 429)
 _SHUTDOWN: Final = "!serverShutdown"
@@ -51,8 +51,9 @@ class PublicClient:
     """One process's HTTP session with the exchange."""
 
     def __init__(self, address: str | Callable[[], str], pause: Pause, now_ms: Callable[[], int]) -> None:
-        """A function as `address` returns that of the session's own venue, which has no limits and is never reached
-        through a proxy. `now_ms` is the exchange's clock.
+        """`address` may be a function that returns the address of the session's own venue.
+
+        That venue has no rate limits and is never reached through a proxy. `now_ms` reads the exchange's clock.
         """
         self._address = address
         self._is_own_venue = not isinstance(address, str)
@@ -91,14 +92,14 @@ class PublicClient:
             raise SourceError(f"the exchange asked for a pause in requests of {ceil(wait_s)} s", wait_s)
 
     def _check_status(self, status: int, headers: Mapping[str, str]) -> None:
-        """Raise SourceError for a refusal. A client that goes on after a rate limit's refusal is banned."""
+        """Raise SourceError for a refusal, and pause after a rate limit: a client that keeps sending is banned."""
         if status == REGION_BLOCKED:
             raise SourceError(REGION_BLOCKED_TEXT, PAUSE_S)
         if status not in _REFUSALS:
             return
         wait_s = retry_after_s(headers.get("Retry-After", ""), PAUSE_S)
         self._pause.begin(wait_s, status)
-        # The firewall guards one host, and must not keep a gateway from reaching another.
+        # A firewall refusal applies to one host, and must not keep a gateway from reaching another.
         self._budget.pause(wait_s, spares_gateways=status == _FIREWALL)
         who = "the exchange's firewall" if status == _FIREWALL else "the exchange"
         raise SourceError(f"{who} refuses requests ({status}) for {wait_s:.0f} s", wait_s)
@@ -111,7 +112,7 @@ class PublicClient:
         return LISTINGS if is_repeated and path == "exchangeInfo" else None
 
     async def _book(self, path: str, is_repeated: bool) -> int:
-        """Book a request in the budget, and return the exchange's time. Raises SourceError if there is no room."""
+        """Charge a request to the budget, and return the exchange's time. Raises SourceError if the budget is spent."""
         weight, is_backfill = WEIGHTS.get(path, 1), path == "klines"
         while True:
             self._refuse_paused()
@@ -126,7 +127,7 @@ class PublicClient:
         return now_ms
 
     async def get(self, path: str, params: Mapping[str, Any], *, is_repeated: bool = False) -> Any:
-        """Return the JSON response to a request; `is_repeated` if a running session makes it. Raises SourceError."""
+        """Return the JSON response to a request. Set `is_repeated` in a running session. Raises SourceError."""
         spent_ms = await self._book(path, is_repeated)
         address, session = f"{self._place().requests}/api/v3/{path}", self._client()
         try:
@@ -160,7 +161,7 @@ class PublicClient:
         self._refuse_paused()
         address = f"{self._place().streams}/stream?streams={'/'.join(names)}"
         if wait_s := self._budget.connect(self.limits, is_retry=link.is_retry):
-            # Repeat the cause, if there is one: the wait is only its consequence.
+            # Report the original failure, if there is one: the wait is only its consequence.
             waiting = "waiting to connect: this host has used its share of the exchange's limit on connections"
             raise SourceError(self._stream_problem or waiting, wait_s)
         try:

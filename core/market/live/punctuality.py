@@ -13,7 +13,7 @@ from core.market.live.live_market import LiveMarket
 GRACE_MS_MAX: Final = 5_000
 """After a step's first bar, the others have a quarter of a step to arrive, and at most this long."""
 PROBATION_STEPS: Final = 2
-"""An instrument is waited for again once so many of its bars in a row were on time."""
+"""A late instrument is waited for again after this many consecutive bars on time."""
 _STEPS_KEPT: Final = 8
 
 

@@ -1,4 +1,4 @@
-"""Replaces a stream's connection before the exchange cuts it: the new one is open before the old one is closed."""
+"""Replaces a stream's connection before the exchange closes it, opening the new one before closing the old one."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX
 from core.market.live.source import SourceError
 
 LIFETIME_S: Final = 23 * 3_600.0
-"""Binance and others cut a connection after 24 hours."""
+"""Age at which a connection is replaced. Binance and others close a connection after 24 hours."""
 LIFETIME_SPREAD: Final = 0.02
-"""A session's connections are of one age, so each is replaced up to this share of its lifetime earlier."""
+"""A session's connections open together, so each is replaced early by a random share of its lifetime, up to this."""
 OVERLAP_S: Final = 2.0
 """The old connection stays open for this long, to deliver what was sent before the new one had subscribed."""
 
@@ -28,9 +28,9 @@ class StreamLink:
     number: int
     """0 for the first connection, higher for each replacement."""
     is_retry: bool = False
-    """It replaces a connection that was to be closed as soon as it had opened."""
+    """Whether it replaces a connection whose shutdown was announced as soon as it had opened."""
     ready: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set once it delivers everything that the previous connection does."""
+    """Set once this connection delivers everything that the previous one does."""
     expiring: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the exchange announces that it will close the connection."""
 
@@ -42,7 +42,7 @@ class NewestLink:
         self._numbers: dict[object, int] = {}
 
     def accepts(self, link: StreamLink, subject: object) -> bool:
-        """Return whether no newer connection has delivered `subject`; `link` may lag behind such a one."""
+        """Return whether no newer connection has delivered `subject`. If one has, `link`'s update may be stale."""
         if link.number < self._numbers.get(subject, 0):
             return False
         self._numbers[subject] = link.number
@@ -54,7 +54,7 @@ class NewestLink:
 
 
 async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoReturn]]) -> NoReturn:
-    """Run `read` for one connection after another, overlapping. Raises its SourceError when no connection is left."""
+    """Run `read` on successive, overlapping connections. Raises its SourceError when no connection is left."""
     numbers, tasks = count(), dict[StreamLink, asyncio.Task[NoReturn]]()
 
     def start(is_retry: bool) -> StreamLink:

@@ -18,11 +18,11 @@ from core.market.live.responses import integer_of
 
 
 class Counted(StrEnum):
-    """What is counted, by the exchange's names."""
+    """The kinds of rate limit, with the exchange's names as values."""
 
     WEIGHT = "REQUEST_WEIGHT"
     ORDERS = "ORDERS"
-    """Orders that did not trade yet, of the whole account."""
+    """Unfilled orders, counted across the whole account."""
     CONNECTIONS = "CONNECTIONS"
 
 
@@ -34,7 +34,7 @@ DOCUMENTED_LIMITS: Final = (
     {"rateLimitType": Counted.WEIGHT, "interval": "MINUTE", "intervalNum": 1, "limit": 6_000},
     {"rateLimitType": Counted.CONNECTIONS, "interval": "MINUTE", "intervalNum": 5, "limit": 300},
 )
-"""What holds before the exchange was asked for its own."""
+"""The limits assumed until the exchange has reported its own."""
 
 WEIGHTS: Final = {
     "exchangeInfo": 20,
@@ -50,10 +50,10 @@ WEIGHTS: Final = {
     "referencePrice": 2,
     "depth": 5,
 }
-"""Documented, of the requests that we send; 1 for what is not here."""
+"""Documented weight of each request that we send; requests not listed here weigh 1."""
 
 LIMITS_MAX: Final = 64
-"""Different limits of one exchange: every order is checked against each."""
+"""Maximum number of distinct limits per exchange, because every order is checked against each of them."""
 _INTERVAL_COUNT_BOUND: Final = 1_000_000
 
 QUESTIONS_SHARE: Final = 0.8
@@ -61,7 +61,7 @@ QUESTIONS_SHARE: Final = 0.8
 
 
 class Limit(NamedTuple):
-    """At most `most` of one kind in each interval."""
+    """A rate limit: at most `most` units of `kind` in each interval of `length_ms`."""
 
     kind: Counted
     length_ms: int
@@ -85,19 +85,19 @@ class _Interval:
 
 
 class RequestBudget:
-    """The limits of one exchange, and what is used of them."""
+    """The rate limits of one exchange, and their current usage."""
 
     def __init__(self, limits: Iterable[Mapping[str, Any]] = ()) -> None:
-        """`limits` as exchangeInfo lists them; more are learned from it and from answers."""
+        """`limits` has the format of exchangeInfo's `rateLimits`. More limits are learned from later responses."""
         self._intervals: dict[tuple[str, int], _Interval] = {}
         self._paused_until_ms: dict[Counted | None, int] = {}
         self.learn(limits, 0)
 
     def learn(self, rows: Iterable[Mapping[str, Any]], now_ms: int, orders_under_way: int = 0) -> None:
-        """Take `rateLimits` of an answer: limits, and where it tells them, counts.
+        """Update the limits, and any reported usage, from a response's `rateLimits`.
 
-        `orders_under_way` were sent and are not answered, so the count lacks them. Raises KeyError, TypeError or
-        ValueError for what is no such list.
+        `orders_under_way` is the number of orders in flight, which the reported count does not include. Raises
+        KeyError, TypeError or ValueError if the rows are malformed.
         """
         for row in rows:
             length_ms = _INTERVAL_MS[row["interval"]] * integer_of(int(row["intervalNum"]), 1, _INTERVAL_COUNT_BOUND)
@@ -106,7 +106,7 @@ class RequestBudget:
             if interval is None:
                 if len(self._intervals) >= LIMITS_MAX:
                     raise ValueError(f"the exchange reported more than {LIMITS_MAX} different rate limits")
-                # What left before we knew of this limit counts for it too.
+                # Requests sent before this limit was known count towards it too.
                 spent = max(
                     (each.used_at(now_ms) for (kind, _), each in self._intervals.items() if kind == place[0]), default=0
                 )
@@ -115,13 +115,13 @@ class RequestBudget:
             if "count" not in row:
                 continue
             used, told = interval.used_at(now_ms), integer_of(int(row["count"]))
-            # Orders that trade are taken off the count; weight never is, and what we have under way is in ours alone.
+            # Fills lower the order count. Weight never falls, and only our own count includes requests in flight.
             interval.used = told + orders_under_way if place[0] == Counted.ORDERS else max(used, told)
 
     def learn_from_headers(self, headers: Mapping[str, str], spent_ms: int) -> None:
-        """Take the weight that an answer over HTTP says is used, by this address as a whole.
+        """Update the used weight from an HTTP response's headers, which count all clients at this address.
 
-        `spent_ms`: when `spend` was told of the request. An answer says nothing about the interval after that.
+        `spent_ms` is the time passed to `spend` for the request. The headers do not apply to any later interval.
         """
         for name, value in headers.items():
             if (found := _USED_WEIGHT.fullmatch(name)) and value.isdecimal() and len(value) < 19:
@@ -148,26 +148,26 @@ class RequestBudget:
         self._intervals[limit.kind, limit.length_ms].used = max(used, self.used(limit, now_ms))
 
     def spend(self, kind: Counted, amount: int, now_ms: int) -> None:
-        """So much leaves now."""
+        """Add `amount` to the usage of every limit of this kind."""
         for (counted, _), interval in self._intervals.items():
             if counted == kind:
                 interval.used = interval.used_at(now_ms) + amount
 
     def wait_ms(self, kind: Counted, amount: int, now_ms: int, share: float = 1.0) -> int:
-        """How long `amount` more must wait to stay within `share` of every limit, and out of a pause; 0: not at all."""
+        """Return how long to wait until `amount` fits within `share` of every limit and no pause applies; 0 if now."""
         wait_ms = self.paused_ms(now_ms, kind)
         for (counted, _), interval in self._intervals.items():
             used = interval.used_at(now_ms)
-            # What alone is more than the share would wait for ever: it goes first in its interval.
+            # An amount larger than the share would wait forever, so allow it as the first in an interval.
             if counted == kind and used and used + amount > share * interval.limit:
                 wait_ms = max(wait_ms, interval.left_ms(now_ms))
         return wait_ms
 
     def pause(self, until_ms: int, kind: Counted | None = None) -> None:
-        """The exchange refused, and says when it may be asked again; `kind` None: for anything."""
+        """Record that the exchange refuses requests of `kind` until `until_ms`; None means all requests."""
         self._paused_until_ms[kind] = max(self._paused_until_ms.get(kind, 0), until_ms)
 
     def paused_ms(self, now_ms: int, kind: Counted | None = None) -> int:
-        """How long nothing of a kind may be asked; 0: it may."""
+        """Return the remaining time of the pause for requests of `kind`, or 0 if there is none."""
         paused = self._paused_until_ms
         return max(0, paused.get(None, 0) - now_ms, paused.get(kind, 0) - now_ms) if paused else 0

@@ -15,9 +15,9 @@ from core.market.symbol_rules import SymbolRules
 from net.bounded import MIB, LimitError, size_text
 
 RESPONSE_BYTES_MAX: Final = 64 * MIB
-"""Unpacked size of an HTTP response: four times Binance's list of all its symbols."""
+"""Maximum unpacked size of an HTTP response: four times the size of Binance's list of all its symbols."""
 VALUES_MAX: Final = 3_000_000
-"""JSON values in one response. Parsed, a value of three bytes can take 200."""
+"""Maximum number of JSON values in one response. A three-byte value can take 200 bytes once parsed."""
 INTEGER_BOUND: Final = 1 << 63
 TIME_MS_MAX: Final = INTEGER_BOUND // 1_000_000
 """The latest Unix time whose nanoseconds fit 64 bits, in the year 2262."""
@@ -27,7 +27,7 @@ _EXPONENT_MAX: Final = 40
 _NUMBER_LENGTH_MAX: Final = 100
 
 MALFORMED: Final = (ValueError, LookupError, AttributeError, TypeError, ArithmeticError, RecursionError)
-"""What reading JSON of an unexpected shape raises."""
+"""The exceptions raised by code that reads JSON of an unexpected shape."""
 
 
 async def read_body(chunks: AsyncIterable[bytes]) -> bytearray:
@@ -59,7 +59,7 @@ def describe_web_page(body: bytes | bytearray) -> str:
 
 
 def decimal_of(value: object) -> Decimal:
-    """Return a price or an amount. Converting 1e999999 to an integer would block the process for many seconds."""
+    """Parse a price or an amount, refusing huge exponents: converting 1e999999 to an integer takes many seconds."""
     text = str(value)
     try:
         number = Decimal(text)

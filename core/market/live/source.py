@@ -23,14 +23,14 @@ Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 DELISTED: Final = "delisted"
 """Stands in for `Listing.obstacle` when the exchange no longer lists a symbol."""
 _EXPONENT_MAX: Final = 18
-"""A number with a smaller decimal exponent fits 64 bits, which is cheaper to test than its value."""
+"""A number with a smaller decimal exponent fits in 64 bits. Testing the exponent is cheaper than the value."""
 
 
 class SourceError(RuntimeError):
-    """The exchange does not answer, refuses, or cut the link; the text is a sentence."""
+    """The exchange did not respond, refused a request or closed the connection. The message is for the user."""
 
     def __init__(self, text: str, wait_s: float = 0.0) -> None:
-        """`wait_s`: it wants to hear nothing of us for so long."""
+        """`wait_s` is how long to wait before sending the exchange another request."""
         super().__init__(text)
         self.wait_s = wait_s
 
@@ -45,18 +45,18 @@ class UnknownSymbolError(SourceError):
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """What an exchange says of one symbol, in its own units."""
+    """An exchange's description of one symbol, in the exchange's own units."""
 
     symbol: str
     quote: str
-    """The currency of its prices."""
+    """The currency in which the symbol is priced."""
     obstacle: str
-    """Why it is not traded now; empty where it is."""
+    """Why the symbol is not trading at present; empty if it is."""
     tick_size: float
     lot_size: float
     notional_min: float
     maker_ppm: int
-    """Fees in millionths of the traded value."""
+    """Maker fee in millionths of the traded value; `taker_ppm` has the same unit."""
     taker_ppm: int
     quantity_min: float = 0.0
     """The smallest quantity of an order; 0 if the exchange names none."""
@@ -64,7 +64,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class OpenedBar:
-    """A bar that is closed."""
+    """A closed bar with its opening time."""
 
     opening_ms: int
     bar: Bar
@@ -84,47 +84,52 @@ class Page:
     """From the first of `bars` until this time, an interval without a bar had no trade. A page confirms nothing about
     the time before its first bar: exchanges forget old bars, and some ignore the requested start."""
     searched_ms: int = 0
-    """If not 0, the exchange may have looked no further than this time in the past, so later bars may exist."""
+    """If not 0, the exchange may have searched only up to this past time, so later bars may exist."""
 
 
 class BarTeller(Protocol):
-    """Hears what a stream of bars brings."""
+    """Receives the events of a bar stream."""
 
     def heard(self) -> None:
-        """The exchange said something."""
+        """Handle any message from the exchange as a sign that the stream is alive."""
 
     def closed(self, instrument: int, opened: OpenedBar) -> None:
-        """A bar is final."""
+        """Handle a bar that has become final."""
 
 
 BookTeller: TypeAlias = Callable[[int, Sequence[Level], Sequence[Level]], None]
-"""Is told instrument, bids and asks, best first; an empty side is empty."""
+"""Callback that receives an instrument's index, bids and asks, best first. Either side may be empty."""
 
 
 class MarketSource(Protocol):
-    """One exchange as one process sees it."""
+    """One process's access to an exchange's market data."""
 
     clock: ExchangeClock
 
     @property
     def facts(self) -> dict[str, Any]:
-        """What it learned in `listings` and need not ask again, as JSON: a session keeps it for its processes."""
+        """JSON data that `listings` fetched. A session stores it, so that its processes need not request it again."""
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
-        """In their order. Raises SourceError, or UnknownSymbolError for the first symbol that is not listed."""
+        """Return the listings in the order of `symbols`.
+
+        Raises SourceError, or UnknownSymbolError for the first symbol that is not listed.
+        """
 
     async def clock_ms(self) -> int:
-        """The exchange's time. Raises SourceError."""
+        """Return the exchange's time. Raises SourceError."""
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
-        """Closed bars from the one that opens at `from_ms` on: `count`, or what there is. Raises SourceError."""
+        """Return up to `count` closed bars, starting with the bar that opens at `from_ms`. Raises SourceError."""
 
     async def follow_bars(self, teller: BarTeller) -> None:
-        """Tell the bars of every instrument as they come. Returns never; raises SourceError when the link is gone."""
+        """Pass every instrument's bars to `teller`. Never returns; raises SourceError when the connection is lost."""
 
     async def follow_books(self, levels: int, told: BookTeller, heard: Callable[[], None]) -> None:
-        """Tell every change of the books, `levels` of each side, and call `heard` at whatever comes: books of which
-        nothing was told since are unchanged. As `follow_bars`.
+        """Pass every change in the best `levels` bids and asks to `told`, and call `heard` on every message.
+
+        A call of `heard` confirms that the books not passed to `told` are unchanged. Never returns; raises SourceError
+        when the connection is lost.
         """
 
     async def close(self) -> None: ...
@@ -140,28 +145,28 @@ def reading(subject: str) -> Iterator[None]:
 
 
 class UnitScale:
-    """Decimal text of an exchange as ticks and lots."""
+    """Converts an exchange's decimal prices and quantities to ticks and lots."""
 
     def __init__(self, traded: Instruments) -> None:
         self._ticks = [Decimal(str(tick)) for tick in traded.tick_sizes]
         self._lots = [Decimal(str(lot)) for lot in traded.lot_sizes]
 
     def price(self, instrument: int, text: str | float) -> int:
-        """Nearest tick. Raises ArithmeticError or ValueError for what is no number, or beyond 64 bits."""
+        """Round a price to ticks. Raises ArithmeticError or ValueError if it is not a number or exceeds 64 bits."""
         ticks = Decimal(str(text)) / self._ticks[instrument]
         if ticks.adjusted() >= _EXPONENT_MAX and ticks.copy_abs() >= INTEGER_BOUND - 1:
             raise ValueError(f"the exchange's price {text!r:.40} is too large")
         return round(ticks)
 
     def quantity(self, instrument: int, text: str | float) -> int:
-        """Whole lots, rounded down. Raises as `price` does."""
+        """Round a quantity down to whole lots. Raises the same errors as `price`."""
         lots = Decimal(str(text)) / self._lots[instrument]
         if lots.adjusted() >= _EXPONENT_MAX and lots.copy_abs() >= INTEGER_BOUND:
             raise ValueError(f"the exchange's quantity {text!r:.40} is too large")
         return int(lots)
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:
-        """`prices`: open, high, low, close."""
+        """Convert a bar's `prices` (open, high, low, close) and volume."""
         first, high, low, close = (self._bar_price(instrument, each) for each in prices)
         return first, high, low, close, self.quantity(instrument, volume)
 
@@ -176,10 +181,10 @@ class UnitScale:
         return self.levels(instrument, bids, 1), self.levels(instrument, asks, -1)
 
     def levels(self, instrument: int, rows: Sequence[Sequence[str | float]], side: int = 0) -> list[Level]:
-        """Convert one side of a book: 1 for bids, -1 for asks. Levels of less than a lot are left out.
+        """Convert one side of a book; `side` is 1 for bids and -1 for asks. Levels of less than one lot are dropped.
 
-        After the exchange has made its tick finer, a price between two of ours moves to the one that is worse for a
-        taker, so that the book never crosses. Levels that meet are merged.
+        If the exchange has reduced its tick size, a price between two of our ticks is rounded against the taker, so
+        that the book never crosses. Levels that round to the same price are merged.
         """
         found: dict[int, int] = {}
         for row in rows:

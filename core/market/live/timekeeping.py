@@ -1,4 +1,4 @@
-"""Keeps a market source's clock at the exchange's time, by asking for it whenever the clock is in doubt."""
+"""Synchronises a market source's clock with the exchange, by requesting the time regularly and when in doubt."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def keeping_time(source: MarketSource) -> AsyncIterator[None]:
 
 
 async def _check_forever(source: MarketSource) -> NoReturn:
-    # The first check comes at once, and is more exact than the request that had to open the connection.
+    # The first check is immediate, and is more precise than the request that had to open the connection.
     while True:
         await asyncio.sleep(LOOK_S)
         if source.clock.begin_check():

@@ -27,13 +27,13 @@ class Bucket:
 
 STREAMS: Final = Bucket("streams", rate=0.25, burst=0.25)
 STREAM_RETRIES: Final = Bucket("streams", rate=0.25, burst=0.1)
-"""The same bucket, but most of it stays full: when the exchange is back, all streams can reconnect at once."""
+"""The `STREAMS` bucket with a smaller burst. The reserve lets all streams reconnect at once after an outage."""
 ORDER_CONNECTIONS: Final = Bucket("order connections", rate=0.15, burst=0.15)
 BACKFILL: Final = Bucket("backfill", rate=0.4, burst=0.2)
 BACKFILL_WITHOUT_STREAM: Final = Bucket("backfill", rate=0.4, burst=0.05)
 """Leaves a reserve for the last gap, which a node must fill before it can trade once its stream is back."""
 LISTINGS: Final = Bucket("listings", rate=0.2, burst=0.15)
-"""Keeps the sessions' repeated readings of the symbols' status from crowding out back-filling."""
+"""Keeps the sessions' repeated readings of the symbols' status from crowding out backfill requests."""
 
 BACKFILL_SHARE: Final = 0.6
 MARKET_SHARE: Final = 0.7
@@ -45,7 +45,7 @@ _CONNECTED_LIFETIME_S: Final = 600.0
 
 
 class AddressBudget:
-    """One client's view of the budget. A gateway's view has priority over those that read market data."""
+    """One client's view of the shared budget. A gateway has priority over clients that read market data."""
 
     def __init__(self, counters: SharedCounters, *, is_gateway: bool = False) -> None:
         self._counters = counters
@@ -66,7 +66,7 @@ class AddressBudget:
             self._counters.raise_to(name, self._counters.now_s + wait_s, wait_s)
 
     def paused_s(self) -> float:
-        """Return the rest of the current pause; 0 without one."""
+        """Return the remaining time of the current pause, or 0 if there is none."""
         with self._counters.synced():
             until_s = max(self._counters.get("pause"), 0.0 if self._is_gateway else self._counters.get("market pause"))
             return max(0.0, until_s - self._counters.now_s)
@@ -111,10 +111,10 @@ class AddressBudget:
                 counters.raise_to(_weight_name(limit, now_ms), limits.used(limit, now_ms), limit.length_ms / 1e3)
         return wait_ms / 1e3
 
-    # Requests through ccxt, which knows how long each request occupies the exchange's limit
+    # Requests through ccxt, which measures a request's cost in seconds of the rate limit
 
     def queue(self, cost_s: float, wait_s_max: float) -> float:
-        """Return when it is the turn of a request for market data. The turn is booked unless it is after `wait_s_max`.
+        """Return the seconds until a market data request's turn, and reserve the turn if that is within `wait_s_max`.
 
         The request must pass `occupy` as well.
         """
@@ -125,7 +125,11 @@ class AddressBudget:
             return wait_s
 
     def occupy(self, cost_s: float, unit_s: float) -> float:
-        """Book a request. Market data needs an idle limit, while a gateway may overtake two requests of `unit_s`."""
+        """Charge a request, or return the seconds to wait.
+
+        A market data request needs an empty backlog. A gateway may run ahead by two requests of `unit_s`, or by
+        `_GATEWAY_LEAD_S` if that is longer.
+        """
         with self._counters.synced():
             lead_s = max(_GATEWAY_LEAD_S, 2 * unit_s) if self._is_gateway else 0.0
             wait_s = max(0.0, self._backlog_s("requests") - lead_s)

@@ -1,4 +1,4 @@
-"""Puts a ccxt exchange's requests and connections under the host's budget. ccxt itself throttles each object alone."""
+"""Applies the host's budget to a ccxt exchange's requests and connections; ccxt only throttles per object."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from core.market.live.responses import retry_after_s
 from core.market.live.source import SourceError
 
 PAUSE_S: Final = 30.0
-"""Length of a pause if the refusal does not give one."""
+"""Length of a pause if the refusal does not specify one."""
 WAIT_S_MAX: Final = 30.0
-"""A request for market data fails if its turn is further away."""
+"""A request for market data fails if it would have to wait longer than this."""
 _CONNECTION_LIMITS: Final = {"kraken": (150, 10)}
 _USUAL_CONNECTION_LIMIT: Final = (300, 5)
-"""Attempts per so many minutes. ccxt does not know these limits, so Binance's serves for exchanges not listed."""
+"""Connection limit as (attempts, minutes). ccxt does not know these, so Binance's applies to unlisted exchanges."""
 _POLL_S: Final = 1.0
 
 
@@ -28,7 +28,8 @@ class CcxtBudget:
     """The budget of one exchange, for any number of ccxt objects of one client."""
 
     def __init__(self, name: str, *, is_gateway: bool = False, is_urgent: Callable[[], bool] = lambda: False) -> None:
-        """`is_urgent` returns whether the current task places or cancels an order, which no pause holds back."""
+        """`is_urgent` returns whether the current task is placing or cancelling an order; such requests ignore
+        pauses."""
         self._name = name
         self._is_gateway = is_gateway
         self._is_urgent = is_urgent
@@ -40,7 +41,8 @@ class CcxtBudget:
         """The HTTP status of the latest response if that was an error; otherwise 0."""
 
     async def request(self, cost_s: float, unit_s: float) -> None:
-        """Wait until a request may leave. Raises SourceError during a pause, or if market data would wait too long."""
+        """Wait until a request may be sent. Raises SourceError during a pause, or if market data would wait too
+        long."""
         self._refuse_paused()
         deadline_s = time.monotonic() + WAIT_S_MAX
         wait_s = 0.0 if self._is_gateway else self.shared.queue(cost_s, WAIT_S_MAX)
@@ -79,7 +81,7 @@ class CcxtBudget:
         """Begin a pause if the response to a request or a handshake is a refusal for too many requests."""
         self.last_status = status if status >= 400 else 0
         if status in (418, 429):
-            # Without Retry-After the limit may be that of one endpoint, which says nothing about a gateway's.
+            # Without Retry-After, the limit may apply to one endpoint only, so gateways are not paused.
             given = headers.get("Retry-After", "")
             self.shared.pause(retry_after_s(given, PAUSE_S), spares_gateways=not given.isdecimal())
 

@@ -21,7 +21,7 @@ from typing import Final
 LOCK_WAIT_S: Final = 0.05
 """The longest that a caller's event loop is blocked. The lock is normally held for less than a millisecond."""
 LOCK_RETRY_S: Final = 5.0
-"""After a wait for the lock has failed, the lock is not waited for during this time."""
+"""After a wait for the lock times out, the process does not wait for the lock again for this long."""
 _CLOCK_SLACK_S: Final = 5.0
 _FILE_BYTES_MAX: Final = 1 << 16
 
