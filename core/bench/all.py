@@ -30,22 +30,21 @@ from net.storage.files import sync_file
 PEERS = "consensus beside others"
 KERNELS = "pattern libraries"
 PATTERNS = (1_000, 10_000, 100_000, 1_000_000)
-"""Library sizes for timing the kernel alone. From about 100,000, a cycle would block a node past the heartbeat timeout.
-"""
+"""Library sizes at which the kernel is timed alone: from about 100,000, a cycle would exceed the heartbeat timeout."""
 Work = Callable[[Say], Awaitable[list[Row]]]
 
 
 class BenchStore:
-    """Finished tasks, a line of JSON each, behind a line that says what run they belong to."""
+    """The file of finished tasks: a JSON header line that identifies the run, then one JSON line per task."""
 
     def __init__(self, path: Path, head: Mapping[str, Any]) -> None:
-        """Raises SessionError where the file belongs to another run."""
+        """Load the tasks finished so far. Raises SessionError if the file is invalid or belongs to another run."""
         self.path = path
         self.tasks: dict[str, dict[str, Any]] = {}
         self.head = dict(head)
         try:
             lines = read_bytes(path, FILE_BYTES_MAX, "benchmark results").splitlines(keepends=True)
-            # A line that was cut off when the machine went down is measured again.
+            # Drop a line that a crash left incomplete; its task is measured again.
             whole = [dict(parse_json(line, path)) for line in lines if line.endswith(b"\n")]
             self.tasks = {each["task"]: each for each in whole[1:]}
         except FileNotFoundError:
@@ -63,7 +62,7 @@ class BenchStore:
         path.write_text("".join(json.dumps(each) + "\n" for each in [self.head, *whole[1:]]), encoding="utf-8")
 
     def keep(self, task: str, rows: Sequence[Row], took_s: float, load: float) -> None:
-        """Append a finished task; on disk when this returns."""
+        """Append a finished task and sync the file to disk."""
         entry = {
             "task": task,
             "taken": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
@@ -82,7 +81,7 @@ class BenchStore:
 
 
 def works_of(short: bool, json_file: Path, console: Console) -> dict[str, Work]:
-    """Every task by name, in order."""
+    """Return the function that runs each task, keyed by task name, in running order."""
 
     def of(task: Task) -> Work:
         return lambda say: run_task(task, say)
@@ -94,7 +93,7 @@ def works_of(short: bool, json_file: Path, console: Console) -> dict[str, Work]:
 
 
 def _libraries(counts: Sequence[int], say: Say) -> list[Row]:
-    """What a cycle's 20 windows take against a library: the pruned kernel beside the SIMD batch, interleaved."""
+    """Time the pruned kernel against the SIMD batch on one cycle's 20 windows, for each library size in `counts`."""
     rows = []
     for number, count in enumerate(counts):
         say(f"{count:,}", number / len(counts))
@@ -103,7 +102,7 @@ def _libraries(counts: Sequence[int], say: Say) -> list[Row]:
 
 
 async def _beside_peers(short: bool, scratch: Path, say: Say) -> list[Row]:
-    """Decisions a second, durable, one and sixteen at once; PySyncObj and etcd on the same work where installed."""
+    """Measure durable decisions per second in batches of 1 and 16, against PySyncObj and etcd if installed."""
     say("rounds", 0.0)
     cases = cases_of(["RAFT", "BFT"], [4], [1], [1, 16], [True], False)
     try:
@@ -116,10 +115,10 @@ async def _beside_peers(short: bool, scratch: Path, say: Say) -> list[Row]:
 async def bench_all(
     short: bool, json_file: Path, only: str, console: Console, works: Mapping[str, Work] | None = None
 ) -> tuple[list[Row], list[str]]:
-    """Run what is not done yet and write `json_file`; returns its rows and what failed, in sentences.
+    """Run the unfinished tasks and write `json_file`. Return its rows and a message for each failed task.
 
-    `only`: the tasks whose name holds this text. A task that fails is tried again by the next run. Raises SessionError
-    where the file of finished tasks belongs to another run.
+    `only` selects the tasks whose name contains that text. The next run retries a failed task. Raises SessionError if
+    no task matches, or if the file of finished tasks belongs to another run.
     """
     works = works_of(short, json_file, console) if works is None else works
     chosen = {name: work for name, work in works.items() if only in name}
@@ -148,7 +147,7 @@ async def bench_all(
                 store.keep(name, rows, time.monotonic() - began, load)
             progress.remove_task(part)
             progress.advance(whole)
-    # In the order of the plan, whatever was done first.
+    # Sort into the plan's order, which may differ from the order of completion.
     store.tasks = {name: store.tasks[name] for name in works if name in store.tasks}
     rows = store.rows()
     write_rows(json_file, _settings(store, works), rows)
@@ -159,7 +158,7 @@ async def bench_all(
 
 
 def _settings(store: BenchStore, works: Mapping[str, Work]) -> dict[str, Any]:
-    """What was run, and each swarm's settings where they are not the defaults: a row's name says the main one only."""
+    """Describe the run, with each swarm's non-default settings, because a row's name shows only the main one."""
     changed = {task.name: task.settings for task in tasks_of(store.head["form"] == "short")}
     return {
         "form": store.head["form"],
@@ -174,5 +173,5 @@ def _settings(store: BenchStore, works: Mapping[str, Work]) -> dict[str, Any]:
 
 
 def run_bench_all(short: bool, json_file: Path, only: str, console: Console) -> tuple[list[Row], list[str]]:
-    """`bench_all` in an event loop of its own."""
+    """Run `bench_all` in a new event loop."""
     return asyncio.run(bench_all(short, json_file, only, console))

@@ -1,7 +1,7 @@
-"""The plan of `tradetui bench all`: one swarm per task, which runs interleaved experiments of two settings each.
+"""The plan of `tradetui bench all`: one swarm per task, which runs interleaved comparisons of two sets of toggles.
 
-Every comparison is A B B A in blocks of cycles on one running swarm. The short form has the same tasks with fewer
-cycles, so wider intervals, and leaves out what takes minutes a point.
+Each comparison runs blocks of cycles in A B B A order on one swarm. The short form has the same tasks with fewer
+cycles, and so wider intervals; it omits measurements that take minutes each.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ LINK_DELAY_MS = 4
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """`second` against `first` on one swarm; its rows are named `row` or `row.…`."""
+    """A comparison of the toggles `second` with `first` on one swarm. Its result rows are named after `row`."""
 
     row: str
     first: Toggles
     second: Toggles
     against: str
-    """What the first setting is, in words."""
+    """Description of `first` in the results."""
     spans: bool = False
-    """A row each also for QUIC, orders, serialization and DTW."""
+    """Whether to add a row each for QUIC, orders, serialization and DTW."""
 
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One swarm. `instruments` and `patterns` above the data's are resampled for it."""
+    """One swarm and its comparisons. If `instruments` or `patterns` is nonzero, the data is resampled to that size."""
 
     name: str
     comparisons: tuple[Comparison, ...]
@@ -40,20 +40,20 @@ class Task:
     patterns: int = 0
     plan: Plan = field(default_factory=Plan)
     seconds_max: float = 120.0
-    """For each comparison, once it has the six replicates that an interval needs."""
+    """Time limit for each comparison. It applies only once there are the six replicates that an interval needs."""
 
 
 QUICK = Plan(block_cycles=3, warm_up_cycles=2, replicates_min=6, replicates_max=12)
 FULL = Plan(replicates_max=80)
 SLOW = Plan(block_cycles=1, warm_up_cycles=1, replicates_min=6, replicates_max=12)
-"""Where a cycle of the baseline may take a second."""
+"""Short plan for tasks in which a baseline cycle may take a second."""
 ALONE = Plan(block_cycles=2, warm_up_cycles=1, replicates_min=6, replicates_max=12)
-"""The short form of the nine comparisons with all other toggles off, whose cycles take a third of a second."""
+"""Short plan for the nine comparisons with all other toggles off, whose cycles take a third of a second."""
 SLOW_FULL = Plan(block_cycles=4, replicates_max=20)
 
 
 def tasks_of(short: bool) -> tuple[Task, ...]:
-    """Every task, in the order in which they run: the headlines of README first."""
+    """Return all tasks in running order, starting with those for the README's headline figures."""
     plan, seconds = (QUICK, 8.0) if short else (FULL, 120.0)
     slow, slow_seconds = (SLOW, 16.0) if short else (SLOW_FULL, 120.0)
     venue = {"venue_latency_ms": VENUE_LATENCY_MS}
@@ -72,7 +72,7 @@ def tasks_of(short: bool) -> tuple[Task, ...]:
         *(Task(f"links {ms} ms", (_all(f"scale.link.{ms}ms"),), {"link": f"delay={ms}ms"}) for ms in (1, 10)),
     ]
     claims[2] = replace(claims[2], seconds_max=slow_seconds)
-    # They start with everything on: where a cycle of the baseline takes seconds, the first ones need not be such.
+    # Start the scaling tasks with all toggles on: their baseline cycles take seconds, which would delay start-up.
     start = {"toggles": "optimised"}
     return (
         *claims,
@@ -90,7 +90,7 @@ def _pruned(patterns: int) -> Comparison:
 
 
 def _from_baseline() -> tuple[Comparison, ...]:
-    """Each toggle as one press of its key changes it, all others off."""
+    """Return one comparison per toggle: all off, against one press of that toggle's key."""
     return tuple(
         Comparison(f"toggle.{key}", BASELINE, pressed(BASELINE, key), _word(BASELINE, name))
         for key, name in FIELD_OF_KEY.items()
@@ -98,7 +98,10 @@ def _from_baseline() -> tuple[Comparison, ...]:
 
 
 def _from_optimised() -> tuple[Comparison, ...]:
-    """Each toggle off, all others on, against all on. The DTW kernel is the same at both ends: the pruned one."""
+    """Return one comparison per toggle: that toggle off and the others on, against all on.
+
+    The baseline and optimised toggles use the same DTW kernel, so for `d` all on is compared with the next kernel.
+    """
     found = []
     for key, name in FIELD_OF_KEY.items():
         if key == "d":

@@ -1,4 +1,4 @@
-"""Runs one task of `tradetui bench all`: starts its swarm, compares on it, and gives the rows."""
+"""Runs one task of `tradetui bench all`: starts its swarm, runs its comparisons, and returns the result rows."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ SPAN_ROWS = (
 )
 
 Say = Callable[[str, float], None]
-"""Is told what is being done and how far it is, 0 to 1."""
+"""Progress callback, called with the current activity and the fraction completed."""
 
 
 async def run_task(task: Task, say: Say) -> list[Row]:
-    """The rows of one task. Raises SessionError when its swarm fails or a comparison finds no interval."""
+    """Run one task and return its rows. Raises SessionError if the swarm fails or a comparison yields no interval."""
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         settings = dict(task.settings)
         say("preparing", 0.0)
@@ -78,9 +78,9 @@ def _say_part(say: Say, doing: str, number: int, count: int, at: float) -> None:
 
 
 async def _compare(client: SwarmClient, task: Task, comparison: Comparison, say: Callable[[float], None]) -> Result:
-    """Until the interval is tight, or time is up and there is one."""
+    """Run a comparison until its confidence interval is narrow enough, or time is up and it has an interval."""
     experiment = InterleavedExperiment(pair_design(comparison.first, comparison.second), task.plan, SEED)
-    # Nobody is told where the swarm does not go back: the next comparison asks for toggles of its own.
+    # Ignore a failure to restore the toggles: the next comparison sets its own.
     work = asyncio.create_task(run_experiment(client, experiment, lambda _: None))
     began = time.monotonic()
     try:
@@ -105,10 +105,10 @@ async def _compare(client: SwarmClient, task: Task, comparison: Comparison, say:
 
 
 def rows_of(task: Task, comparison: Comparison, result: Result) -> list[Row]:
-    """Rates of `all.…` as the contract names them: `all.cycles_per_s.3ms`; times of the rest.
+    """Return a comparison's rows: the cycle time or, if `comparison.spans`, the cycle rate and four span times.
 
-    A rate is 1,000 ÷ the time of a median cycle (`core.analysis.interleaved.Result`), as its unit says; `tradetui run`
-    divides cycles by wall time, slow ones included.
+    A rate row has a name such as `all.cycles_per_s.3ms`. Its value is 1,000 ÷ the median cycle's time in ms
+    (`core.analysis.interleaved.Result`), whereas `tradetui run` divides cycles by wall time, including slow cycles.
     """
     first, second = result.cell_ms
     latency_ms = task.settings.get("venue_latency_ms", 0.0)
@@ -132,15 +132,15 @@ def _row(name: str, unit: str, ours: float, against: str, theirs: float, ratio: 
     return Row(name, unit, ours, against, theirs, ratio.ratio, ratio.low, ratio.high)
 
 
-# How DTW matching scales with the library, without a swarm: resampled patterns, the product's two kernels.
+# How DTW matching scales with the size of the pattern library, measured without a swarm.
 
 WINDOWS: Final = 20
 
 
 def library_row(patterns: int, rounds: int = ROUNDS_MIN) -> Row:
-    """Row `scale.library.N.resampled`: ms for 20 windows, pruned top-k against every distance.
+    """Return the row `scale.library.N.resampled`: ms for 20 windows, pruned top-k against the exhaustive batch.
 
-    Raises DisagreementError where the two do not find the same nearest distances.
+    Raises DisagreementError if the two kernels find different nearest distances.
     """
     settings = load_settings()
     length, band, k = settings.window_steps, settings.band_steps, PatternConfig().neighbours

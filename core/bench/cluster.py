@@ -1,6 +1,6 @@
 """Starts, controls and stops a benchmark's processes on loopback, with their keys and roster.
 
-A command is a JSON object on one line of a process's standard input, its answer one on its standard output.
+A command is one line of JSON on a process's standard input; the response is one line of JSON on its standard output.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ _LINE_BYTES_MAX: Final = 1 << 24
 
 
 class ClusterError(RuntimeError):
-    """A process of the bench did not do what was asked; the text says which, and its last words."""
+    """A benchmark process failed. The message names the node, and quotes its error output if it exited or hung."""
 
 
 class Cluster:
-    """Processes of one module, each with a number, a key and a UDP port."""
+    """A group of processes that run the same module, each with a node number, a key and a UDP port."""
 
     def __init__(self, folder: Path, nodes: int, module: str, others: tuple[RosterEntry, ...] = ()) -> None:
-        """`nodes` may be started from `folder`, which is made; `others` stand in the roster too."""
+        """Create `folder` with keys for `nodes` nodes, and a roster that lists them and `others`."""
         self.folder = folder
         self._module = module
         self._processes: dict[int, asyncio.subprocess.Process] = {}
@@ -44,7 +44,7 @@ class Cluster:
         self.roster.save(folder / "roster.toml")
 
     async def start_process(self, node: int, *words: str) -> None:
-        """Start `node`, with `words` behind folder and number. Raises ClusterError where it does not come up."""
+        """Start `node` with the arguments FOLDER NODE and `words`. Raises ClusterError if it does not become ready."""
         with (self.folder / f"node-{node}.err").open("ab") as errors:
             self._processes[node] = await asyncio.create_subprocess_exec(
                 *module_command(self._module, str(self.folder), str(node), *words),
@@ -59,7 +59,7 @@ class Cluster:
             await self._read(node, ANSWER_TIMEOUT_S)
 
     async def ask(self, node: int, timeout_s: float = ANSWER_TIMEOUT_S, **command: Any) -> dict[str, Any]:
-        """One command and its answer. Raises ClusterError where the process is gone, refuses, or does not answer."""
+        """Send a command and return the response. Raises ClusterError on an error response, exit or timeout."""
         process = self._processes[node]
         assert process.stdin is not None
         async with self._turns[node]:
@@ -91,14 +91,14 @@ class Cluster:
         return f": {words[-1][:300]}" if words else ""
 
     async def kill(self, node: int) -> None:
-        """SIGKILL, and wait until it is gone."""
+        """Send SIGKILL to the node's process and wait for it to exit."""
         process = self._processes[node]
         if process.returncode is None:
             process.kill()
         await process.wait()
 
     async def stop(self, node: int) -> None:
-        """End a process in good order, as its standard input closes."""
+        """Stop a process gracefully by closing its standard input; kill it if it still runs after 5 s."""
         stdin = self._processes[node].stdin
         assert stdin is not None
         stdin.close()
@@ -110,7 +110,7 @@ class Cluster:
 
 
 async def answer_commands(answer: Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]) -> None:
-    """The side of the process: say that it is ready, then answer until standard input closes."""
+    """Run in a benchmark process: report readiness, then respond to commands until standard input closes."""
     reader = asyncio.StreamReader(limit=_LINE_BYTES_MAX)
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     print(json.dumps({"ready": os.getpid()}), flush=True)

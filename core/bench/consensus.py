@@ -1,7 +1,7 @@
 """`tradetui bench consensus`: decisions per second and latency, by mode, load and durability, on real processes.
 
-Every case runs in processes of its own. Repetitions are interleaved, so that a slow spell of the machine falls on all
-cases alike; the table and the file give the median repetition and the spread.
+Each case runs in new processes. Repetitions are interleaved, so that a temporary slowdown of the machine affects all
+cases equally. The results give the median repetition and the spread.
 """
 
 from __future__ import annotations
@@ -31,16 +31,17 @@ from net.transport.settings import QuicLibrary
 WARM_UP_S = 0.7
 PEER_NODES = 4
 PEER_LOADS = (1, 16)
-"""Payloads at once that are compared with other people's consensus: ours in one round, theirs so many in flight."""
+"""Loads at which other consensus systems are compared: our payloads per batch, and their requests in flight."""
 FAILOVER_LOAD = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """`in_flight` proposals at once, each of `batch` payloads; what waits at the leader shares an entry.
+    """One benchmark configuration: `in_flight` concurrent proposals of `batch` payloads each.
 
-    `sequential`: the baseline, one decision through all rounds before the next, every vote to everybody. `fast_path`:
-    decided two delays after the proposal (`net.consensus.simplex.fast_path`). `quic`: what carries the links.
+    Payloads that queue at the leader share a log entry. `sequential` selects the baseline, in which a decision finishes
+    all rounds before the next starts and every vote goes to every node. `fast_path` decides two message delays after
+    the proposal (`net.consensus.simplex.fast_path`). `quic` is the QUIC library of the links.
     """
 
     mode: str
@@ -61,7 +62,7 @@ class Case:
 
 @dataclass(frozen=True, slots=True)
 class ConsensusResult:
-    """The median repetition of a case. Rates count payloads; counts are those of the leader, per payload."""
+    """The median repetition of a case. Rates are in payloads per second; the `leader_` figures are per payload."""
 
     case: Case
     decisions_per_s: float
@@ -86,9 +87,9 @@ def cases_of(
     fast_path: bool = False,
     qh3: bool = False,
 ) -> list[Case]:
-    """Every combination; and the sequential baseline of every mode whose pipeline is among them.
+    """Return every combination of the values, plus a sequential baseline for each mode that has a pipelined case.
 
-    `fast_path`: each Byzantine one that can have it twice, without and with it. `qh3`: each on aioquic and on qh3.
+    `fast_path` adds a fast-path copy of each Byzantine case that supports it. `qh3` adds a qh3 copy of every case.
     """
     cases = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batches, durable)]
     cases += [Case(mode, PEER_NODES, 1, 1, True, sequential=True) for mode in modes if _pipelined(mode) in cases]
@@ -113,9 +114,10 @@ def _pipelined(mode: str) -> Case:
 async def bench_consensus(
     cases: Sequence[Case], repetitions: int, seconds: float, failovers: int, json_file: Path | None, console: Console
 ) -> None:
-    """Run all cases `repetitions` times for `seconds` each, then `failovers` killed leaders a mode; print and write.
+    """Run each case `repetitions` times for `seconds`, and kill the leader `failovers` times in each mode.
 
-    Where one case is what other people's consensus can be compared with, that runs in the same repetitions.
+    The results are printed and written to `json_file`. Other consensus systems that are installed run in the same
+    repetitions if a case is comparable with them.
     """
     measured: dict[Case, list[dict[str, Any]]] = {case: [] for case in cases}
     peers = [
@@ -165,7 +167,7 @@ async def bench_consensus(
 
 
 def _load_of(case: Case) -> int:
-    """The payloads at once of a case that others are compared with; 0: of another."""
+    """Return the load at which `case` is comparable with other consensus systems, or 0 if it is not comparable."""
     comparable = case.nodes == PEER_NODES and case.in_flight == 1 and not case.sequential
     return case.batch if comparable and case.batch in PEER_LOADS else 0
 
@@ -177,7 +179,7 @@ def _rate(run: dict[str, Any]) -> float:
 def _rows(
     case: Case, runs: list[dict[str, Any]], theirs: dict[tuple[PeerSystem, int], list[dict[str, Any]]]
 ) -> list[Row]:
-    """Row `raft.durable.1` and its like, against every peer of the same load and durability."""
+    """Return rows such as `raft.durable.1` that compare `case` with each peer of the same load and durability."""
     load = _load_of(case)
     if not load:
         return []
@@ -194,8 +196,9 @@ def _rows(
 
 
 def _rows_between_our_own(measured: dict[Case, list[dict[str, Any]]]) -> list[Row]:
-    """Pipelined against sequential, the fast path against none, qh3 against aioquic, and what a decision costs by Raft
-    against Byzantine, in the same repetitions.
+    """Return the rows that compare our own cases with each other, paired by repetition.
+
+    The pairs are pipelined and sequential, fast path on and off, qh3 and aioquic, and Raft and Byzantine latency.
     """
     rows = []
     for case, runs in measured.items():
@@ -224,7 +227,7 @@ def _rows_between_our_own(measured: dict[Case, list[dict[str, Any]]]) -> list[Ro
 
 
 def _rows_of_qh3(case: Case, qh3: list[dict[str, Any]], aioquic: list[dict[str, Any]]) -> list[Row]:
-    """Decisions a second, their latency, and the leader's processor time for each."""
+    """Compare qh3 with aioquic by decisions per second, latency, and the leader's CPU time per decision."""
     place = case.label.replace(", qh3", "").replace(",", "").replace(" ", ".")
     rates = ([_rate(run) for run in qh3], [_rate(run) for run in aioquic])
     times = ([_p50(run) for run in qh3], [_p50(run) for run in aioquic])
@@ -295,7 +298,7 @@ def _result(case: Case, runs: list[dict[str, Any]]) -> ConsensusResult:
 
 
 async def measure_failovers(mode: str, count: int, console: Console) -> list[float]:
-    """Seconds from the SIGKILL of the leader under load to the next decision anywhere, `count` times over."""
+    """Kill the leader under load `count` times, and return the seconds from each kill to the next decision."""
     times: list[float] = []
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         async with running_cluster(Path(folder) / "cluster", 4, mode) as cluster:
@@ -313,7 +316,7 @@ async def _fail_over(cluster: ConsensusCluster, first_id: int) -> float:
     client = next(node for node in cluster.running if node != leader)
     await cluster.ask(client, do="propose", ids=[first_id])
     await cluster.until(lambda statuses: _all_know(statuses, cluster.nodes), 30, "every node is back")
-    # What is submitted now goes to the leader that dies, or waits for the next: the clock runs from the kill.
+    # Time from the kill, because a proposal submitted now either goes to the dead leader or waits for its successor.
     killed_at = time.monotonic()
     await cluster.kill(leader)
     await cluster.ask(client, do="propose", ids=list(range(first_id + 1, first_id + 1 + FAILOVER_LOAD)))

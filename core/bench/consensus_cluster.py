@@ -1,4 +1,4 @@
-"""A cluster of consensus processes on loopback for benches and proofs: start, command, kill, start again, reap."""
+"""A cluster of consensus processes on loopback that benchmarks and tests can start, command, kill and restart."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from net.messages import Mode
 from net.transport.settings import QuicLibrary
 
 SPARES = 2
-"""Nodes with a key and an address that are no members at first."""
+"""Number of extra nodes that have a key and an address but are not initial members."""
 
 
 class ConsensusCluster(Cluster):
-    """`nodes` processes, each a replica with its own log and QUIC endpoint; `quic` goes around among them."""
+    """`nodes` processes, each a replica with its own log and QUIC endpoint. `quic` is assigned to them round-robin."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class ConsensusCluster(Cluster):
         (folder / "bench.json").write_text(json.dumps(config), encoding="utf-8")
 
     async def start(self, node: int) -> None:
-        """Start the process of `node` from its folder. Raises ClusterError where it does not come up."""
+        """Start or restart the process of `node`. Raises ClusterError if it does not become ready."""
         await self.start_process(node)
 
     async def start_all(self) -> None:
@@ -53,15 +53,15 @@ class ConsensusCluster(Cluster):
         return tuple(sorted(node for node, process in self._processes.items() if process.returncode is None))
 
     async def statuses(self) -> dict[int, dict[str, Any]]:
-        """What every running node says of itself."""
+        """Return the status of every running node, keyed by node id."""
         running = self.running
         replies = await asyncio.gather(*(self.ask(node, do="status") for node in running))
         return dict(zip(running, replies, strict=True))
 
     async def switch(self, node: int, mode: str) -> None:
-        """Have `node` hand in the operator's order to switch from its epoch to `mode`; nothing where that mode runs.
+        """Have `node` submit an operator-signed switch to the consensus `mode`, unless that mode is already running.
 
-        Raises ClusterError as `ask` does, and where another epoch began meanwhile.
+        Raises ClusterError if the command fails, or if another epoch began in the meantime.
         """
         epoch = running_epoch(await self.ask(node, do="status"))
         if Mode[mode] is not epoch.mode:
@@ -69,7 +69,7 @@ class ConsensusCluster(Cluster):
             await self.ask(node, do="switch", mode=mode, author=order.author, signature=order.signature.hex())
 
     async def leader(self, timeout_s: float = 30.0) -> int:
-        """The node that leads and knows it."""
+        """Wait until a node reports that it leads the newest epoch, and return its id."""
         found: list[int] = []
 
         def one(statuses: dict[int, dict[str, Any]]) -> bool:
@@ -81,7 +81,7 @@ class ConsensusCluster(Cluster):
         return found[0]
 
     async def until(self, holds: Callable[[dict[int, dict[str, Any]]], bool], timeout_s: float, what: str) -> float:
-        """Wait until `holds` of the statuses; the seconds it took. Raises ClusterError after `timeout_s`."""
+        """Wait until `holds(statuses)` is true and return the seconds waited. Raises ClusterError after `timeout_s`."""
         began = time.monotonic()
         while not holds(statuses := await self.statuses()):
             if time.monotonic() - began > timeout_s:
@@ -90,13 +90,13 @@ class ConsensusCluster(Cluster):
         return time.monotonic() - began
 
     async def close(self) -> None:
-        """End every process."""
+        """Kill every running process."""
         for node in self.running:
             await self.kill(node)
 
 
 def running_epoch(status: dict[str, Any]) -> Epoch:
-    """The epoch of a node that says this of itself: what the operator signs over."""
+    """Rebuild the current epoch from a node's status, so that the operator can sign a change to it."""
     return make_epoch(
         status["epoch"],
         Mode[status["mode"]],
@@ -116,7 +116,7 @@ async def running_cluster(
     quic: Sequence[QuicLibrary] = ("aioquic",),
     **settings: Any,
 ) -> AsyncIterator[ConsensusCluster]:
-    """A started cluster whose first leader is known; nothing is left of it afterwards."""
+    """Start a cluster, yield it once it has a leader, and kill its processes on exit."""
     cluster = ConsensusCluster(folder, nodes, mode, durability, settings, quic)
     try:
         await cluster.start_all()

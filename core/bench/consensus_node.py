@@ -1,7 +1,7 @@
-"""One node of a consensus bench: the product's replica, log and QUIC endpoint, and a state machine that only counts.
+"""A consensus benchmark node: the real replica, log and QUIC endpoint, with a state machine that only counts.
 
-It is run as `python -m core.bench.consensus_node FOLDER NODE`, takes commands as JSON lines on standard input, and
-answers each with one JSON line. It ends when standard input closes.
+Run it as `python -m core.bench.consensus_node FOLDER NODE`. It reads commands as JSON lines from standard input,
+responds to each with one JSON line, and exits when standard input closes.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _ID = struct.Struct("<Q")
 
 
 class CountingState:
-    """Counts payloads by their first 8 bytes, each once, and chains them in the order in which they were decided."""
+    """Counts distinct payloads, identified by their first 8 bytes, and hashes them into a chain in decision order."""
 
     def __init__(self) -> None:
         self.chain = bytes(32)
@@ -52,7 +52,7 @@ class CountingState:
     def apply(self, payload: bytes) -> None:
         (number,) = _ID.unpack_from(payload)
         if number in self.seen:
-            # A node that died between append and commit may have had it ordered twice: at least once, as promised.
+            # Delivery is at least once: a payload may be ordered twice if a node dies between append and commit.
             self.repeated += 1
             return
         self.seen.add(number)
@@ -69,7 +69,7 @@ class CountingState:
 
 
 class Load:
-    """A closed loop: so many proposals in flight, each of so many payloads, the next when one is decided."""
+    """A closed-loop load: keeps `in_flight` proposals of `batch` payloads open, starting one as another is decided."""
 
     def __init__(self, propose: Callable[[list[bytes]], None], first_id: int, in_flight: int, batch: int) -> None:
         self._propose = propose
@@ -91,7 +91,7 @@ class Load:
         self._stopped = True
 
     def _start_due(self) -> None:
-        """What became free in one turn of the loop goes in one call, as a node hands over what its clients ask."""
+        """Propose for all slots freed in this event loop iteration in one call, as a node does for its clients."""
         payloads: list[bytes] = []
         for _ in range(self._due):
             for _ in range(self._batch):
@@ -102,7 +102,7 @@ class Load:
         self._propose(payloads)
 
     def decided_payload(self, payload: bytes) -> None:
-        """A payload was decided, perhaps one of ours."""
+        """Record a decided payload. If it completes a proposal of this load, schedule the next proposal."""
         (number,) = _ID.unpack_from(payload)
         began = self._waiting.pop(number, None)
         if began is None:
@@ -111,13 +111,13 @@ class Load:
         self.decided += self._batch
         if not self._stopped:
             if not self._due:
-                # Not from within the commit: the shell is applying its effects.
+                # Defer the proposal, because the shell is still applying the effects of this commit.
                 self._loop.call_soon(self._start_due)
             self._due += 1
 
 
 class BenchNode:
-    """Everything of one process."""
+    """One process of the benchmark: a replica with its log and endpoint, and the handlers of the commands."""
 
     def __init__(self, folder: Path, node: int) -> None:
         config = json.loads((folder / "bench.json").read_text(encoding="utf-8"))
@@ -174,7 +174,7 @@ class BenchNode:
         if self._shell is not None and not isinstance(message, Application | GossipDelta | GossipDigest):
             self._shell.deliver(sender, message)
 
-    # What the replica tells (net.consensus.replica.shell.Observer).
+    # Implementation of net.consensus.replica.shell.Observer.
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
         if denied or entry.entry.kind not in (EntryKind.DATA, EntryKind.BATCH):

@@ -1,7 +1,7 @@
 """Other consensus libraries under the same closed-loop load: PySyncObj if installed, etcd if on the PATH.
 
-Both are Raft. Ours is measured from within the leading process, and so is PySyncObj; etcd is asked by a client of its
-JSON gateway over connections that stay open, one a proposal in flight.
+Both implement Raft. Like our consensus, PySyncObj is measured inside the leader's process. etcd is measured by a client
+of its JSON gateway, with one persistent connection per proposal in flight.
 """
 
 from __future__ import annotations
@@ -29,12 +29,15 @@ _PAYLOAD = base64.b64encode(bytes(128)).decode()
 
 
 class PeerError(RuntimeError):
-    """A peer did not start, or refused a command; the text says which and why."""
+    """Another consensus system failed to start or rejected a command."""
 
 
 @dataclass(frozen=True, slots=True)
 class PeerSystem:
-    """`measure(nodes, in_flight, warm_up_s, seconds)` gives decided, took_s and sorted latencies_ms."""
+    """Another consensus system to compare with.
+
+    `measure(nodes, in_flight, warm_up_s, seconds)` returns `decided`, `took_s` and sorted `latencies_ms`.
+    """
 
     name: str
     durable: bool
@@ -42,7 +45,7 @@ class PeerSystem:
 
 
 def installed_peers() -> list[PeerSystem]:
-    """What this machine has to compare with; nothing is installed for it."""
+    """Return the other consensus systems that are installed on this machine."""
     peers = []
     if importlib.util.find_spec("pysyncobj") is not None:
         peers.append(PeerSystem("PySyncObj, in memory", False, _PySyncObj(durable=False).measure))
@@ -155,7 +158,7 @@ async def _etcd_call(
 
 @asynccontextmanager
 async def _running(commands: list[list[str]]) -> AsyncIterator[list[asyncio.subprocess.Process]]:
-    """These processes; nothing is left of them afterwards."""
+    """Start a process for each command, and kill them all on exit."""
     processes: list[asyncio.subprocess.Process] = []
     try:
         for command in commands:

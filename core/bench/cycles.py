@@ -1,8 +1,6 @@
-"""What a cycle costs as markets, swarms and pattern libraries grow: its time by stage, and the processor time of all
-processes.
+"""Measures a cycle's time by stage, and the CPU time of all processes, by size of market, swarm and pattern library.
 
-Another installation, or other links, can be measured beside: both have a swarm, and one of them trades at a time, in
-turn.
+To compare with another installation or QUIC library, a second swarm is started and the two trade in turns.
 """
 
 from __future__ import annotations
@@ -48,15 +46,15 @@ SETTLE_S: Final = 0.1
 SEED: Final = 1
 STAGES: Final = tuple(name for name, parent in PARENT.items() if parent == ROOT)
 _BUSY: Final = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
-"""It ends with who started it, however that ends."""
+"""A busy loop that exits when its parent process does, even if the parent is killed."""
 
 Step = Callable[[], object]
-"""Is called after each round."""
+"""Progress callback, called after each round."""
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One size. 20 instruments and 1,000 patterns are of the shipped market, others are resampled from it."""
+    """One size to measure. The bundled market has 20 instruments and 1,000 patterns; other sizes are resampled."""
 
     instruments: int
     nodes: int
@@ -69,8 +67,9 @@ class Case:
 
 @dataclass(frozen=True, slots=True)
 class Against:
-    """What is measured in turn with this installation: `python` is the interpreter of another one, None for this one;
-    `settings` replace those of the case.
+    """The configuration to compare with.
+
+    `python` is the interpreter of another installation, or None for this one. `settings` override those of the case.
     """
 
     name: str
@@ -80,12 +79,12 @@ class Against:
 
 @dataclass(slots=True)
 class Side:
-    """One installation's swarm, which trades when it is asked to. Figures are means over the cycles of a block."""
+    """One installation's swarm, which trades only on request. Each value in `figures` is the mean over one block."""
 
     session: Session
     client: SwarmClient
     cycles: int = WARM_UP_CYCLES
-    """So many it was asked for so far."""
+    """Total number of cycles requested so far."""
     figures: dict[str, list[float]] = field(default_factory=dict)
 
     def pids(self) -> dict[str, int]:
@@ -100,7 +99,7 @@ class Side:
         return {name: processor_s(pid) for name, pid in self.pids().items()}
 
     async def trade(self, cycles: int) -> float:
-        """Trade so many cycles more; returns the seconds that they took. Raises SessionError where none comes."""
+        """Trade `cycles` more cycles and return the elapsed seconds. Raises SessionError if the swarm stalls."""
         self.cycles += cycles
         began_s, moved_s, total = time.monotonic(), time.monotonic(), 0
         await self.client.trade_on(self.cycles)
@@ -135,13 +134,13 @@ class Side:
         return [record for record in self.client.cycles if record.cycle > before]
 
     async def measure(self, cycles: int) -> None:
-        """Trade a block, and keep its figures."""
+        """Trade a block of `cycles` cycles and append its means to `figures`."""
         before_s = self.used_s()
         records = await self.block(cycles)
         used_ms = {name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in self.used_s().items()}
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
         found["period_ms"] = _period_ms(records)
-        # Times compare only where both sides did the same work.
+        # Record the work done too: times are comparable only if both sides did the same work.
         work = {
             "orders": fmean(each.orders_sent for each in records),
             "denied": fmean(each.decisions_denied for each in records),
@@ -150,7 +149,7 @@ class Side:
             self.figures.setdefault(name, []).append(value)
 
     def term(self) -> int:
-        """It grows with each change of the leader."""
+        """Return the highest term among the nodes, which increases with each change of leader."""
         return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
 
 
@@ -161,7 +160,7 @@ def _period_ms(records: Sequence[CycleRecord]) -> float:
 
 
 def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
-    """Processor time of all processes, and who used it; the rest is the recorder's."""
+    """Return the total CPU time and its parts by role. The remainder of the total is the recorder's."""
     nodes_ms = sum(ms for name, ms in used_ms.items() if name.startswith("node-"))
     leader_ms = used_ms.get(f"node-{leader}", 0.0)
     return {
@@ -173,7 +172,7 @@ def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
 
 
 def _stages(records: Sequence[CycleRecord]) -> dict[str, float]:
-    """Mean ms a cycle of each stage, by its part of the critical path."""
+    """Return each stage's mean time on the critical path, in ms per cycle."""
     exclusive = np.mean([record.exclusive_ms for record in records], axis=0)
     return {f"{stage}_ms": float(sum(exclusive[INDEX[each]] for each in family(stage))) for stage in STAGES}
 
@@ -216,7 +215,7 @@ async def started_side(
 
 @contextlib.contextmanager
 def busy(processes: int) -> Iterator[None]:
-    """So many processes compute for nothing within this block: a machine that others use as well."""
+    """Run `processes` CPU-bound processes during the `with` block, to simulate a shared machine."""
     started = [subprocess.Popen([sys.executable, "-c", _BUSY]) for _ in range(processes)]
     try:
         yield
@@ -273,7 +272,7 @@ def _rows(name: str, sides: Sequence[Side], against: Against | None, changes: Se
 
 
 def row_of_blocks(name: str, ours: Sequence[float], against: Against | None, theirs: Sequence[float]) -> Row:
-    """The row of one figure. A count has no ratio; nor has a stage that did not run in some block."""
+    """Return the row for one figure. It has no ratio if it is a count, or a stage that did not run in some block."""
     is_time = name.endswith("_ms")
     unit = "ms a cycle" if is_time else "a cycle"
     if against is None:
@@ -293,10 +292,10 @@ async def bench_cycles(
     json_file: Path | None,
     console: Console,
 ) -> None:
-    """Measure each case in `rounds` blocks of about `seconds` a side; print the rows and write them.
+    """Measure each case in `rounds` blocks of about `seconds` per swarm; print the rows and write `json_file`.
 
-    `load` is the number of processes that compute beside the swarm; `settings` hold for every case. Raises SessionError
-    where a swarm does not trade.
+    `load` is the number of CPU-bound background processes, and `settings` apply to every case. Raises SessionError if a
+    swarm does not trade.
     """
     rows: list[Row] = []
     with Progress(console=remarks(console), transient=True) as progress:

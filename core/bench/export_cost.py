@@ -1,8 +1,8 @@
-"""What `tradetui otlp` costs a running swarm: blocks of cycles with it on and off, A B B A, on one machine.
+"""Measures what `tradetui otlp` costs a running swarm, in A B B A blocks of cycles with the export on and off.
 
-The whole of it is on that machine: nodes, gateway and venue that tell what they did, the exporter that makes it OTLP,
-and a collector that takes it and does nothing else. While it is off nobody asks, and nothing is packed or sent; what
-gateway and venue keep of each order all the same is timed by itself.
+Everything runs on one machine: the nodes, gateway and venue that report their spans, the exporter that converts them to
+OTLP, and a collector that discards them. While the export is off, nothing is requested, encoded or sent. The gateway
+and the venue still record timestamps for each order; that cost is measured separately.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from core.venue.order_times import OrderTimes
 
 FIRST_TIMEOUT_S = 30.0
 BLOCKS_LONGER = 3
-"""An exporter asks twice a second: a block must see that more than once."""
+"""Factor by which blocks are lengthened: the exporter polls twice per second, and a block must span several polls."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Replicate:
 
 
 class ExportSwitch:
-    """Exports while it is on."""
+    """Turns the OTLP export of a session on and off, and runs the collector that receives it."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -60,7 +60,7 @@ class ExportSwitch:
 
     @contextlib.asynccontextmanager
     async def collector(self) -> AsyncIterator[None]:
-        """The collector listens within this block; exporting has ended with it."""
+        """Run the collector during the `with` block, and stop the export on exit."""
         server = await asyncio.start_server(self._take, "127.0.0.1", 0)
         self._endpoint = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         try:
@@ -71,7 +71,7 @@ class ExportSwitch:
             await server.wait_closed()
 
     async def set(self, on: bool) -> None:
-        """Returns once traces arrive, or nothing is exported any more. Raises SessionError where none arrive."""
+        """Start the export and wait for the first traces, or stop it. Raises SessionError if no traces arrive."""
         if on and self._exporting is None:
             self._arrived.clear()
             console = Console(quiet=True)
@@ -93,7 +93,7 @@ class ExportSwitch:
                 exporting.result()
 
     def processor_s(self) -> float:
-        """Used by all processes of the swarm and by this one, which exports."""
+        """Return the CPU seconds used so far by the swarm's processes and by this process, which is the exporter."""
         state = self._session.read_swarm()
         pids = [process.pid for process in state.processes if process.pid] if state is not None else []
         return time.process_time() + sum(map(processor_s, pids))
@@ -115,7 +115,7 @@ class ExportSwitch:
 async def export_rows(
     client: SwarmClient, session: Session, replicates: int, block_cycles: int, console: Console
 ) -> list[Row]:
-    """Measure on a running swarm. No rows where the protobufs are not installed. Raises SessionError."""
+    """Measure the export's cost on a running swarm; return no rows if protobufs are missing. Raises SessionError."""
     try:
         trace_request(session.directory.name, [])
     except OtlpError as error:
@@ -149,7 +149,7 @@ def _began_after(since_ns: int) -> Callable[[CycleRecord], bool]:
 
 
 def cost_rows(replicates: Sequence[Replicate]) -> list[Row]:
-    """The ratios of cycle time and of processor time; none of fewer replicates than have an interval."""
+    """Compare cycle time and CPU time with the export off and on; empty if an interval needs more replicates."""
     if len(replicates) < ROUNDS_MIN:
         return []
     off, on = [each.wall_ms[1] for each in replicates], [each.wall_ms[0] for each in replicates]
@@ -161,7 +161,7 @@ def cost_rows(replicates: Sequence[Replicate]) -> list[Row]:
 
 
 def kept_order_ns(repeats: int = 20, orders: int = 100) -> float:
-    """Median cost of keeping when gateway and venue had one order in hand, both together, nanoseconds."""
+    """Return the median time in ns that the gateway and the venue together spend recording one order's timestamps."""
     trace, times, costs = OrderTrace(), OrderTimes(), []
     request = OrderRequest("tt-order", 0, 1, 1, 1, TimeInForce.IOC, step=0, epoch=1, index=1, position=0)
     answer = Refusal(0, "")

@@ -1,7 +1,7 @@
-"""DTW of one window against a library, as rows of `tradetui bench kernels`: the batch and the pruned searches.
+"""Rows of `tradetui bench kernels` for DTW of one window against a library: the batch and the pruned searches.
 
-One core, windows of the shipped panel. Every pair of sides answers the same question, and the benchmark refuses to
-report where their numbers differ.
+They run on one core, on windows of the bundled stock data. All implementations solve the same problem, and the
+benchmark fails if their results differ.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ from kernels.instruction_sets import available
 from kernels.simd import INSTRUCTIONS
 
 PEAK_CYCLES_A_CELL: Final = 0.125
-"""What prototypes reached at most with 512-bit registers: one cell of 32 lanes in four cycles."""
+"""CPU cycles per cell of the fastest prototype with 512-bit registers: one cell in each of 32 lanes in four cycles."""
 QUERIES: Final = 8
 REPEATS: Final = 5
-"""Ours runs this often a round: single calls are too short for the clock."""
+"""Repetitions of our kernel per round, because a single call is too short to time."""
 CASES: Final = ((32, 0.1), (64, 0.1), (128, 0.1), (64, 1.0))
 LIBRARIES: Final = (1_000, 10_000, 100_000, 163_712)
-"""The last with the 8 queries is every window of 128 steps that the panel has."""
+"""Library sizes. The largest, plus the 8 queries, is every window of 128 steps in the bundled data."""
 SPIN_STEPS: Final = 100_000
 SPIN_CYCLES: Final = 6 * SPIN_STEPS
-"""Marsaglia's xorshift: three shifts and three exclusive ors, each one cycle and each waiting for the one before."""
+"""CPU cycles of `_spin`. A step of Marsaglia's xorshift is three shifts and three XORs, serial and one cycle each."""
 
 Sides = dict[str, Callable[[], object]]
 
 
 def band_steps(steps: int, share: float) -> int:
-    """Half width of the band as the product's settings have it."""
+    """Return the half-width of the warping band, computed as the product's settings do."""
     return max(1, int(steps * share)) if share < 1.0 else steps - 1
 
 
 def cells_of(steps: int, band: int) -> int:
-    """Cells of one warping matrix within the band."""
+    """Return the number of cells of a warping matrix that lie within the band."""
     band = min(band, steps - 1)
     return steps * (2 * band + 1) - band * (band + 1)
 
 
 def batch_rows(rounds: int, with_python: bool) -> Iterator[Row]:
-    """One window against 1,000 patterns; µs a window. Others: exhaustive peers, and ours with other instructions."""
+    """Yield µs per window against 1,000 patterns, compared with exhaustive peers and our other instruction sets."""
     with ExitStack() as stack:
         forced = [stack.enter_context(closing(ForcedProcess(each))) for each in available() if each is not INSTRUCTIONS]
         for steps, share in CASES:
@@ -103,7 +103,7 @@ def _batch_case(name: str, steps: int, band: int, rounds: int, forced: Sequence[
     for side, values in theirs.items():
         yield us_row(f"{name}.{side}", mine, "scalar numba" if side == "scalar" else side, values)
     for other_name, own_seconds in of_forced.items():
-        # its own clock; the first was the unmeasured run
+        # The child process timed itself. Drop its first run, the warm-up.
         times = microseconds(own_seconds[1:], QUERIES * REPEATS)
         yield us_row(f"{name}.{other_name.lower()}", mine, f"ours with {other_name}", times)
     yield from _speed(name, np.array(mine) * 1e-6, np.array(clock), cells_of(steps, band) * 1_000)
@@ -118,13 +118,13 @@ def _python_case(name: str, steps: int, band: int) -> Row:
         for _ in range(repeats):
             library_distances_batch(windows, blocks, 1_000, band)
 
-    # seconds a call: more rounds than an interval needs would take minutes
+    # A Python call takes seconds, so run only the six rounds that an interval needs.
     seconds = measured({"ours": ours, "python": lambda: library_distances_python(windows[0], patterns, band)}, 6)
     return us_row(name, microseconds(seconds["ours"], repeats), "plain Python", microseconds(seconds["python"], 1))
 
 
 def _speed(name: str, took_s: NDArray[np.float64], spin_s: NDArray[np.float64], cells: int) -> Iterator[Row]:
-    """Cells a second, cycles a cell, and the share of the peak, by the clock measured in the same rounds."""
+    """Yield cells per second, CPU cycles per cell, and the share of peak speed; `spin_s` gives the clock rate."""
     cycles = took_s * (SPIN_CYCLES / spin_s) / cells
     yield Row(f"{name}.cells_per_s", "1/s", float(np.median(cells / took_s)))
     yield Row(f"{name}.cycles_per_cell", "cycles", float(np.median(cycles)))
@@ -146,7 +146,7 @@ def _xorshift(state: Any, steps: int) -> Any:
 
 
 def nearest_rows(rounds: int) -> Iterator[Row]:
-    """The nearest of 1,000 patterns, pruned on both sides; µs a window."""
+    """Yield µs per window for a pruned search of the nearest of 1,000 patterns, against wildboar's pruned search."""
     for steps, share in CASES:
         yield _nearest_case(f"dtw.nearest.{_case_name(steps, share)}", steps, band_steps(steps, share), rounds)
 
@@ -172,7 +172,7 @@ def _nearest_case(name: str, steps: int, band: int, rounds: int) -> Row:
 
 
 def topk_rows(rounds: int) -> Iterator[Row]:
-    """The pruned 10 nearest against our own brute-force batch with a partial sort; µs a window, exact."""
+    """Yield µs per window for the exact 10 nearest patterns: pruned search against our batch with a partial sort."""
     for steps in (16, 32, 64, 128):
         for count in LIBRARIES:
             patterns, windows = library_and_queries(steps, count, QUERIES)
@@ -216,12 +216,12 @@ def _topk_case(name: str, patterns: Any, windows: Any, rounds: int) -> Row:
 
 
 def measured(sides: Sides, rounds: int) -> dict[str, list[float]]:
-    """Interleaved seconds of this thread's processor, which leave out what other processes took."""
+    """Time the sides in interleaved rounds, in CPU seconds of this thread, which excludes other processes' time."""
     return interleaved(sides, rounds, time.thread_time)
 
 
 def every_query(library: peers.Library) -> Callable[[], object]:
-    """One call a window."""
+    """Return a function that calls `library` once for each query window."""
     return lambda: [library(i) for i in range(QUERIES)]
 
 
@@ -231,7 +231,7 @@ def microseconds(seconds: list[float], calls: int) -> list[float]:
 
 
 def us_row(name: str, ours: list[float], against: str, theirs: list[float]) -> Row:
-    """A row in µs; without another side where `theirs` is empty."""
+    """Return a row in µs, without a comparison if `theirs` is empty."""
     if not theirs:
         return Row(name, "us", float(np.median(ours)))
     return row_of_pairs(name, "us", ours, against, theirs)

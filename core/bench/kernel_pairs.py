@@ -1,4 +1,4 @@
-"""Pairs of series, as rows of `tradetui bench kernels`: distances inside a kernel, paths, a long series."""
+"""Rows of `tradetui bench kernels` for pairs of series: DTW distances, warping paths and subsequence search."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _many_pairs(a: Any, b: Any, band: int, row: Any, out: Any) -> None:
 
 
 def pair_rows(rounds: int, aeon: peers.AeonProcess | None) -> Iterator[Row]:
-    """100,000 distances called inside a kernel; µs a pair. dtaidistance is called from Python, aeon inside a kernel."""
+    """Yield µs per distance. Ours and aeon's are called 100,000 times inside a kernel, dtaidistance's from Python."""
     for steps in (16, 32):
         yield from _pair_case(f"dtw.pair.m{steps}", steps, rounds, aeon)
 
@@ -52,12 +52,12 @@ def _pair_case(name: str, steps: int, rounds: int, aeon: peers.AeonProcess | Non
     mine = microseconds(seconds["ours"], PAIR_CALLS)
     yield us_row(name, mine, "dtaidistance", microseconds(seconds.get("dtaidistance", []), PAIRS))
     if aeon is not None:
-        # its own clock; the first was the unmeasured run
+        # aeon's process timed itself. Drop its first run, the warm-up.
         yield us_row(f"{name}.aeon", mine, "aeon", microseconds(aeon_s[1:], PAIR_CALLS))
 
 
 def path_rows(rounds: int) -> Iterator[Row]:
-    """The warping path of one pair, called from Python; µs a pair."""
+    """Yield µs per pair for computing the warping path, called from Python."""
     for steps in (64, 128):
         yield _path_case(f"dtw.path.m{steps}", steps, rounds)
 
@@ -78,7 +78,7 @@ def _path_case(name: str, steps: int, rounds: int) -> Row:
 
 
 def subsequence_rows(rounds: int) -> Iterator[Row]:
-    """The nearest of 10⁶ windows, all z-normalised; ms a search. The series is resampled, see `long_series`."""
+    """Yield ms per search for the nearest of 10⁶ z-normalised windows in the resampled series of `long_series`."""
     for steps in (64, 128):
         yield from _subsequence_case(steps, rounds)
 
@@ -86,7 +86,7 @@ def subsequence_rows(rounds: int) -> Iterator[Row]:
 def _subsequence_case(steps: int, rounds: int) -> Iterator[Row]:
     band = band_steps(steps, 0.1)
     series = long_series(SERIES_STEPS + steps - 1)
-    # of the panel: a window of the future would find itself
+    # Take the query from the stock data: a window of the futures series would match itself.
     query = library_and_queries(steps, 1, 1)[1][0].astype(np.float64)
     distance = subsequence_search(query, series, band)[1]
     sides: Sides = {

@@ -1,8 +1,8 @@
 """Adapters that give other libraries our DTW convention (squared cost, square root, band) for comparison.
 
-They come with the optional extra `peers`. All run in this process, on one thread, with float64 inside, and get
-their data in the form that suits them best, prepared outside the measured time. aeon pins another numba than ours, so
-it runs in an environment of its own, see `AeonProcess`.
+The libraries come with the optional extra `peers`. They run in this process, on one thread, in float64, and receive
+their data in their preferred form, prepared outside the timed section. aeon pins a different numba version, so it runs
+in a separate environment; see `AeonProcess`.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from numpy.typing import NDArray
 
 Rows = NDArray[np.float32]
 Library = Callable[[int], NDArray[Any]]
-"""Distances [n] of window number i to the whole library."""
+"""Maps a window's index to its distances [n] from all patterns of the library."""
 
 EXHAUSTIVE_PEERS: Final = ("dtaidistance", "wildboar", "tslearn")
 BEST_OF: Final = ("dtaidistance", "wildboar")
-"""The two that the contract's rows are held against; tslearn is slower than both."""
+"""Peers of which the faster is shown in the headline rows; tslearn is slower than both."""
 
 
 def installed(name: str) -> bool:
-    """Whether a peer can be used here."""
+    """Return whether the package `name` is installed."""
     try:
         metadata.version(name)
     except metadata.PackageNotFoundError:
@@ -38,12 +38,12 @@ def installed(name: str) -> bool:
 
 
 def versions() -> dict[str, str]:
-    """The peers here and their versions."""
+    """Return the version of each installed peer."""
     return {name: metadata.version(name) for name in (*EXHAUSTIVE_PEERS, "stumpy") if installed(name)}
 
 
 def exhaustive(name: str, windows: Rows, patterns: Rows, band: int) -> Library:
-    """One window against every pattern by the peer's own best way, none left out.
+    """Return the fastest function of peer `name` that compares one window with every pattern, without pruning.
 
     windows: float32 [q, m]; patterns: float32 [n, m].
     """
@@ -51,7 +51,7 @@ def exhaustive(name: str, windows: Rows, patterns: Rows, band: int) -> Library:
 
 
 def _dtaidistance(windows: Rows, patterns: Rows, band: int) -> Library:
-    """Its C matrix, restricted to the first row. Its window is our band + 1."""
+    """Use dtaidistance's C distance matrix, restricted to the first row. Its `window` is our band + 1."""
     dtw = importlib.import_module("dtaidistance.dtw")
     stacks = [np.vstack([window[None], patterns]).astype(np.float64) for window in windows]
     options = {"window": band + 1, "block": ((0, 1), (1, len(patterns) + 1)), "compact": True, "parallel": False}
@@ -59,13 +59,13 @@ def _dtaidistance(windows: Rows, patterns: Rows, band: int) -> Library:
 
 
 def _wildboar_distance() -> Any:
-    """Its module. scikit-learn warns twice of each call: that would fill the terminal, and count as wildboar's time."""
+    """Import `wildboar.distance`, silencing a scikit-learn warning that would flood the terminal and slow each call."""
     warnings.filterwarnings("ignore", "'force_all_finite' was renamed", FutureWarning)
     return importlib.import_module("wildboar.distance")
 
 
 def _wildboar(windows: Rows, patterns: Rows, band: int) -> Library:
-    """Its radius is a fraction r of the length and open: |i - j| < floor(r m)."""
+    """Use wildboar's pairwise distance, whose radius r is an exclusive fraction of length m: |i - j| < floor(r m)."""
     distance = _wildboar_distance()
     queries, library = windows.astype(np.float64), patterns.astype(np.float64)
     options = {"metric": "dtw", "metric_params": {"r": wildboar_radius(band, windows.shape[1])}, "n_jobs": 1}
@@ -73,7 +73,7 @@ def _wildboar(windows: Rows, patterns: Rows, band: int) -> Library:
 
 
 def wildboar_radius(band: int, steps: int) -> float:
-    """The fraction that means our band to wildboar."""
+    """Return the wildboar radius that is equivalent to our `band`."""
     return min(1.0, (band + 1) / steps)
 
 
@@ -85,7 +85,7 @@ def _tslearn(windows: Rows, patterns: Rows, band: int) -> Library:
 
 
 def wildboar_nearest(windows: Rows, patterns: Rows, band: int, k: int) -> Library:
-    """wildboar's pruned search; gives the k smallest distances in order."""
+    """Return wildboar's pruned search, which maps a window's index to its k smallest distances in order."""
     distance = _wildboar_distance()
     queries, library = windows.astype(np.float64), patterns.astype(np.float64)
     options = {"metric": "dtw", "metric_params": {"r": wildboar_radius(band, windows.shape[1])}, "n_jobs": 1}
@@ -98,7 +98,10 @@ def wildboar_nearest(windows: Rows, patterns: Rows, band: int, k: int) -> Librar
 
 
 def wildboar_subsequence(query: NDArray[np.float64], series: NDArray[np.float64], band: int) -> Callable[[], Any]:
-    """Its UCR suite: distance of the nearest normalised window. Here its radius is closed: |i - j| <= floor(r m)."""
+    """Return wildboar's UCR suite search for the distance of the nearest z-normalised window.
+
+    In this search the radius is inclusive: |i - j| <= floor(r m).
+    """
     distance = _wildboar_distance()
     options = {"metric": "scaled_dtw", "metric_params": {"r": (band + 0.5) / query.size}, "n_jobs": 1}
     asked, line = [query], series[None]
@@ -106,7 +109,7 @@ def wildboar_subsequence(query: NDArray[np.float64], series: NDArray[np.float64]
 
 
 def stumpy_nearest(query: NDArray[np.float64], series: NDArray[np.float64]) -> Callable[[], Any]:
-    """stumpy has no warping: its z-normalised Euclidean profile (MASS), of which the smallest; our band 0."""
+    """Return stumpy's search for the smallest z-normalised Euclidean distance (MASS), equal to DTW with band 0."""
     stumpy = importlib.import_module("stumpy")
 
     def nearest() -> NDArray[Any]:
@@ -117,14 +120,14 @@ def stumpy_nearest(query: NDArray[np.float64], series: NDArray[np.float64]) -> C
 
 
 def dtaidistance_pairs(a: NDArray[np.float64], b: NDArray[np.float64], band: int) -> Callable[[], NDArray[Any]]:
-    """One C call a pair, a[i] with b[i], from Python."""
+    """Return a function that computes the distance of each pair a[i], b[i], with one C call from Python per pair."""
     dtw = importlib.import_module("dtaidistance.dtw")
     pairs = list(zip(a, b, strict=True))
     return lambda: np.array([dtw.distance_fast(x, y, window=band + 1) for x, y in pairs])
 
 
 def dtaidistance_paths(a: NDArray[np.float64], b: NDArray[np.float64], band: int) -> Callable[[], list[Any]]:
-    """The warping path of each pair a[i], b[i]: its C matrix, traced back."""
+    """Return a function that computes the warping path of each pair a[i], b[i] with dtaidistance's C code."""
     dtw = importlib.import_module("dtaidistance.dtw")
     pairs = list(zip(a, b, strict=True))
     return lambda: [dtw.warping_path_fast(x, y, window=band + 1) for x, y in pairs]
@@ -156,9 +159,9 @@ for line in sys.stdin:
 
 
 class AeonProcess:
-    """aeon's pair distance, called inside a kernel of its own numba, in its own environment.
+    """Runs aeon's pair distance inside a numba kernel, in a child process with aeon's own environment.
 
-    It times itself. Its distance is ours before the square root; its window is the fraction (band + 0.5) / m.
+    The child times itself. aeon's distance is the square of ours, and its window is the fraction (band + 0.5) / m.
     """
 
     def __init__(self, python: Path) -> None:
@@ -168,7 +171,7 @@ class AeonProcess:
         self.versions: dict[str, str] = self._answer()
 
     def pairs(self, a: NDArray[np.float64], b: NDArray[np.float64], band: int, calls: int) -> tuple[float, list[float]]:
-        """Seconds for `calls` calls over the pairs a[i], b[i], again and again, and each pair's distance."""
+        """Return the seconds taken by `calls` calls that cycle over the pairs a[i], b[i], and each pair's distance."""
         window = min(1.0, (band + 0.5) / a.shape[1])
         ask = {"a": a.tolist(), "b": b.tolist(), "window": window, "calls": calls}
         assert self._process.stdin is not None
@@ -178,7 +181,6 @@ class AeonProcess:
         return answer["seconds"], answer["values"]
 
     def close(self) -> None:
-        """End the process."""
         assert self._process.stdin is not None
         self._process.stdin.close()
         self._process.wait(timeout=30)

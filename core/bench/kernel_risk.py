@@ -20,18 +20,19 @@ ASSETS: Final = 10
 LEVEL: Final = 0.95
 CALLS: Final = 10
 ERROR_SEEDS: Final = 40
-"""Seeds over which the error of the value at risk is taken, the exact figure being known."""
+"""Number of seeds over which the error of the value at risk, relative to its exact value, is averaged."""
 Figures = tuple[float, float]
 
 
 def risk_rows(rounds: int) -> Iterator[Row]:
-    """Fresh draws against numpy's plain form, fixed scenarios against numpy's best; µs a call. Sobol points against
-    random draws in time and in error, the root mean square of the value at risk's over seeds.
+    """Yield µs per call for fresh draws against plain numpy, and for fixed scenarios against the fastest numpy form.
+
+    Also compare Sobol points with random draws, by time and by the root-mean-square error of the value at risk.
     """
     returns = np.diff(np.log(panel_closes()[:ASSETS]), axis=1)
     mean, covariance = returns.mean(axis=1), np.cov(returns)
     weights = np.full(ASSETS, 1.0 / ASSETS)
-    # of the quantile: sqrt(a (1 - a) / n) over the normal density at it
+    # Standard error of the quantile at level a: sqrt(a (1 - a) / n), divided by the normal density at the quantile.
     deviation = math.sqrt(weights @ covariance @ weights)
     error = deviation * math.sqrt(LEVEL * (1.0 - LEVEL) / PATHS) / 0.103136
     random = np.random.default_rng(1)
@@ -46,7 +47,7 @@ def risk_rows(rounds: int) -> Iterator[Row]:
         quantile = np.quantile(profit, 1.0 - LEVEL)
         return -float(quantile), -float(profit[profit <= quantile].mean())
 
-    # both are samples: two of them differ by less than five errors of a difference
+    # Both results are random samples, so allow five standard errors of their difference.
     _within("risk.montecarlo.fresh", ours(), plain(), 5.0 * math.sqrt(2.0) * error)
     yield _row("risk.montecarlo.fresh", rounds, {"ours": ours, "numpy, plain vectorised": plain})
 
@@ -92,7 +93,7 @@ def _within(name: str, found: Figures, expected: Figures, error: float) -> None:
 
 
 def _row(name: str, rounds: int, sides: Sides) -> Row:
-    """Against the fastest of the others."""
+    """Time `sides` and return a row that compares "ours" with the fastest other side."""
     repeated: Sides = {side: (lambda call=call: [call() for _ in range(CALLS)]) for side, call in sides.items()}  # type: ignore[misc]
     us = {side: microseconds(seconds, CALLS) for side, seconds in measured(repeated, rounds).items()}
     mine = us.pop("ours")

@@ -1,4 +1,4 @@
-"""Rows of `tradetui bench kernels` for windows that slide: what keeping their sums and envelopes saves."""
+"""Rows of `tradetui bench kernels` for sliding windows: the gain from updating sums and envelopes incrementally."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CALLS: Final = 50
 
 
 def sliding_rows(rounds: int) -> Iterator[Row]:
-    """One step of the panel's 20 live windows: made ready, then with the search of 1,000 patterns; µs a step."""
+    """Yield µs per step for updating 20 sliding windows, alone and with a search of 1,000 patterns."""
     closes = panel_closes()
     library = pack_library(library_and_queries(STEPS, PATTERNS, 20)[0], BAND)
     live = start_sliding(np.ascontiguousarray(closes[:, :STEPS]), BAND)

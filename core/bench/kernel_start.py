@@ -1,7 +1,7 @@
 """Measures the time from the command to the end of the first cycle, with and without cached kernels.
 
-Without them the first cycles run in numpy while the kernels are compiled beside them; `start.kernels` is what a user
-would have waited for otherwise.
+Without a cache, the first cycles run in numpy while the kernels compile in the background. The row `start.kernels` is
+the compile time that a user would otherwise have waited for.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ START_TIMEOUT_S = 300
 
 
 def start_rows(rounds: int) -> Iterator[Row]:
-    """A whole swarm of the default settings, one cycle, its own session each time; s. Cold: an empty cache."""
+    """Yield the seconds to load the kernels and to finish a default swarm's first cycle, with a full and empty
+    cache."""
     warm_s, cold_s, kernels_warm_s, kernels_cold_s = [], [], [], []
     with tempfile.TemporaryDirectory(prefix="tradetui-start-") as folder:
         kept = Path(folder) / "kept"
@@ -47,7 +48,7 @@ def start_rows(rounds: int) -> Iterator[Row]:
 
 
 def _compile_seconds(kernel_cache: Path) -> float:
-    """What the kernels' own report adds up to."""
+    """Compile or load the kernels in a child process, and return the sum of the times that it reports."""
     done = _run(module_command("kernels.warm"), kernel_cache)
     return sum(float(line.split()[-2]) for line in done.splitlines())
 

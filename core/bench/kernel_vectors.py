@@ -21,7 +21,7 @@ from kernels.instruction_sets import InstructionSet
 
 
 class ForcedProcess:
-    """Answers with the time that it measured itself. To be closed."""
+    """A child process that runs and times the batch kernel with the given instruction set. Call `close` when done."""
 
     def __init__(self, instructions: InstructionSet) -> None:
         self.name = instructions.name
@@ -35,8 +35,9 @@ class ForcedProcess:
         )
 
     def batch(self, steps: int, band: int, queries: int, repeats: int) -> tuple[float, NDArray[np.float32]]:
-        """Seconds for `repeats` times one window after another against 1,000 patterns, and the distances [queries,
-        1000]. Raises OSError where the process has ended.
+        """Match each of `queries` windows against 1,000 patterns, `repeats` times.
+
+        Return the seconds taken and the distances [queries, 1000]. Raises OSError if the process has exited.
         """
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -49,7 +50,6 @@ class ForcedProcess:
         return seconds, np.array(distances, np.float32)
 
     def close(self) -> None:
-        """End the process."""
         assert self._process.stdin is not None
         self._process.stdin.close()
         self._process.wait(timeout=30)

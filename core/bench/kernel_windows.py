@@ -1,4 +1,4 @@
-"""The windows that kernel benchmarks run on: real ones, from the shipped panel, drawn by seed."""
+"""Input for the kernel benchmarks: real price windows, drawn by seed from the bundled stock data (the panel)."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ _BLOCK: Final = 500
 
 @lru_cache(maxsize=1)
 def panel_closes() -> NDArray[np.float64]:
-    """Closes of the shipped panel, float64 [20, 8313]."""
+    """Return the closes of the bundled stock data, float64 [20, 8313]."""
     data = load_market("us-stocks")
     return data.closes(0, data.layout.steps_total)
 
 
 def panel_windows(steps: int) -> NDArray[np.float32]:
-    """Every window of the shipped panel, z-normalised, float32 [n, steps]: 163,720 of them at 128 steps."""
+    """Return every z-normalised window of the bundled stock data, float32 [n, steps]; n is 163,720 at 128 steps."""
     closes = panel_closes()
     windows = sliding_window_view(closes, steps, axis=1)
     return np.concatenate([z_normalise(of_one) for of_one in windows])
 
 
 def library_and_queries(steps: int, count: int, queries: int, seed: int = 7) -> tuple[NDArray[np.float32], ...]:
-    """`count` patterns and `queries` windows of the panel, no window in both: float32 [count, steps], [queries, steps].
+    """Return disjoint patterns [count, steps] and queries [queries, steps] from the bundled stock data, as float32.
 
-    Above the number of windows that there are, patterns are drawn again with replacement and told apart by a copy's
-    noise of a tenth of a deviation, normalised anew: resampled, and to be labelled so.
+    If `count` exceeds the available windows, the rest are drawn with replacement, perturbed by noise of 0.1 standard
+    deviations, and normalised again. Results on such a library must be labelled as resampled.
     """
     every = panel_windows(steps)
     random = np.random.default_rng(seed)
@@ -47,7 +47,7 @@ def library_and_queries(steps: int, count: int, queries: int, seed: int = 7) -> 
 
 
 def foreign_queries(steps: int, queries: int, seed: int = 7) -> NDArray[np.float32]:
-    """Windows of the other shipped recording, one-second bars of a future: no near copy of them is in the panel."""
+    """Return windows of the bundled one-second futures bars, which have no near copies in the stock data."""
     data = load_market("futures-ticks")
     closes = data.closes(0, data.layout.steps_total)[0]
     starts = np.random.default_rng(seed).choice(closes.size - steps, queries, replace=False)
@@ -55,7 +55,7 @@ def foreign_queries(steps: int, queries: int, seed: int = 7) -> NDArray[np.float
 
 
 def long_series(steps: int, seed: int = 7) -> NDArray[np.float64]:
-    """A price series longer than any shipped: blocks of 500 one-second changes of the future, drawn by seed."""
+    """Return a price series of any length, built from random blocks of 500 one-second changes of the futures data."""
     data = load_market("futures-ticks")
     closes = data.closes(0, data.layout.steps_total)[0]
     changes = np.diff(closes)

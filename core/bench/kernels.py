@@ -23,7 +23,7 @@ def bench_kernels(
     json_file: Path | None,
     console: Console,
 ) -> None:
-    """Measure, print and write. Raises DisagreementError where two sides give different numbers."""
+    """Measure `groups`, print the rows and write `json_file`. Raises DisagreementError if two sides' results differ."""
     aeon = kernel_peers.AeonProcess(aeon_python) if aeon_python else None
     sources: dict[str, Callable[[], Iterator[Row]]] = {
         "batch": lambda: kernel_dtw.batch_rows(rounds, with_python),

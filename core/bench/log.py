@@ -1,8 +1,8 @@
-"""`tradetui bench log`: an append that is on disk when it returns, by our log, by SQLite and by LMDB.
+"""`tradetui bench log`: compares the time of a synced append in our log, SQLite and LMDB.
 
-The log of a node is ours because of this: a database would have to come within 1.5 times of it. One process alone is
-measured, and then as many as a swarm has nodes on one disk: each with files of its own, all appending by the same store
-at a time, the stores in turn.
+This benchmark justifies the nodes' custom log: a database would have to come within a factor of 1.5 to replace it. It
+measures one process alone, then as many processes as a swarm has nodes on one disk. Those processes have separate files
+and all use the same kind of store at a time.
 """
 
 from __future__ import annotations
@@ -27,24 +27,24 @@ from net.storage.files import SQLITE_FULL_SYNC
 from net.storage.log import DurableLog
 
 APPENDS: Final = 200
-"""Synced appends of one measurement."""
+"""Number of synced appends in one measurement."""
 
 PROCESSES: Final = 4
 
 SLICE_S: Final = 0.25
-"""How long all processes append by one store before they go on to the next."""
+"""How long all processes append to one kind of store before they move to the next."""
 
 STOP_TIMEOUT_S: Final = 10.0
 
 
 class LogBenchError(RuntimeError):
-    """A process of the bench ended before its time."""
+    """A benchmark process exited early."""
 
 
 def bench_log(rounds: int, json_file: Path | None, console: Console, slice_s: float = SLICE_S) -> None:
-    """Measure every store in `rounds` interleaved rounds; print and write.
+    """Measure every store in `rounds` interleaved rounds, print the rows and write `json_file`.
 
-    Raises ValueError below 6 rounds, LogBenchError where a process of the second part dies.
+    Raises ValueError for fewer than 6 rounds, and LogBenchError if a child process dies.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         rows = [*_alone(Path(folder), rounds), *_together(Path(folder), rounds, slice_s)]
@@ -55,7 +55,7 @@ def bench_log(rounds: int, json_file: Path | None, console: Console, slice_s: fl
 
 
 def _alone(folder: Path, rounds: int) -> list[Row]:
-    """Microseconds an append, one process."""
+    """Measure the microseconds per append in a single process."""
 
     def appends(append: Append) -> None:
         for _ in range(APPENDS):
@@ -70,7 +70,7 @@ def _alone(folder: Path, rounds: int) -> list[Row]:
 
 
 def _together(folder: Path, rounds: int, slice_s: float) -> list[Row]:
-    """Records a second of `PROCESSES` processes, all of them added up."""
+    """Measure the total records per second of `PROCESSES` concurrent processes."""
     with ExitStack() as stack:
         links = [_start(folder / f"process-{k}", stack) for k in range(PROCESSES)]
         ready = [_answer(link) for link in links]
@@ -82,7 +82,7 @@ def _together(folder: Path, rounds: int, slice_s: float) -> list[Row]:
             rates[name].append(sum(_answer(link) for link in links))
 
         interleaved({name: partial(append_together, name) for name in rates}, rounds)
-    # The first of each is the unmeasured one.
+    # Drop each store's first run, the warm-up.
     measured = {name: each[1:] for name, each in rates.items()}
     ours = measured.pop(OURS)
     name, unit = f"log.append_synced.{PROCESSES}_processes", "records/s"
@@ -90,13 +90,13 @@ def _together(folder: Path, rounds: int, slice_s: float) -> list[Row]:
 
 
 def _start(folder: Path, stack: ExitStack) -> Connection:
-    """A process with stores in `folder`; `stack` stops it."""
+    """Start a process with its stores in `folder`, and return the pipe to it. `stack` stops the process."""
     folder.mkdir()
     spawn = multiprocessing.get_context("spawn")
     link, far_end = spawn.Pipe()
     process = spawn.Process(target=serve_appends, args=(folder, far_end), daemon=True)
     process.start()
-    # Held here as well, it would keep the link open when the process is gone.
+    # Close our copy of the child's end; otherwise the pipe would stay open after the child exits.
     far_end.close()
 
     def stop() -> None:
@@ -118,8 +118,7 @@ def _answer(link: Connection) -> Any:
         raise LogBenchError("a benchmark process exited early; see its output above") from None
 
 
-# The stores of `tradetui bench log`, each as one call that appends a record and returns once it is on disk, and the
-# process that appends by them when told.
+# The stores, each wrapped as a function that appends a record and syncs it, and the child process that calls them.
 
 RECORD: Final = bytes(range(256))
 
@@ -129,7 +128,7 @@ Append = Callable[[], object]
 
 
 def open_stores(folder: Path, stack: ExitStack) -> dict[str, Append]:
-    """Every store that is installed, with files of its own in `folder`, ours first; `stack` closes them."""
+    """Open every installed store in `folder`, ours first, and return their append functions. `stack` closes them."""
     stores: dict[str, Append] = {OURS: _ours(folder, stack), "SQLite, WAL, synchronous FULL": _sqlite(folder, stack)}
     if importlib.util.find_spec("lmdb") is not None:
         stores["LMDB"] = _lmdb(folder, stack)
@@ -137,8 +136,10 @@ def open_stores(folder: Path, stack: ExitStack) -> dict[str, Append]:
 
 
 def serve_appends(folder: Path, link: Connection) -> None:
-    """The body of one of several processes: answers with the names of its stores, then to each (name, seconds) with
-    the records a second that it appended in that time; ends at None."""
+    """Run in a child process: send the names of the stores, then serve requests until None arrives.
+
+    Each request is (store name, seconds); the response is the records per second appended during that time.
+    """
     with ExitStack() as stack:
         stores = open_stores(folder, stack)
         link.send(list(stores))

@@ -1,7 +1,8 @@
-"""What the monitor costs: throughput with and without it, interleaved on one swarm; its share of a core; frames; keys.
+"""Measures the monitor's effect on a swarm's throughput, and its CPU share, frame rate and key latency.
 
-The monitor runs as a user runs it, on a pseudo-terminal of its own, with a filter and a cursor in the table of spans.
-Who counts the cycles is attached all the time and asks for news once a second only, on both sides.
+The monitor runs as it does for a user, on its own pseudo-terminal, with a filter and a cursor in the table of spans.
+Segments with and without it are interleaved on one swarm. The client that counts cycles stays attached throughout, and
+receives updates only once per second.
 """
 
 from __future__ import annotations
@@ -30,24 +31,24 @@ from core.runtime.settings import Settings
 
 COLUMNS, ROWS = 120, 40
 FRAME = b"\x1b[?2026h"
-"""Textual begins every repaint with this where the terminal says that it knows synchronised output."""
+"""Escape sequence that starts each of Textual's repaints, if the terminal reports support for synchronised output."""
 QUERY, ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
 SETTLE_S = 6.0
 IN_USE = (b"/", b"_", b"\r", b"j")
-"""Filter the table of spans by what nearly all of them have, and put the cursor on a row."""
+"""Keys that filter the table of spans by a character that nearly all names contain, then select a row."""
 KEYS = ((b" ", b"FROZEN"), (b" ", b"freeze"), (b">", b"sorted by span"), (b"<", b"own order"))
-"""With what the screen says then."""
+"""Keys whose latency is measured, each with the text that it makes appear on the screen."""
 KEY_INTERVAL_S = 0.37
 KEY_TIMEOUT_S = 3.0
 SOAK_SAMPLE_S = 5.0
 SOAK_S_MIN = 30 * SOAK_SAMPLE_S
 SOAK_KEYS = (b"2", b"3", b"4", b"5", b"6", b"1")
-"""Every screen, and back."""
+"""Keys that visit every screen and return to the first."""
 
 
 @dataclass(slots=True)
 class Screen:
-    """A monitor on a pseudo-terminal, read as fast as it writes."""
+    """A monitor process on a pseudo-terminal, whose output is read without delay."""
 
     session: Session
     pid: int = 0
@@ -82,7 +83,7 @@ class Screen:
         self._tail = seen[-32:]
 
     async def key(self, key: bytes, until: bytes) -> float:
-        """Press `key`; milliseconds until `until` is written. Raises TimeoutError."""
+        """Press `key` and return the milliseconds until the monitor writes `until`. Raises TimeoutError."""
         future: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         entry = (until, future)
         self._waiting.append(entry)
@@ -95,15 +96,15 @@ class Screen:
             self._waiting.remove(entry)
 
     def cpu_s(self) -> float:
-        """Processor time that the monitor has used, user and system."""
+        """Return the monitor's CPU time so far, user plus system."""
         return processor_s(self.pid)
 
     def press(self, key: bytes) -> None:
-        """Press `key`, whatever comes of it."""
+        """Press `key` without waiting for its effect."""
         os.write(self._fd, key)
 
     async def stop(self) -> None:
-        """End it as a closed terminal does."""
+        """Send SIGTERM to the monitor, and SIGKILL if it still runs after 5 s."""
         asyncio.get_running_loop().remove_reader(self._fd)
         with contextlib.suppress(ProcessLookupError):
             os.kill(self.pid, 15)
@@ -132,7 +133,7 @@ class Cost:
 async def bench_monitor(
     settings: Settings, replicates: int, seconds: float, json_file: Path | None, console: Console
 ) -> None:
-    """`replicates` times segments of `seconds` without, with, with, without the monitor. Prints and writes the rows."""
+    """Run `replicates` groups of four segments of `seconds` (monitor off, on, on, off); print and write the rows."""
     cost = Cost()
     async with trading_swarm(settings, push_interval_s=COUNTING_PUSH_S) as (session, client):
         throughput = throughput_of(session, client)
@@ -156,10 +157,10 @@ async def bench_monitor(
 
 
 async def soak_monitor(settings: Settings, seconds: float, json_file: Path | None, console: Console) -> None:
-    """One monitor attached for so long, keys pressed now and then: its memory and the nodes', as time goes by.
+    """Run a monitor for `seconds`, pressing keys periodically, and report the memory growth of every process.
 
-    Caches and histories fill first: the rows compare the second quarter with the last one. Raises SessionError when
-    the swarm does not come to trade, or `seconds` are too few to have quarters.
+    Caches and histories fill at first, so the rows compare the last quarter with the second. Raises SessionError if the
+    swarm does not start trading, or if `seconds` is below `SOAK_S_MIN`.
     """
     if seconds < SOAK_S_MIN:
         raise SessionError(
@@ -195,7 +196,7 @@ async def soak_monitor(settings: Settings, seconds: float, json_file: Path | Non
 
 
 async def _segment(throughput: Throughput, seconds: float, cost: Cost, screen: Screen | None) -> None:
-    """One segment; with a screen, keys are pressed after it."""
+    """Measure one segment. If `screen` is given, also measure the monitor's cost, and then its key latency."""
     beginning = throughput.begin()
     if screen is None:
         await asyncio.sleep(seconds)
@@ -215,7 +216,6 @@ async def _segment(throughput: Throughput, seconds: float, cost: Cost, screen: S
 
 
 def resident_mb(pid: int) -> float:
-    """Resident memory of a process."""
     return resident_bytes(pid) / 1e6
 
 

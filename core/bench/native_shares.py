@@ -1,7 +1,7 @@
-"""Where a process spends processor time by native code, sampled by `perf`: a check of the spans from outside Python.
+"""Samples a process's native code with `perf`, as an independent check of the span timers.
 
-CPython 3.11 tells perf nothing of Python's functions (3.12 has `-X perf`), so samples are grouped by the file that the
-code was mapped from. Machine code that comes from no file is what numba compiled.
+CPython 3.11 does not expose Python functions to perf (3.12 has `-X perf`), so samples are grouped by the file from
+which the code was mapped. Machine code without a file was compiled by numba.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from core.model.records import CycleRecord
 from core.model.spans import INDEX
 
 HZ: Final = 997
-"""Not a multiple of what timers do."""
+"""Sampling rate: a prime, so that it does not synchronise with periodic timers."""
 NUMBA: Final = "numba"
 NUMBA_SPANS: Final = (*family("pattern_matching_dtw"), "risk_var_calculation", "strategy_indicators")
 """Spans that consist almost entirely of calls to compiled kernels."""
@@ -39,12 +39,12 @@ _SAMPLE: Final = re.compile(r"^\s*(?P<time>[\d.]+):\s+(?P<ns>\d+)\s+[0-9a-f]+\s+
 
 
 class PerfError(RuntimeError):
-    """perf cannot be used here; the text says why."""
+    """perf is unavailable or failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class NativeSamples:
-    """`ms` of processor time by group (`GROUPS`), in `seconds` from the first sample to the last."""
+    """CPU time in `ms` for each of `GROUPS`, over the `seconds` from the first sample to the last."""
 
     seconds: float
     ms: dict[str, float]
@@ -52,7 +52,7 @@ class NativeSamples:
 
 @dataclass(frozen=True, slots=True)
 class ScheduledTime:
-    """How long a process's main thread ran, and how long it was ready and had no processor, ns since its start."""
+    """Total time that a process's main thread has run, and has waited for a CPU while runnable."""
 
     ran_ns: int
     waited_ns: int
@@ -81,7 +81,7 @@ async def _perf(*arguments: str) -> str:
 
 
 def parse_samples(text: str) -> NativeSamples:
-    """What `perf script -F time,period,ip,dso` prints of cpu-clock samples. Raises PerfError below two of them."""
+    """Parse the output of `perf script -F time,period,ip,dso`. Raises PerfError for fewer than two samples."""
     ms = dict.fromkeys(GROUPS, 0.0)
     times = []
     for found in _SAMPLE.finditer(text):
@@ -95,13 +95,13 @@ def parse_samples(text: str) -> NativeSamples:
 
 
 def group_of(file: str) -> str:
-    """The group of the file that code was mapped from, as perf names it."""
+    """Return the entry of `GROUPS` for the file that perf names as a sample's origin."""
     name = file if file.startswith("//") else PurePath(file).name
     return next((group for group, pattern in _GROUPS if pattern.search(name)), OTHER)
 
 
 def scheduled_time(pid: int) -> ScheduledTime:
-    """Raises PerfError where the process is gone or the kernel keeps no such account."""
+    """Read the scheduler statistics of `pid`. Raises PerfError if it has exited or the kernel keeps none."""
     try:
         ran, waited, _ = Path(f"/proc/{pid}/schedstat").read_text(encoding="utf-8").split()
     except (OSError, ValueError) as error:
@@ -110,14 +110,15 @@ def scheduled_time(pid: int) -> ScheduledTime:
 
 
 def waits_of(before: ScheduledTime, after: ScheduledTime) -> float:
-    """How many times as long the thread took as it ran, while it was ready: 1 where it never waited for a processor."""
+    """Return (run time + time waiting for a CPU) ÷ run time between two readings; 1 if the thread never waited."""
     return 1.0 + (after.waited_ns - before.waited_ns) / max(1, after.ran_ns - before.ran_ns)
 
 
 def native_rows(samples: NativeSamples, cycles: Sequence[CycleRecord], waits: float) -> list[Row]:
-    """Processor ms a cycle by group; of numba beside the spans in `NUMBA_SPANS`, with no ratio: neither is better.
+    """Return the CPU ms per cycle of each group. The numba row also shows the time of `NUMBA_SPANS`, without a ratio.
 
-    `cycles`, two or more, ran meanwhile. Spans are wall time: their own times are divided by `waits` (`waits_of`).
+    `cycles` are the two or more cycles that ran during sampling. Spans measure wall time, so their exclusive times are
+    divided by `waits` (see `waits_of`).
     """
     period_s = (cycles[-1].started_ns - cycles[0].started_ns) / 1e9 / (len(cycles) - 1)
     a_cycle = {group: ms / samples.seconds * period_s for group, ms in samples.ms.items()}
@@ -128,7 +129,7 @@ def native_rows(samples: NativeSamples, cycles: Sequence[CycleRecord], waits: fl
 
 
 def explained_native(numba: Row, waits: float) -> list[str]:
-    """What is behind the difference in the row of numba, and why the other groups have no span beside them."""
+    """Explain why the spans and perf differ in the numba row, and why the other groups have no matching span."""
     assert numba.theirs is not None
     return [
         f"numba: {numba.ours:.2f} ms by the spans of its kernels, {numba.theirs:.2f} by perf. Only the spans include"

@@ -1,4 +1,4 @@
-"""Random streams of order messages, and the plain book run over them as the compiled one is, for bench and tests."""
+"""Random order messages and a driver for the plain Python order book, to compare it with the compiled one."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OUTCOMES = {
 
 
 def random_messages(count: int, seed: int, ladder_ticks: int = LADDER_TICKS, owners: int = 40) -> NDArray[np.int64]:
-    """int64[count, 7]: around a price that wanders; cancels and reductions name orders of the recent past."""
+    """Return int64[count, 7] messages priced around a random walk. Cancels and reductions target recent orders."""
     source = np.random.default_rng(seed)
     messages = np.zeros((count, 7), np.int64)
     at = np.arange(count)
@@ -46,7 +46,7 @@ def random_messages(count: int, seed: int, ladder_ticks: int = LADDER_TICKS, own
 
 
 def run_plain(messages: NDArray[np.int64], prevention: int, fees: FeeSchedule) -> kernel.Matched:
-    """What `kernels.order_book.match_messages` returns, by the plain engine."""
+    """Compute the result of `kernels.order_book.match_messages` with the plain Python order book."""
     book = OrderBook(PREVENTIONS[prevention])
     trades: list[tuple[int, ...]] = []
     outcomes: list[tuple[int, int]] = []

@@ -1,6 +1,6 @@
 """A venue process for the order benchmark: `python -m core.bench.order_venue DIRECTORY LATENCY_MS` prints its port.
 
-Its book is deep enough that every order fills whole at the same price, however many there are.
+Its book is deep enough for any number of orders to fill completely at the same price.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class _StillPrices:
 
 
 def keys_file(directory: Path) -> Path:
-    """Where the venue leaves its credentials."""
+    """Return the file to which the venue writes its API credentials."""
     return directory / "keys.json"
 
 

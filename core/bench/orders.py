@@ -1,9 +1,9 @@
-"""`tradetui bench orders`: what parallel orders and async confirmation do to the order path, at named venue latencies.
+"""`tradetui bench orders`: measures the gain from parallel orders and asynchronous confirmation, by venue latency.
 
-The product's gateway with its journal (synced) in this process, the product's venue in another, the WebSocket between.
-One cycle is eight orders of eight instruments, as `core.node.execution` sends them under each setting of the two
-toggles: one after another or eight in flight; waiting for each fill, or going on once they are journalled. All settings
-are interleaved in one run. Certificates are not checked here: `tradetui bench consensus` measures consensus.
+The real gateway, with its synced journal, runs in this process and connects by WebSocket to the real venue in another.
+A cycle sends one order for each of eight instruments, as `core.node.execution` does under the two toggles: sequentially
+or all in flight, and waiting either for each fill or only until the orders are journalled. All four combinations are
+interleaved in one run. Certificates are not checked; `tradetui bench consensus` measures consensus.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ from kernels.order_book import EXPIRE_TAKER, Matched, match_messages
 from net.transport.loopback import loopback
 
 CYCLES: Final = 5
-"""Cycles in a row of one setting and round."""
+"""Consecutive cycles per mode in each round."""
 WARM_CYCLES: Final = 10
 BOOK_MESSAGES: Final = 50_000
 
 
 @dataclass(frozen=True, slots=True)
 class OrderMode:
-    """One setting of the two toggles."""
+    """One combination of the toggles for parallel orders and asynchronous confirmation."""
 
     name: str
     parallel: bool
     background: bool
-    """Go on once the orders are journalled."""
+    """Whether a cycle continues as soon as its orders are journalled."""
 
 
 MODES: Final = (
@@ -66,13 +66,13 @@ class OrderPathTimes:
     """Order path timings for one setting in one round."""
 
     blocked_ms: float
-    """That a cycle waits for its orders, mean."""
+    """Mean time that a cycle waits for its orders."""
     orders_per_s: float
-    """Until every order of the round was confirmed."""
+    """Throughput, measured until the round's last order was confirmed."""
 
 
 class OrderPath:
-    """A gateway at a benchmark venue, and the eight orders of a cycle."""
+    """A gateway connected to the benchmark venue, which sends and times cycles of eight orders."""
 
     def __init__(self, directory: Path, port: int) -> None:
         settings = GatewaySettings(directory / "gateway")
@@ -129,7 +129,7 @@ class OrderPath:
             started = time.perf_counter()
             await self._cycle(batch, mode)
             blocked_s += time.perf_counter() - started
-            # Whatever else a cycle does gives the event loop its turn.
+            # Yield to the event loop, as the other stages of a real cycle would.
             await asyncio.sleep(0)
         await self._confirmed.wait()
         return OrderPathTimes(blocked_s / cycles * 1e3, cycles * INSTRUMENTS / (time.perf_counter() - began))
@@ -168,7 +168,7 @@ async def _measure_latency(latency_ms: float, rounds: int) -> dict[str, list[Ord
 
 
 def rows_of(latency_ms: float, found: dict[str, list[OrderPathTimes]]) -> list[Row]:
-    """The rows of one latency."""
+    """Return the rows that compare the modes at one venue latency."""
 
     def blocked(mode: str) -> list[float]:
         return [measured.blocked_ms for measured in found[mode]]
@@ -188,7 +188,7 @@ def rows_of(latency_ms: float, found: dict[str, list[OrderPathTimes]]) -> list[R
 
 
 def book_row(rounds: int) -> Row:
-    """The compiled matching engine against the plain one, on the same messages; both are checked to agree first."""
+    """Compare the compiled matching engine's speed with the plain one's, after checking that their results agree."""
     messages, fees = random_messages(BOOK_MESSAGES, seed=1), FeeSchedule()
 
     def compiled() -> Matched:
@@ -206,8 +206,10 @@ def book_row(rounds: int) -> Row:
 
 
 def bench_orders(latencies_ms: Sequence[float], rounds: int, json_file: Path | None, console: Console) -> list[Row]:
-    """Measure, print, and write `--json`. Raises SessionError where the venue does not start, ValueError for fewer
-    rounds than an interval needs."""
+    """Measure each latency and the matching engine, print the rows and write `json_file`.
+
+    Raises SessionError if the venue does not start, and ValueError if `rounds` is too few for a confidence interval.
+    """
     rows: list[Row] = []
     for latency_ms in latencies_ms:
         console.print(

@@ -1,4 +1,4 @@
-# Proposals row by row: Cap'n Proto as most programs would use it, for the codec bench alone.
+# Row-by-row proposals, as most programs would use Cap'n Proto. Only the codec benchmark uses this schema.
 @0xd2f6a1c35b8e9047;
 
 struct Proposal {

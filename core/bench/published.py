@@ -18,9 +18,9 @@ from net.storage.files import replace_file
 BEGIN = "<!-- bench: written by `tradetui bench table --readme`, do not edit -->"
 END = "<!-- /bench -->"
 HEADLINE = "all.cycles_per_s.3ms"
-"""The row of all optimisations on against all off."""
+"""Name of the row that compares all optimisations on with all off."""
 BATCHING = "toggle.b.others_on"
-"""Factors multiply, so batching is most of the headline if its ratio exceeds the headline's square root."""
+"""Name of the batching row. Factors multiply, so batching dominates if its ratio exceeds the headline's square root."""
 FILE_BYTES_MAX = 4 * MIB
 _SAME_MACHINE = ("processor", "cores", "python")
 

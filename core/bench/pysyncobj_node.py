@@ -1,8 +1,8 @@
-"""One node of a PySyncObj cluster under the same closed loop as ours: `python -m core.bench.pysyncobj_node JSON`.
+"""One node of a PySyncObj cluster under the same closed-loop load as ours: `python -m core.bench.pysyncobj_node JSON`.
 
-Tuned as it likes it best here: no batching, a tick of 2 ms. With `journal` each append is also flushed to the disk
-(msync), which PySyncObj leaves to the kernel. It prints `ready` once it knows a leader, waits for a line, and the one
-that leads then prints what it measured; it ends when standard input closes.
+It uses PySyncObj's fastest settings for this load: no batching and a tick of 2 ms. With `journal`, each append is also
+flushed to disk (msync), which PySyncObj otherwise leaves to the kernel. Once there is a leader, the node prints whether
+it leads. A line on standard input starts a measurement, whose result is printed. It exits when standard input closes.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _load(counter: Counter, in_flight: int, warm_up_s: float, seconds: float) ->
 
 
 def main(config: dict[str, Any]) -> None:
-    """Serve until standard input closes; measure on the first line where this node leads."""
+    """Run the node until standard input closes, and run one measurement for each line read."""
     if config["journal"]:
         _sync_every_append()
     addresses: list[str] = config["addresses"]

@@ -1,7 +1,7 @@
-"""`tradetui bench quic`: rounds and round trips of the endpoint against other carriers, and what each setting changes.
+"""`tradetui bench quic`: compares our endpoint with other transports, and measures the effect of its settings.
 
-Every case holds both sides up at once, in processes of their own, and measures slices in turn, so that a slow spell of
-the machine falls on both alike.
+The sides of a comparison run in separate processes and are measured in short alternating slices, so that a temporary
+slowdown of the machine affects them equally.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Case = Callable[[Path, int, Console], Awaitable[list[Row]]]
 
 
 async def slices(sides: Mapping[str, Measure], rounds: int) -> dict[str, list[dict[str, Any]]]:
-    """What each side measured in every round; each runs once unmeasured first, the order turns by one a round."""
+    """Return each side's results in `rounds` rounds, after one warm-up run. The order of sides rotates each round."""
     names = list(sides)
     for measure in sides.values():
         await measure()
@@ -51,15 +51,17 @@ async def slices(sides: Mapping[str, Measure], rounds: int) -> dict[str, list[di
 
 
 def column(runs: list[dict[str, Any]], name: str) -> list[float]:
-    """One figure of every slice; `rounds_per_s` is made of two."""
+    """Return the figure `name` from each run; `rounds_per_s` is computed from `rounds` and `took_s`."""
     if name == "rounds_per_s":
         return [run["rounds"] / run["took_s"] for run in runs]
     return [float(run[name]) for run in runs]
 
 
 async def rounds_and_round_trips(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """n = 4 and one peer, one round at a time: the product, aioquic's asyncio server in both its manners (asyncio's
-    streams, as its documentation has it, and the protocol's events), bare UDP, qh3 where installed.
+    """Time sequential rounds with four nodes and with one peer, on our endpoint and on other transports.
+
+    The others are aioquic's asyncio server (through streams, as documented, and through protocol events), bare UDP, and
+    qh3 if it is installed.
     """
     carriers = {
         "endpoint": "endpoint",
@@ -103,9 +105,7 @@ def _lower(name: str, unit: str, runs: dict[str, list[dict[str, Any]]], other: s
 
 
 async def links_over_qh3(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """The product's links over qh3 against those over aioquic: rounds with n = 4, and a request and its answer between
-    two, with the processor time of both sides.
-    """
+    """Compare our links on qh3 and on aioquic: rounds with four nodes, round trips with two, and their CPU time."""
     if trouble := qh3_trouble():
         remarks(console).print(f"{trouble}: the measurements with qh3 are left out", style="dim")
         return []
@@ -127,14 +127,14 @@ async def links_over_qh3(folder: Path, rounds: int, console: Console) -> list[Ro
 
 
 async def _rounds(cluster: QuicCluster, **command: Any) -> dict[str, Any]:
-    """A slice of rounds, with the processor time that one takes in all processes together."""
+    """Run a slice of rounds, and add `cpu_us`, the CPU time per round of all processes together."""
     before = await cluster.cpu_s()
     run = await cluster.ask(0, do="rounds", count=SLICE_ROUNDS, **command)
     return run | {"cpu_us": (await cluster.cpu_s() - before) / run["rounds"] * 1e6}
 
 
 async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """Multiplexed streams against one ordered stream, rounds at an even rate over links that lose and delay."""
+    """Compare round latency on multiplexed streams and on one stream, at a fixed rate over lossy, delayed links."""
     console.print(
         f"measuring stream multiplexing at {PACED_PER_S:g} rounds/s, with injected link faults: {BAD_LINK}", style="dim"
     )
@@ -169,7 +169,7 @@ async def multiplexing(folder: Path, rounds: int, console: Console) -> list[Row]
 
 
 async def batching(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """The adaptive policy against the timer and against none, by offered load: latency of an item, datagrams of one."""
+    """Compare adaptive batching with a fixed timer and with no batching, by latency and datagrams at each load."""
     rows = []
     async with running(folder / "batching", 4) as cluster:
         for per_s in LOADS_PER_S:
@@ -187,7 +187,7 @@ async def batching(folder: Path, rounds: int, console: Console) -> list[Row]:
 
 
 async def strangers(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """Rounds while a stranger opens connections to node 0, against rounds in peace."""
+    """Compare rounds per second with and without a flood of connections to node 0 from an unknown client."""
     rows = []
     async with running(folder / "strangers", 4) as cluster:
         entry = cluster.roster.get(0)
@@ -220,7 +220,7 @@ async def strangers(folder: Path, rounds: int, console: Console) -> list[Row]:
 
 
 class Flood:
-    """The stranger's process."""
+    """Controls the `quic_stranger` process, which opens the flood of connections."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdin is not None
@@ -255,7 +255,7 @@ async def _stranger(address: tuple[str, int], answers: bool) -> AsyncIterator[Fl
 
 
 async def reconnects(folder: Path, rounds: int, console: Console) -> list[Row]:
-    """Node 0 is ended and started again: from its dial to the first answer of a peer, resumed and in full."""
+    """Restart node 0 repeatedly, and compare the time from dialling to the first response with and without 0-RTT."""
     return [await reconnect_row(folder, max(rounds, RECONNECTS))]
 
 
@@ -271,7 +271,7 @@ async def reconnect_row(folder: Path, rounds: int, link: str = "") -> Row:
             reply = await cluster.ask(0, do="reconnect")
             await cluster.stop(0)
             if number == 0:
-                continue  # the first life has no ticket
+                continue  # The first run has no session ticket.
             if reply["resumed"] != resumes:
                 raise ClusterError(
                     f"after node restart {number}, the QUIC session should have had resumed={resumes}, but had "
@@ -284,7 +284,7 @@ async def reconnect_row(folder: Path, rounds: int, link: str = "") -> Row:
 
 
 async def soak(folder: Path, seconds: float, console: Console) -> list[Row]:
-    """Rounds at full rate for so long, multiplexed, 4 in flight: resident memory and open streams, start and end."""
+    """Run multiplexed rounds, four in flight, for `seconds`; report memory and open streams before and after."""
     rows = []
     async with running(folder, 4, multiplexing=True) as cluster:
 
@@ -294,10 +294,10 @@ async def soak(folder: Path, seconds: float, console: Console) -> list[Row]:
                 done += (await cluster.ask(0, do="rounds", count=SLICE_ROUNDS, in_flight=4))["rounds"]
             return done
 
-        await load(min(10.0, seconds / 4))  # caches and pools fill first
+        await load(min(10.0, seconds / 4))  # Warm up, so that caches and pools are full.
         before = [await cluster.ask(node, do="status") for node in range(4)]
         rounds = await load(seconds)
-        await asyncio.sleep(0.5)  # the last acknowledgements
+        await asyncio.sleep(0.5)  # Wait for the last acknowledgements.
         after = [await cluster.ask(node, do="status") for node in range(4)]
     remarks(console).print(f"the soak test completed {rounds:,} message rounds in {seconds:g} s", style="dim")
     for node, (start, end) in enumerate(zip(before, after, strict=True)):

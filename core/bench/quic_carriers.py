@@ -1,4 +1,4 @@
-"""What carries a round's messages in `tradetui bench quic`: the product's endpoint, stock asyncio QUIC, or bare UDP.
+"""The transports that `tradetui bench quic` compares: our endpoint, stock asyncio QUIC, and bare UDP.
 
 All carry the same encoded messages, so that only the transport differs.
 """
@@ -29,20 +29,20 @@ OnMessage = Callable[[int, Message], None]
 
 
 class Carrier(Protocol):
-    """Node 0 leads and reaches everybody; the others answer it."""
+    """A transport under test. Node 0 connects to all other nodes, which respond to its messages."""
 
     async def start(self) -> None: ...
     def connected(self) -> int: ...
     def broadcast(self, peers: Sequence[int], message: Message, round_id: int) -> None: ...
     def flush(self) -> None:
-        """Send now what `broadcast` only wrote."""
+        """Send the messages that `broadcast` buffered."""
 
     def datagrams(self) -> int: ...
     async def close(self) -> None: ...
 
 
 class EndpointCarrier:
-    """The product."""
+    """A carrier that uses the product's QUIC `Endpoint`."""
 
     def __init__(
         self,
@@ -81,13 +81,13 @@ class EndpointCarrier:
 
 
 class StockCarrier:
-    """`connect` and `serve` of aioquic's (or qh3's) asyncio module, as they come, one stream a peer.
+    """A carrier that uses the unmodified asyncio `connect` and `serve` of aioquic or qh3, with one stream per peer.
 
-    Messages are taken from the protocol's events, which is the faster of the two ways that it offers.
+    Messages are read from the protocol's events, the faster of the library's two interfaces.
     """
 
     def __init__(self, library: str, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
-        """Raises ImportError where `library` is not installed."""
+        """Raises ImportError if `library` is not installed."""
         self._asyncio: Any = importlib.import_module(f"{library}.asyncio")
         self._configurations: Any = importlib.import_module(f"{library}.quic.configuration")
         self._events: Any = importlib.import_module(f"{library}.quic.events")
@@ -154,7 +154,7 @@ class StockCarrier:
             protocol.transmit()
 
     def flush(self) -> None:
-        """Done."""
+        """Do nothing: `broadcast` does not wait for a flush."""
 
     def datagrams(self) -> int:
         return 0
@@ -167,7 +167,7 @@ class StockCarrier:
 
 
 class StreamCarrier(StockCarrier):
-    """The same through asyncio's StreamReader and StreamWriter, as aioquic's documentation has a server written."""
+    """A `StockCarrier` that uses asyncio's StreamReader and StreamWriter, as aioquic's documentation shows."""
 
     def __init__(self, library: str, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
         super().__init__(library, identity, roster, on_message)
@@ -210,7 +210,7 @@ class StreamCarrier(StockCarrier):
 
 
 class UdpCarrier:
-    """Bare datagrams: no encryption, no acknowledgement, no order."""
+    """A carrier of bare UDP datagrams, without encryption, acknowledgement or ordering."""
 
     def __init__(self, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
         self._identity = identity
@@ -235,7 +235,7 @@ class UdpCarrier:
             self._udp.send(data, self._addresses[peer])
 
     def flush(self) -> None:
-        """Done."""
+        """Do nothing: `broadcast` sends at once."""
 
     def datagrams(self) -> int:
         return self._udp.datagrams_sent + self._udp.datagrams_received

@@ -1,7 +1,8 @@
 """One process of `tradetui bench quic`: `python -m core.bench.quic_node FOLDER NODE CARRIER SETTINGS`.
 
-Node 0 starts rounds, the others answer each message; a round is committed once a majority, node 0 counted, has it. It
-takes commands as JSON lines on standard input, answers each with one JSON line, and ends when standard input closes.
+Node 0 starts rounds, and the others acknowledge each message. A round is committed once a majority, including node 0,
+has it. The process reads commands as JSON lines from standard input, responds to each with one JSON line, and exits
+when standard input closes.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ ANSWER = GossipDelta((), ())
 
 
 def settings_of(values: dict[str, Any]) -> TransportSettings:
-    """The settings of a case: field names of TransportSettings, `links` as the text of `--link`."""
+    """Build TransportSettings from values keyed by field name; `links` has the format of `--link`."""
     links = parse_links(values.pop("links", ""))
     # Retransmissions on a bad link must not count as a dead peer.
     patience_s = 5.0 if links else 0.5
@@ -41,12 +42,12 @@ def settings_of(values: dict[str, Any]) -> TransportSettings:
 
 
 class TimedRounds:
-    """Rounds of node 0: in flight, committed, and how long each took."""
+    """Starts the rounds of node 0, counts their acknowledgements, and records their latencies."""
 
     def __init__(self, carrier: Carrier, peers: Sequence[int]) -> None:
         self._carrier = carrier
         self._peers = peers
-        self._needed = (len(peers) + 1) // 2  # of the peers; node 0 makes the majority
+        self._needed = (len(peers) + 1) // 2  # Acknowledgements from peers that, with node 0, make a majority.
         self._next = 1
         self._began: dict[int, tuple[int, tuple[float, ...]]] = {}
         self.latencies_ms: list[float] = []
@@ -58,7 +59,7 @@ class TimedRounds:
         return len(self._began)
 
     def start(self, items_due_at: Sequence[float]) -> None:
-        """One round of as many items; an item's latency runs from when it was due."""
+        """Start a round with one entry per item. An item's latency is measured from its due time."""
         number = self._next
         self._next += 1
         entries = tuple(Entry(number, 1, EntryKind.DATA, bytes(ENTRY_BYTES)) for _ in items_due_at)
@@ -68,7 +69,7 @@ class TimedRounds:
         self._carrier.flush()
 
     def replied(self, reply: AppendEntriesReply) -> None:
-        """One peer has the round."""
+        """Count a peer's acknowledgement, and commit the round once it has a majority."""
         waiting, due = self._began.get(reply.round, (0, ()))
         if not waiting:
             return
@@ -83,7 +84,7 @@ class TimedRounds:
 
 
 class QuicBenchNode:
-    """Everything of one process."""
+    """One process of the benchmark: a carrier and the handlers of the commands."""
 
     def __init__(self, folder: Path, node: int, carrier: str, settings: dict[str, Any]) -> None:
         identity = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node)
@@ -154,7 +155,7 @@ class QuicBenchNode:
         }
 
     async def _closed_loop(self, count: int, in_flight: int = 1, peers: int | None = None) -> TimedRounds:
-        """`count` rounds, `in_flight` at a time."""
+        """Run `count` rounds, `in_flight` at a time."""
         loop = asyncio.get_running_loop()
         rounds = self._rounds = TimedRounds(self._carrier, self._peers[:peers])
         done: asyncio.Future[None] = loop.create_future()
@@ -176,7 +177,7 @@ class QuicBenchNode:
         return rounds
 
     async def _open_loop(self, per_s: float, seconds: float, policy: str) -> TimedRounds:
-        """Items at an even rate, whatever the rounds do; batched as `policy` says. Every item is waited for."""
+        """Offer items at a fixed rate, regardless of progress, batched by `policy`. Return once all are committed."""
         rounds = self._rounds = TimedRounds(self._carrier, self._peers)
         batcher: Batcher[float] = Batcher(BatchPolicy(policy))
         began, count, made = time.perf_counter(), int(per_s * seconds), 0
@@ -205,7 +206,7 @@ class QuicBenchNode:
         return rounds
 
     async def _reconnected(self) -> dict[str, Any]:
-        """Wait for the first answer of peer 1, and for the ticket of the next life."""
+        """Wait for peer 1's first response, and for the session ticket that the next restart will use."""
         carrier = self._carrier
         assert isinstance(carrier, EndpointCarrier)
         endpoint = carrier.endpoint

@@ -1,8 +1,8 @@
-"""An unknown client that opens QUIC connections at a steady rate.
+"""An unknown client that opens QUIC connections to a loopback address at a steady rate.
 
-Run as `python -m core.bench.quic_stranger HOST PORT PER_S ANSWERS`. ANSWERS 1: it also answers the Retry that it gets,
-with its token, as a client must. First flights are made before the start and each is used once. It prints `ready`, and
-starts and stops at a line on standard input. Loopback only.
+Run as `python -m core.bench.quic_stranger HOST PORT PER_S ANSWERS`. If ANSWERS is 1, it also responds to a Retry with
+its token, as a real client must. The initial packets are prepared in advance, and each is used once. It prints `ready`;
+then each line on standard input alternately starts and stops it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ MADE_AHEAD = 600
 
 
 class Stranger:
-    """Connections of one socket each, so that every one comes from a port of its own."""
+    """Opens QUIC connections, each on its own socket so that each has a different source port."""
 
     def __init__(self, address: tuple[str, int], per_s: float, answers: bool) -> None:
         self._address = address
@@ -34,7 +34,7 @@ class Stranger:
         self.opened = 0
 
     def make(self) -> None:
-        """First flights, up to `MADE_AHEAD`."""
+        """Prepare connections with their initial packets until `MADE_AHEAD` are ready."""
         while len(self._made) < MADE_AHEAD:
             configuration = QuicConfiguration(alpn_protocols=[ALPN], is_client=True, verify_mode=ssl.CERT_NONE)
             connection = QuicConnection(configuration=configuration)

@@ -1,8 +1,7 @@
-"""What recording costs: throughput with and without the recorder process, interleaved on one swarm. A ratio of 0.98
-is a cost of 2 %.
+"""Measures a swarm's throughput with and without the recorder, interleaved. A ratio of 0.98 is a cost of 2 %.
 
-The recorder is the supervised one's program, started and stopped here. Whoever counts the cycles is attached all the
-time and asks for news once a second, on both sides.
+The benchmark starts and stops the same recorder program that the supervisor would run. The client that counts cycles
+stays attached throughout, and receives updates only once per second.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 
 SETTLE_S = 8.0
-"""A recorder that starts first takes in the cycles that the nodes still keep."""
+"""Wait after starting a recorder, which first receives the past cycles that the nodes still hold."""
 
 
 class RecorderProcess:
-    """The recorder of a session whose supervisor starts none."""
+    """A recorder process that the benchmark runs for a session whose supervisor does not start one."""
 
     def __init__(self, session: Session, mb_max: int) -> None:
         self._session = session
@@ -36,7 +35,7 @@ class RecorderProcess:
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self) -> None:
-        """Returns once it records. Raises SessionError when it does not come up."""
+        """Start the recorder and wait until it is ready. Raises SessionError if it does not start."""
         pipe = asyncio.subprocess.PIPE
         with (self._session.folder("log") / "recorder.log").open("ab") as log:
             self._process = await asyncio.create_subprocess_exec(
@@ -50,7 +49,7 @@ class RecorderProcess:
             raise SessionError(f"the recorder did not start; see {self._session.folder('log') / 'recorder.log'}")
 
     def cpu_s(self) -> float:
-        """Processor time that it has used, user and system."""
+        """Return the recorder's CPU time so far, user plus system."""
         assert self._process is not None
         return processor_s(self._process.pid)
 
@@ -64,9 +63,9 @@ class RecorderProcess:
 async def bench_recorder(
     settings: Settings, replicates: int, seconds: float, json_file: Path | None, console: Console
 ) -> None:
-    """`replicates` times segments of `seconds` without, with, with, without recording. Prints and writes the rows.
+    """Run `replicates` groups of four segments of `seconds` (recorder off, on, on, off); print and write the rows.
 
-    Raises SessionError when swarm or recorder does not start.
+    Raises SessionError if the swarm or the recorder does not start.
     """
     without = settings.model_copy(update={"recording_mb_max": 0})
     cpu_share: list[float] = []
@@ -96,7 +95,7 @@ async def bench_recorder(
 
 
 async def _segment(throughput: Throughput, seconds: float, recorder: RecorderProcess | None = None) -> float:
-    """One segment; the recorder's share of a core in it, 0 where there is none."""
+    """Measure one segment, and return the recorder's share of a core during it (0 without a recorder)."""
     beginning = throughput.begin()
     cpu_s = recorder.cpu_s() if recorder is not None else 0.0
     await asyncio.sleep(seconds)

@@ -1,7 +1,7 @@
-"""Markets and pattern libraries larger than the data: seeded resampling of its own returns, and labelled so.
+"""Generates markets and pattern libraries larger than the bundled data, by seeded resampling of its returns.
 
-Blocks of consecutive days are drawn with wrap-around (Politis and Romano 1992), so that what is short-lived in the data
-stays in it: they measure speed. Nothing is learned from them about markets.
+Blocks of consecutive days are drawn with wrap-around (Politis and Romano 1992), which preserves short-term dependence.
+The output is only for measuring speed and says nothing about markets; results on it are labelled as resampled.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from kernels.dtw import z_normalise
 BLOCK_STEPS = 20
 SOURCE = "us-stocks"
 STEPS = 2_000
-"""Steps in a resampled market: 40 % for the pattern library, the history, and more than a benchmark trades."""
+"""Steps in a resampled market: enough for the pattern library's 40 %, the history, and all that a benchmark trades."""
 _CHUNK = 50_000
 
 
 def _log_returns() -> NDArray[np.float64]:
-    """float64 (20, steps - 1): of every instrument of the shipped market."""
+    """Return the log returns of every instrument of the bundled market, float64 (20, steps - 1)."""
     data = load_market(SOURCE)
     return np.diff(np.log(data.closes(0, data.layout.steps_total)), axis=1)
 
 
 def _drawn(returns: NDArray[np.float64], rows: int, steps: int, random: np.random.Generator) -> NDArray[np.float64]:
-    """float64 (rows, steps): returns in blocks, each row of one instrument."""
+    """Return float64 (rows, steps) of returns drawn in blocks; each row comes from one random instrument."""
     blocks = -(-steps // BLOCK_STEPS)
     instrument = random.integers(0, len(returns), size=rows)
     starts = random.integers(0, returns.shape[1], size=(rows, blocks, 1))
@@ -38,9 +38,9 @@ def _drawn(returns: NDArray[np.float64], rows: int, steps: int, random: np.rando
 
 
 def write_market(path: Path, instruments: int, seed: int) -> None:
-    """A panel of `instruments` and 2,000 days as Parquet, which `--data` takes."""
+    """Write 2,000 days of closes for `instruments` instruments as a Parquet file for `--data`."""
     returns = _drawn(_log_returns(), instruments, STEPS, np.random.default_rng(seed))
-    # Beyond a factor of a hundred a price would outgrow the integer ticks.
+    # Limit moves to a factor of 100, beyond which a price would exceed the range of integer ticks.
     level = np.clip(np.cumsum(returns, axis=1), -np.log(100.0), np.log(100.0))
     close = np.round(100.0 * np.exp(level), 4)
     days = np.repeat(np.arange(STEPS), instruments)
@@ -55,7 +55,7 @@ def write_market(path: Path, instruments: int, seed: int) -> None:
 
 
 def write_library(path: Path, patterns: int, length: int, seed: int) -> None:
-    """`patterns` windows of `length` steps with the return that follows, as `tradetui mine` writes them."""
+    """Write `patterns` windows of `length` steps, each with a forward return, in the format of `tradetui mine`."""
     returns, random = _log_returns(), np.random.default_rng(seed)
     windows = np.empty((patterns, length), np.float32)
     following = np.empty(patterns)

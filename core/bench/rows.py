@@ -1,7 +1,7 @@
 """The result rows of every `tradetui bench`: our value against a baseline, both interleaved in one run.
 
-Each round runs both sides once, in turn first, and gives one ratio; the row shows the median of the ratios with a 95 %
-interval that assumes nothing of their distribution. So a slow spell of the machine falls on both sides alike.
+Each round runs both sides once, in alternating order, so that a temporary slowdown of the machine affects them equally.
+A row shows the median of the rounds' ratios with a distribution-free 95 % confidence interval.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from rich.table import Table
 from core.runtime.session import machine
 
 ROUNDS_MIN = 6
-"""With fewer no interval of order statistics covers 95 %."""
+"""Fewest rounds for which order statistics give a 95 % confidence interval."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line of a benchmark. `ours` and `theirs` are medians in `unit`, or averages of medians.
+    """One result of a benchmark. `ours` and `theirs` are medians, or averages of medians, in `unit`.
 
-    `ratio` is how many times better ours is, `ratio_lo` to `ratio_hi` its 95 % interval; all four None, and `against`
-    too, where there is no other side.
+    `ratio` is how many times better ours is; `ratio_lo` to `ratio_hi` is its 95 % interval. Without a baseline,
+    `against`, `theirs` and the three ratio fields are None.
     """
 
     name: str
@@ -53,7 +53,7 @@ def row_of_pairs(
     *,
     higher_is_better: bool = False,
 ) -> Row:
-    """The row of interleaved measurements: ours[i] and theirs[i] were taken in the same round.
+    """Return the row for paired measurements: ours[i] and theirs[i] were taken in the same round.
 
     Raises ValueError on unequal counts, fewer than `ROUNDS_MIN` rounds, or a figure that is not positive.
     """
@@ -71,7 +71,7 @@ def row_of_pairs(
 
 
 def median_interval(values: Sequence[float]) -> tuple[float, float]:
-    """The order statistics between which the median lies with 95 % confidence or more, whatever the distribution.
+    """Return a distribution-free confidence interval of at least 95 % for the median, from order statistics.
 
     Source: Conover, Practical Nonparametric Statistics (1999), section 3.2. Raises ValueError for fewer than
     `ROUNDS_MIN` values.
@@ -81,7 +81,7 @@ def median_interval(values: Sequence[float]) -> tuple[float, float]:
         raise ValueError(f"a 95 % interval of the median needs at least {ROUNDS_MIN} values, got {n}")
     ordered = sorted(values)
     outside, below = 0.0, 0
-    # each side may miss with 2.5 %
+    # Each tail may hold up to 2.5 % of the probability.
     while outside + math.comb(n, below) * 0.5**n <= 0.025:
         outside += math.comb(n, below) * 0.5**n
         below += 1
@@ -91,9 +91,10 @@ def median_interval(values: Sequence[float]) -> tuple[float, float]:
 def interleaved(
     sides: Mapping[str, Callable[[], object]], rounds: int, clock: Callable[[], float] = time.perf_counter
 ) -> dict[str, list[float]]:
-    """Seconds of every side in every round. Each side runs once unmeasured first; the order turns by one a round.
+    """Return the seconds that each side took in each round, after one warm-up run. The order rotates each round.
 
-    The garbage collector rests meanwhile. clock: seconds; `time.thread_time` counts this thread's processor alone.
+    The garbage collector is disabled during the rounds. Pass `time.thread_time` as `clock` to count only this thread's
+    CPU time.
     """
     names = list(sides)
     for run in sides.values():
@@ -116,13 +117,13 @@ def interleaved(
 
 
 class DisagreementError(RuntimeError):
-    """Two sides that should give the same numbers do not; the text names them."""
+    """Two implementations that should compute the same results do not."""
 
 
 def agree(what: str, found: NDArray[Any], expected: NDArray[Any], tolerance: float) -> None:
-    """Raise DisagreementError unless the numbers agree, relative to the largest of those expected."""
+    """Raise DisagreementError if any difference exceeds `tolerance` times the largest expected magnitude."""
     worst = float(np.abs(found - expected).max() / max(float(np.abs(expected).max()), 1e-300))
-    # NaN is no agreement
+    # Negated so that NaN also fails.
     if not worst <= tolerance:
         raise DisagreementError(
             f"{what}: the results of the two implementations differ by {worst:.2g}, relative to the largest value"
@@ -130,16 +131,16 @@ def agree(what: str, found: NDArray[Any], expected: NDArray[Any], tolerance: flo
 
 
 def write_rows(path: Path, settings: Mapping[str, object], rows: Sequence[Row]) -> None:
-    """The document of `--json`: machine, settings (with the time it was taken), rows. Raises OSError."""
+    """Write the `--json` document: the machine, the settings with a timestamp, and the rows. Raises OSError."""
     taken = {"taken": time.strftime("%Y-%m-%dT%H:%M:%S%z")}
     document = {"machine": machine(), "settings": taken | dict(settings), "rows": [asdict(row) for row in rows]}
     path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
 
 def table_of(title: str, rows: Sequence[Row]) -> Table:
-    """The rows for a person."""
+    """Format the rows as a table for the terminal."""
     table = Table(title=title, show_edge=False)
-    # Names differ in their last parts: folded where the terminal is narrow, never cut.
+    # Names differ at the end, so wrap them in a narrow terminal instead of truncating them.
     table.add_column("", overflow="fold", min_width=18)
     for heading in ("unit", "ours", "against", "theirs", "ratio", "95 %"):
         table.add_column(heading, overflow="fold")

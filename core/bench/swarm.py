@@ -1,4 +1,4 @@
-"""A swarm that a bench starts to measure it."""
+"""Runs a temporary swarm for a benchmark."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ async def trading_swarm(
     push_interval_s: float = PUSH_INTERVAL_S,
     say: Callable[[str], None] = lambda doing: None,
 ) -> AsyncIterator[tuple[Session, SwarmClient]]:
-    """It has run its first cycles, and has ended afterwards. `say` is told what it does until then.
+    """Start a swarm, yield its session and client after `first_cycles` cycles, and stop it on exit.
 
-    Raises SessionError when it does not come to trade.
+    `say` is called with the swarm's phase during start-up. Raises SessionError if the swarm does not start trading.
     """
     session = create_session(settings, directory)
     started = start_swarm(settings, owned=True, session=session)

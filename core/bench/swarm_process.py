@@ -1,6 +1,6 @@
 """Starts a swarm, and stops it once standard input closes.
 
-`tradetui bench cycles` also has the Python of another release run this file: it uses only what every release has.
+`tradetui bench cycles` also runs this file in other releases, so it must use only what every release provides.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from core.runtime.settings import load_settings
 
 
 async def run_swarm(directory: Path, values: dict[str, Any]) -> None:
-    """`values` are settings by name. Says `started` on standard output once the supervisor runs."""
+    """Run a swarm with the settings `values` until standard input closes. Print `started` once it is launched."""
     settings = load_settings(**values)
     started = start_swarm(settings, owned=True, session=create_session(settings, directory))
     print("started", flush=True)

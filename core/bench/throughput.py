@@ -17,7 +17,7 @@ from core.runtime.process_care import processor_s
 from core.runtime.session import Session, SessionError
 
 COUNTING_PUSH_S = 1.0
-"""How often whoever only counts cycles asks for news: its own cost is on both sides of a comparison, and small."""
+"""Update interval of the client that counts cycles. Its cost is small, and equal on both sides of a comparison."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +38,9 @@ def _sides() -> dict[bool, list[float]]:
 class Throughput:
     """Cycles per second in each segment, and the two figures that determine it.
 
-    Cycles a second are the processor time that the swarm gets, over what a cycle takes of it. What it gets is known to
-    a per cent: whoever runs beside it takes it away. What a cycle takes grows where others empty the caches or share a
-    core, and on a shared machine also from one second to the next, by a tenth and more: hence the scatter.
+    The rate is the swarm's share of CPU time divided by the CPU time per cycle. The share is accurate to about 1 %, and
+    falls when other processes take CPU time. The time per cycle rises when other processes evict caches or share a
+    core. On a shared machine it also varies by 10 % or more between seconds, which causes the scatter.
     """
 
     client: SwarmClient
@@ -57,10 +57,10 @@ class Throughput:
         return sum(map(processor_s, self.pids))
 
     async def end(self, beginning: Beginning, *, present: bool) -> None:
-        """The segment is over; `present`: it was one with. Waits for the news of its last cycles.
+        """End a segment and record its figures. `present` is whether the measured feature was on.
 
-        A node tells of its cycles once in `COUNTING_PUSH_S`: counted as they are told, a segment of six seconds would
-        be wrong by up to a sixth. Raises SessionError where there were fewer than two cycles.
+        Waits for the records of the last cycles: nodes send them only every `COUNTING_PUSH_S`, so counting them on
+        arrival could miscount a six-second segment by a sixth. Raises SessionError if fewer than two cycles ran.
         """
         used_s, ended_ns = self._swarm_s() - beginning.swarm_s, time.time_ns()
         share = used_s / (time.perf_counter() - beginning.at_s)
@@ -71,7 +71,7 @@ class Throughput:
         self.cycle_ms[present].append(share / rate * 1e3)
 
     def rows(self, name: str, against: str) -> list[Row]:
-        """The figures of whole blocks, with against without."""
+        """Return rows that compare each figure with and without the feature, paired by block."""
         figures = (
             ("cycles_per_s", "cycles/s", self.cycles_per_s, True),
             ("swarm_share", "of a core", self.swarm_share, True),
@@ -91,7 +91,7 @@ class Throughput:
 
 
 def throughput_of(session: Session, client: SwarmClient) -> Throughput:
-    """For a session that runs. Raises SessionError where it does not."""
+    """Create a `Throughput` for the session's processes. Raises SessionError if the session is not running."""
     state = session.running()
     pids = tuple(each.pid for each in state.processes if each.pid) if state is not None else ()
     if not pids:
@@ -100,8 +100,9 @@ def throughput_of(session: Session, client: SwarmClient) -> Throughput:
 
 
 def rate_between(cycles: Iterable[CycleRecord], began_ns: int, ended_ns: int) -> float:
-    """Cycles per second of those that began from `began_ns` on, before `ended_ns` (Unix time): the intervals between
-    their beginnings, over the time from the first to the last. Raises SessionError for fewer than two.
+    """Return the rate of the cycles that started in [`began_ns`, `ended_ns`), in Unix time, per second.
+
+    The rate is measured from the first start to the last. Raises SessionError for fewer than two cycles.
     """
     starts = [record.started_ns for record in cycles if began_ns <= record.started_ns < ended_ns]
     if len(starts) < 2:
@@ -113,21 +114,22 @@ def rate_between(cycles: Iterable[CycleRecord], began_ns: int, ended_ns: int) ->
 
 
 def block_means(rates: Sequence[float]) -> list[float]:
-    """Return the mean of each block's two segments on one side. In the order without, with, with, without, steady drift
-    in the machine's speed affects both sides alike. rates: an even number of them, in the order measured.
+    """Return the mean of each consecutive pair in `rates`: one side's two segments of each block.
+
+    In the order without, with, with, without, a steady drift in the machine's speed affects both means equally.
     """
     return [statistics.mean(pair) for pair in zip(rates[::2], rates[1::2], strict=True)]
 
 
-# Blocks of cycles of a running swarm, for benches that switch something on and off between them.
+# Measuring blocks of cycles, for benchmarks that switch a feature on and off between blocks.
 
 SILENCE_MAX_S = 60.0
 
 
 async def cycles_from_now(client: SwarmClient, count: int, ran_so: Callable[[CycleRecord], bool]) -> list[float]:
-    """Wall ms of `count` cycles that are told from now on and of which `ran_so` holds, the first ones left out.
+    """Return the wall times in ms of the next `count` cycles that satisfy `ran_so`, after `WARM_UP_CYCLES` of them.
 
-    Raises SessionError when none comes.
+    Raises SessionError if no such cycle arrives for `SILENCE_MAX_S`.
     """
     last = client.cycles[-1].cycle
     deadline = time.monotonic() + SILENCE_MAX_S

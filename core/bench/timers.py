@@ -1,12 +1,13 @@
-"""`tradetui bench timers`: what timing the spans costs, and exporting them, and whether their shares are a sampler's.
+"""`tradetui bench timers`: measures the cost of timing and exporting spans, and checks the spans against samplers.
 
-The cost is measured on a running swarm: blocks of cycles with the leader's span timers on and off, A B B A, and beside
-it the cost of one span times the spans of a cycle; then the same with `tradetui otlp` on and off. For the shares the
-leader's event loop is sampled by pyinstrument. It sees processor time on that thread, so only the steps that compute
-without waiting are compared, each as a part of them all; it slows functions that make many calls more than kernels,
-which is the difference to expect.
+The cost is measured on a running swarm, in A B B A blocks of cycles with the leader's span timers on and off, and also
+estimated as the cost of one span times the spans per cycle. `tradetui otlp` is then measured in the same kind of
+blocks.
 
-Where `perf` may be used, native code is sampled from outside as well (`core.bench.native_shares`), which slows nothing.
+For the check, pyinstrument samples the leader's event loop. It sees CPU time on that thread, so only the steps that
+never wait are compared, each as a share of their total. Some difference is expected, because pyinstrument slows code
+with many calls more than it slows kernels. If `perf` is permitted, native code is also sampled from outside the process
+(`core.bench.native_shares`), which does not slow it.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from core.tracing.stacks import stacks
 from core.tracing.tracer import timer_cost_ns
 
 STRATEGY_TOO = ("_prepare", "vote")
-"""Run before the last step, the first of them within another, and are timed as a part of strategy."""
+"""Functions that are timed as part of the strategy step but run earlier; `_prepare` runs inside another step."""
 FUNCTIONS = {
     "market_data_ingestion": "ingest",
     "pattern_matching_dtw": "match_patterns",
@@ -48,14 +49,14 @@ FUNCTIONS = {
     "risk_calculations": "assess_risk",
     "strategy_execution": "propose",
 }
-"""The function of `core.strategy.trader` that runs each step which waits for nothing."""
+"""For each step that never waits, the function of `core.strategy.trader` that runs it."""
 _TIMED = INDEX["news_fetching"]
-"""A span that every cycle has: its count tells whether the timers were on."""
+"""Index of a span that occurs in every cycle, so its count shows whether the timers were on."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """One step's share of all computing steps, 0 to 1."""
+    """One step's share of all computing steps, from 0 to 1, according to the span timers and to the sampler."""
 
     span: str
     timed: float
@@ -88,7 +89,7 @@ async def bench_timers(
 
 
 async def _native(client: SwarmClient, session: Session, seconds: float) -> tuple[list[Row], list[str]]:
-    """What perf sees of the leader while it trades, and sentences on it; without rows, why there are none."""
+    """Sample the leader with perf, and return the rows and their explanations. On failure, return only the reason."""
     leader, last = client.snapshot().leader, client.cycles[-1].cycle
     state = session.running()
     pid = next((each.pid for each in state.processes if each.name == f"node-{leader}"), 0) if state else 0
@@ -106,7 +107,7 @@ async def _native(client: SwarmClient, session: Session, seconds: float) -> tupl
 
 
 async def _replicate(client: SwarmClient, block_cycles: int, *, first_on: bool) -> tuple[float, float]:
-    """Median cycle ms with and without timers, of blocks A B B A; the timers are on again afterwards."""
+    """Run A B B A blocks and return the median cycle ms with and without timers. Leaves the timers on."""
     found: dict[bool, list[float]] = {True: [], False: []}
     try:
         for on in (first_on, not first_on, not first_on, first_on):
@@ -127,7 +128,7 @@ def _ran_untimed(record: CycleRecord) -> bool:
 
 
 def cost_rows(pairs: Sequence[tuple[float, float]], cycles: Sequence[CycleRecord]) -> list[Row]:
-    """The measured ratio of cycle times, and what the cost of one span makes of a cycle's."""
+    """Return rows for the measured cost of the timers, and for the cost estimated from that of a single span."""
     timed = [record for record in cycles if record.count[_TIMED]]
     spans = float(np.median([int(record.count.sum()) - _pairs(record) for record in timed]))
     span_ns = timer_cost_ns()
@@ -144,14 +145,14 @@ def cost_rows(pairs: Sequence[tuple[float, float]], cycles: Sequence[CycleRecord
 
 
 def _pairs(record: CycleRecord) -> int:
-    """The DTW span counts the pairs that it compared, not its calls."""
+    """Return the DTW span's count minus one: that span is timed once, but its count is the pairs compared."""
     return int(record.count[INDEX["pattern_matching_dtw_single"]]) - 1
 
 
 def compared(cycles: Sequence[CycleRecord], folded: bytes) -> list[Shares]:
-    """Each computing step's part of them all: by the spans' own times over `cycles`, and by the sampled stacks.
+    """Return each computing step's share, by exclusive span times in `cycles` and by the sampled stacks in `folded`.
 
-    Raises ValueError for stacks that hold none of the steps.
+    Raises ValueError if the stacks contain none of the steps.
     """
     timed = [record for record in cycles if record.count[_TIMED]]
     own = {
@@ -185,7 +186,7 @@ def share_rows(shares: Shares) -> list[Row]:
 
 
 def explained(shares: Shares) -> str:
-    """What may be behind a difference of over five points."""
+    """Describe the difference between the timed and sampled shares, with a likely cause if it exceeds five points."""
     points = (shares.sampled - shares.timed) * 100.0
     if abs(points) <= 5.0:
         return f"{shares.span}: {points:+.1f} points, as expected"

@@ -1,7 +1,7 @@
-"""`tradetui bench wire`: what each codec costs for record arrays by size and for messages by kind.
+"""`tradetui bench wire`: times each codec on record arrays by size, and on messages by kind.
 
-Every figure is one call of the product's own codec, from and to the same in-memory value. Cap'n Proto row by row, which
-the product does not use, stands beside it: it shows that the layout wins, not the library.
+Each figure is one call of the product's codec, from and to the same in-memory value. Row-by-row Cap'n Proto, which the
+product does not use, is included to show that the gain comes from the layout, not the library.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ from net.wire.layouts import decode_records, encode_records
 SIZES: Final = (1, 16, 256, 4_096)
 READ_COLUMNS: Final = ("instrument", "side", "limit_price")
 SLICE_S: Final = 0.004
-"""Each side runs about this long in each round."""
+"""Approximate run time of each side in each round."""
 MAPS: Final = "MessagePack maps"
 
 Call = Callable[[], object]
 
 
 def proposals(count: int) -> NDArray[np.void]:
-    """A record array of `count` proposals with values of realistic width, PROPOSAL_DTYPE[count]."""
+    """Return `count` proposals with values of realistic magnitude, PROPOSAL_DTYPE[count]."""
     rng = np.random.default_rng(20_120_614)
     rows = np.zeros(count, PROPOSAL_DTYPE)
     rows["step"] = 1_234
@@ -63,7 +63,7 @@ def proposals(count: int) -> NDArray[np.void]:
 
 
 def messages(entry_counts: tuple[int, ...] = (1, 16, 256)) -> dict[str, Message]:
-    """One message of every kind that a round sends, by name."""
+    """Return a sample of each kind of message that a round sends, keyed by name."""
     signature, digest = b"s" * 64, b"d" * 32
     found: dict[str, Message] = {
         "Vote": Vote(3, Phase.NOTARIZE, 17, 1_000, digest, 2, signature),
@@ -79,7 +79,7 @@ def messages(entry_counts: tuple[int, ...] = (1, 16, 256)) -> dict[str, Message]
 
 
 def bench_wire(rounds: int, json_file: Path | None, console: Console) -> list[Row]:
-    """Measure every codec, print the table, write `json_file`. Raises OSError where it cannot be written."""
+    """Measure every codec, print the table and write `json_file`. Raises OSError if the file cannot be written."""
     rows: list[Row] = []
     named = messages()
     with Progress(console=remarks(console), transient=True) as progress:
@@ -105,7 +105,7 @@ def _array_rows(size: int, rounds: int) -> list[Row]:
         "columns": (_record_calls(array, CodecKind.CAPNP), MAPS, maps),
         "msgpack_columns": (_record_calls(array, CodecKind.MSGPACK_COLUMNS), MAPS, maps),
         "capnp_rows": (_capnp_row_calls(array), MAPS, maps),
-        # The baseline without its checks: what a program that trusts its peers would pay.
+        # The baseline without validation: the cost for a program that trusts its peers.
         "bare_maps": (_bare_map_calls(array), MAPS, maps),
     }
     for codec, (ours, against, theirs) in candidates.items():
@@ -197,7 +197,7 @@ def _message_calls(message: Message, codec: CodecKind) -> dict[str, Call]:
 
 
 def compare(name: str, ours: Call, against: str, theirs: Call, rounds: int) -> Row:
-    """One row in microseconds a call; each side is called so often a round that the clock's grain does not matter."""
+    """Return a row in µs per call. Each round repeats the calls often enough that clock resolution does not matter."""
     counts = {"ours": _count(ours), "theirs": _count(theirs)}
 
     def repeated(call: Call, count: int) -> Call:
@@ -208,14 +208,14 @@ def compare(name: str, ours: Call, against: str, theirs: Call, rounds: int) -> R
         return run
 
     sides = {"ours": repeated(ours, counts["ours"]), "theirs": repeated(theirs, counts["theirs"])}
-    # A codec waits for nothing: this thread's own time keeps other processes out of the figure.
+    # Codecs never wait, so use this thread's CPU time, which other processes do not affect.
     seconds = interleaved(sides, rounds, time.thread_time)
     microseconds = {side: [1e6 * took / counts[side] for took in took_s] for side, took_s in seconds.items()}
     return row_of_pairs(name, "µs", microseconds["ours"], against, microseconds["theirs"])
 
 
 def _count(call: Call) -> int:
-    """How often `call` fits into a slice."""
+    """Return how many calls of `call` take about `SLICE_S`."""
     call()
     count = 1
     while True:

@@ -85,7 +85,8 @@ def _quantity(equity: float, close: float) -> int:
 
 
 def _check_agreement(ours: Outcome, theirs: Sequence[PeerResult]) -> None:
-    """Both must trade at the same bars. Quantities may differ, because our instruments share one account."""
+    """Raise DisagreementError unless both trade at the same bars. Sizes may differ: our instruments share an
+    account."""
     for at, result in enumerate(theirs):
         if ours.orders["step"][ours.orders["instrument"] == at].tolist() != [step for step, _ in result.orders]:
             raise DisagreementError(f"the backtest and {PEER} trade {ours.data.spec.symbols[at]} at different bars")
@@ -112,7 +113,7 @@ def _long_run(file: Path, name: str) -> Iterator[Row]:
 
 
 def _main() -> None:
-    """In the child: load a file, backtest it, and print the measurements as JSON."""
+    """Run in the child process: load a file, backtest it, and print the measurements as JSON."""
     began_s, began_cpu_s = time.perf_counter(), time.process_time()
     backtester = Backtester(settings_for(Path(sys.argv[1])), FillRule.NEXT_OPEN, Cross)
     loaded_cpu_s = time.process_time()

@@ -20,10 +20,10 @@ from core.strategy.user.history import BarHistory
 @dataclass(frozen=True, slots=True)
 class PeerResult:
     orders: list[tuple[int, int]]
-    """Step and signed quantity."""
+    """The step and signed quantity of each order."""
     final_equity: float
     statistics: Any
-    """What `Backtest.run` returned."""
+    """The return value of `Backtest.run`."""
 
 
 def frames_of(data: MarketData, first: int) -> list[Any]:

@@ -1,1 +1,1 @@
-"""`tradetui bench history`: what a long past costs the gateway, `verify` and the disk."""
+"""`tradetui bench history`: how a long order history affects the gateway, `verify` and disk space."""

@@ -1,7 +1,7 @@
-"""Gives a new session a past of filled orders, far faster than trading would.
+"""Fills a new session with a history of filled orders, far faster than trading would.
 
-The orders are invented, but the product's own writers store them: the gateway's journal, the venue's journal, and each
-node's history. The nodes' logs start at a checkpoint after the last of them, as they would after compaction.
+The orders are synthetic, but the product's own writers store them: the gateway's journal, the venue's journal, and each
+node's history. The nodes' logs start at a checkpoint after the last order, as they would after compaction.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from net.storage.log import DurableLog
 from net.storage.records import CheckpointRecord, encode_record
 
 START_MS: Final = 1_767_225_600_000
-"""2026-01-01. The invented past has one market step per second from then on."""
+"""Start of the synthetic history, 2026-01-01. It has one market step per second."""
 STEPS_PER_VENUE_CHECKPOINT: Final = 1_000
 
 

@@ -27,7 +27,7 @@ def local_exchange(details: dict[str, Any]) -> Any:
     streams = _everywhere(known["ws"], f"ws://{address}/ws")
     streams["ws-api"] = _everywhere(known["ws"]["ws-api"], f"ws://{address}/ws-api/v3")
     exchange.urls = {"api": _everywhere(known, f"http://{address}/api/v3") | {"ws": streams}}
-    exchange.enableRateLimit = False  # it would delay the orders
+    exchange.enableRateLimit = False  # The rate limiter would delay the orders.
     return exchange
 
 

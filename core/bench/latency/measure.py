@@ -31,7 +31,7 @@ from net.transport.loopback import host_port
 
 BAR_NS: Final = 1_000_000_000
 WARM_UP_BARS: Final = 2
-"""Bars from a client's first order on that do not count."""
+"""Number of bars, starting with that of a client's first order, that are excluded from the results."""
 FIRST_ORDER_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 20.0
 

@@ -28,7 +28,7 @@ POLL_S = 0.05
 NAMED = Config(cycles=("workload:step",), spans=("workload:stage",), find=False)
 AWAITED = Config(cycles=("workload:async_step",), spans=("workload:async_stage",), find=False)
 SEARCHING = Config(cycles=("workload:step",), spans=("workload:stage",))
-"""In its first two seconds, the probe samples finely to find stages."""
+"""Configuration with the search for stages on: the probe samples at a high rate during its first two seconds."""
 SPANS_PER_LONG_CYCLE = 4_000
 SPANS_PER_CYCLE = 20
 SPANS_PER_FAST_CYCLE = 4

@@ -15,7 +15,7 @@ from importlib import import_module
 from typing import Any
 
 SEND_S = 0.1
-"""Time for the probe's thread to send the last cycles, which belongs to their cost."""
+"""Time to wait for the probe's thread to send the last cycles, because sending is part of their cost."""
 
 
 def work(iterations: int) -> None:

@@ -23,7 +23,7 @@ def _count_this_thread(*_: object) -> None:
 
 def _report(*_: object) -> None:
     totals = [
-        # The code of a function that is written in C is only its name.
+        # For a C function, `entry.code` is only its name.
         ["", entry.code, entry.callcount]
         if isinstance(entry.code, str)
         else [entry.code.co_filename, entry.code.co_qualname, entry.callcount]

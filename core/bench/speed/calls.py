@@ -40,16 +40,16 @@ Calls = Counter[tuple[str, str]]
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What one process did in `cycles` cycles."""
+    """The CPU time and function calls of one process over `cycles` cycles."""
 
     name: str
     cycles: int
     cpu_s: float
     calls: Calls
     resting: Calls
-    """Calls in a period without cycles."""
+    """Calls during an idle period, in which no cycles ran."""
     rests: float
-    """How many such periods the cycles took."""
+    """Duration of the cycles, as a multiple of the idle period."""
 
     @property
     def python_calls(self) -> float:
@@ -68,7 +68,7 @@ class Cost:
 
 
 async def read_calls(pid: int, folder: Path) -> Calls:
-    """Return the calls that a process has made since it was first asked. Raises SessionError if it does not respond."""
+    """Return a process's calls since the first request for them. Raises SessionError if it does not respond."""
     path = folder / f"{pid}.json"
     path.unlink(missing_ok=True)
     os.kill(pid, signal.SIGURG)

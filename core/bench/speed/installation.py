@@ -15,7 +15,7 @@ TIMEOUT_S: Final = 600
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """`python` is the interpreter of another installation, or None for this one. Results show `name`."""
+    """An installation of tradetui, shown as `name` in results. `python` is its interpreter; None means this one."""
 
     name: str = "tradetui"
     python: str | None = None

@@ -1,1 +1,1 @@
-"""`tradetui bench toggles`: each toggle under the condition that it is made for."""
+"""`tradetui bench toggles`: measures each toggle under the condition that it is designed for."""

@@ -11,7 +11,7 @@ from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, DtwKernel, Tog
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A swarm on which `toggles` are compared with the same toggles without the one that is measured."""
+    """The swarm on which a toggle is measured: `toggles` are compared with the same set with that toggle off."""
 
     text: str
     settings: dict[str, Any] = field(default_factory=dict)
@@ -31,7 +31,8 @@ IN_A_SWARM: Final = {
     "c": Condition("venue latency 3 ms", {"venue_latency_ms": 3.0}),
     "d": Condition("40,000 patterns", patterns=40_000, toggles=replace(OPTIMISED, dtw_kernel=DtwKernel.TOPK)),
 }
-"""`x` and `z` are missing: a steady cycle has few rounds in flight and no reconnects, so they are measured on links."""
+"""Conditions by toggle key. `x` and `z` are measured on bare links instead, because a steady cycle has few rounds in
+flight and no reconnects."""
 
 
 def task_of(key: str, short: bool) -> Task:
