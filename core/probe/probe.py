@@ -75,15 +75,15 @@ FIRST_FINE_NS = 2_000_000_000
 FINE_SWITCH_INTERVAL_S = 0.0002
 """With Python's default of 5 ms, the sampler would never see a shorter computation that is followed by a wait."""
 FIRST_CYCLES = 3_000
-"""So many cycles are all timed. After them, a loop faster than `TIMED_PER_S` is timed in bursts."""
+"""Number of initial cycles that are all timed. After them, a loop faster than `TIMED_PER_S` is timed in bursts."""
 TIMED_PER_S = 500
 BURST_CYCLES = 32
 RUN_QUEUE_AGE_NS = 200_000
 OFF_CORE_MIN_NS = 20_000
-"""Reading the run-queue wait takes some microseconds. So a reading is reused for `RUN_QUEUE_AGE_NS`, and none is taken
-after a cycle whose thread was off its core for less than this."""
+"""Reading the run-queue wait takes microseconds, so it is skipped after a cycle whose thread was off its core for less
+than this. For the same reason, a reading is reused for `RUN_QUEUE_AGE_NS`."""
 INTERVALS_MAX = 10_000
-"""Calls per cycle that keep their start and end. Further calls are only added up."""
+"""Most calls per cycle whose start and end are recorded. Further calls are only summed."""
 QUEUE_CYCLES_MAX = 20_000
 UNSENT_BYTES_MAX = 16 << 20
 SPANS_MAX = 400
@@ -94,7 +94,7 @@ TASKS_MAX = 200
 SEEDS_MAX = 24
 SWITCHES_MAX = 4
 IMPORT_WAIT_NS = (30_000_000_000, 10_000_000_000)
-"""A function whose module is not imported so long after the start, or after the first cycle, is reported missing."""
+"""How long to wait for a function's module before reporting it missing: from the start, and from the first cycle."""
 WATCH_NS = 60_000_000_000
 
 _SHARED_NAME = "_tradetui_probe"
@@ -146,10 +146,10 @@ class _Node:
 
 
 class _Call:
-    """A span or cycle in progress, held by a context variable. `previous` encloses it, and is None once it has ended.
+    """A span or cycle in progress, held in a context variable. `previous` is the enclosing call, None after the end.
 
-    Setting the variable is the largest cost of a span. Plain functions and blocks cannot be interleaved with other
-    tasks, so on the call's own thread they do without: they move `top` down from `node` and push onto `starts`.
+    Setting the variable is the largest cost of a span. Plain functions and blocks cannot interleave with other tasks,
+    so on this call's thread they get no `_Call`: they move `top` down the tree from `node` and push onto `starts`.
     """
 
     __slots__ = ("cycle", "node", "previous", "span", "start", "starts", "thread", "top")
@@ -219,7 +219,7 @@ def _enter(span: _Span) -> _Call | None:
 
 def _leave(call: _Call) -> None:
     end = _now()
-    # A coroutine that the garbage collector closes ends in somebody else's context, which must not be changed.
+    # The garbage collector may close a coroutine in an unrelated context, which must not be changed.
     if _get() is call or call in _open_calls():
         _set(call.previous or _OUTSIDE)
     call.previous = None
@@ -264,7 +264,7 @@ def _switches() -> int:
 
 
 def _run_queue_ns() -> int:
-    """Return how long this thread has waited for a core so far, or -1 if the system does not say."""
+    """Return how long this thread has waited for a core so far, or -1 if the system does not report it."""
     try:
         file = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
         try:
@@ -288,7 +288,7 @@ def _hide_frames() -> None:
 
 
 def _carried(function: Callable[..., Any], inside: _Call) -> Callable[..., Any]:
-    """Return `function`, made to run at the present position in whichever thread calls it."""
+    """Wrap `function` so that, in any thread, its spans are recorded under the current node of the call tree."""
     call = _Call(inside, inside.cycle, _position(inside), None, 0)
 
     def carried(*args: Any, **kwargs: Any) -> Any:
@@ -365,7 +365,7 @@ def outer({free}):
 
 
 def _stub_code(code: CodeType, hook: _Hook) -> CodeType:
-    """Return code with the signature, free variables and place of `code` that passes every call to `hook.call`."""
+    """Return code with the signature, free variables and location of `code` that passes each call to `hook.call`."""
     import _ast
 
     names, count = list(code.co_varnames), code.co_argcount
@@ -404,7 +404,7 @@ def _stub_code(code: CodeType, hook: _Hook) -> CodeType:
 
 
 class _Hook:
-    """Stands between one function and its callers while the function has the code `stub`."""
+    """Intercepts the calls of one function, by replacing the function's code with `stub`."""
 
     hide_frames = staticmethod(_hide_frames)
 
@@ -489,8 +489,8 @@ class _Hook:
         return stage
 
     def _recurse(self, args: Any, kwargs: Any) -> Any:
-        # Deeper calls run the original code, or the probe would slow them and bring the recursion limit closer.
-        # Other threads miss their calls meanwhile, so while they work for a cycle this is the last resort.
+        # Deeper calls run the original code, or the probe would slow them and bring the recursion limit closer. Calls
+        # in other threads go untimed meanwhile, so this is a last resort while other threads work for a cycle.
         span = self.span
         span.recursion += 1
         restore = len(_probe.open) + len(_probe.workers) <= 1
@@ -592,7 +592,8 @@ class _Hook:
         return async_switched if self.code.co_flags & _COROUTINE else switched
 
     def _compared(self, function: Callable[..., Any]) -> Callable[..., Any]:
-        """Return `function`, preceded now and then by a fork in which `trial.py` compares original and candidate."""
+        """Wrap `function` so that sampled calls first fork a copy in which `trial.py` compares original and
+        candidate."""
         span, mask = self.span, sum(1 << index for index in self.span.trials)
 
         def compared(*args: Any, **kwargs: Any) -> Any:
@@ -689,7 +690,7 @@ def _refusal(target: Any, layers: list[FunctionType]) -> str:
 
 
 def _module_names(namespace: Namespace) -> list[str]:
-    """Return the names that a module answers to. The last one is shown: `bot` for a script run as `python bot.py`."""
+    """Return the names by which a module can be referred to. The last is displayed: `bot` for `python bot.py`."""
     names = [str(namespace.get("__name__"))]
     if names == ["__main__"]:
         file = str(namespace.get("__file__"))
@@ -783,7 +784,8 @@ class _Watcher:
     def expect(module: str) -> None:
         tracer = sys.gettrace()
         watcher = _Watcher() if tracer is None else getattr(tracer, "__self__", None)
-        if isinstance(watcher, _Watcher):  # A debugger or coverage keeps its place; then polling finds the functions.
+        # A debugger's or coverage's tracer is left in place; polling then finds the functions.
+        if isinstance(watcher, _Watcher):
             watcher.expected.add(module)
             sys.settrace(watcher.on_call)
 
@@ -845,7 +847,7 @@ class _Sampler:
         self.switch_interval_s = 0.0
 
     def pause_s(self, cost_ns: int) -> float:
-        """Return how long to sleep until the next sample. It varies, so that it does not keep step with the loop."""
+        """Return how long to sleep until the next sample, with jitter so that sampling does not lock onto the loop."""
         fine = _probe.active and _now() < self.fine_until
         if fine and not self.switch_interval_s:
             self.switch_interval_s = sys.getswitchinterval()
@@ -883,7 +885,7 @@ class _Sampler:
             totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
 
     def _time_first_callee(self, stack: tuple[int, ...]) -> None:
-        """Time the user's function right below the cycle. A short program would end before the finder could ask."""
+        """Time the user's function directly below the cycle, as a short program ends before the finder requests it."""
         rows = (self.rows[index] for index in stack[1:])
         name = next((row[0] for row in rows if row[3] == "own" and row[4]), "")
         if name in self.targets and name not in _probe.shared and not name.endswith("__"):
@@ -1020,7 +1022,7 @@ class _Link:
         self.unsent += len(head).to_bytes(4, "little") + len(body).to_bytes(4, "little") + head + body
 
     def is_ours(self) -> bool:
-        """Return False if the program has closed all descriptors, so that the number may now be one of its files."""
+        """Return whether the descriptor is still our socket; the program may have closed it and reused the number."""
         try:
             return os.fstat(self.socket.fileno()).st_ino == self.inode
         except OSError:
@@ -1064,9 +1066,9 @@ class _Probe:
         self.lock = _thread.allocate_lock()
         """Held while sending. The program's threads take it only at exit."""
         self.active = False
-        """Somebody is listening."""
+        """Whether the probe is connected to `tradetui profile`."""
         self.timing = False
-        """Somebody is listening, and the loop is not between two bursts."""
+        """Whether spans are being timed: the probe is connected, and the loop is not between two bursts."""
         self.spans: dict[str, _Span] = {}
         self.requested: list[_Span] = []
         self.hooks: dict[FunctionType, _Hook] = {}
@@ -1174,8 +1176,8 @@ class _Probe:
             self.set_timing(False)
 
     def plan_rest(self, now: int) -> None:
-        # The rest is a number of cycles, not a time. A rest that ended on a clock would most often end during a slow
-        # cycle, and so the bursts would miss just those.
+        # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
+        # cycle, so the bursts would miss exactly the slow cycles.
         per_s = (self.begun - self.period_first) * 1e9 / max(now - self.period_began, 1)
         self.rest = int(BURST_CYCLES * (per_s / TIMED_PER_S - 1) * (0.5 + self.random()))
         self.burst, self.period_first, self.period_began, self.rest_began = BURST_CYCLES, self.begun, now, now
@@ -1195,7 +1197,7 @@ class _Probe:
             if span.role == "found" and totals[0] == 1_000 and totals[1] < 1_000 * 5_000:
                 self.untime(span, "its calls are too short and too many to time")
         elif self.timing and not cycle.is_open:
-            began_inside = start < cycle.end  # Then the cycle has the first part.
+            began_inside = start < cycle.end  # If so, the cycle has already counted the first part.
             span.background_count += not began_inside
             span.background_ns += end - (cycle.end if began_inside else start)
 
@@ -1204,7 +1206,7 @@ class _Probe:
             plain_calls = _position(call).path[len(call.node.path) :]
             if (call.span is span and call.previous is not None) or span in plain_calls:
                 return None
-        # A task keeps the context in which it was born, even after those calls have ended.
+        # A task keeps the context in which it was created, even after those calls have ended.
         parent = _ROOT if span in above.path else above
         if span not in parent.children:
             if len(self.nodes) >= NODES_MAX:
@@ -1256,7 +1258,7 @@ class _Probe:
                     self.time(_vars(each)[method], "named")
 
     def resolve(self, span: _Span) -> None:
-        """Time the function that `span` names wherever it exists by now, or note why that is not possible."""
+        """Install timing on the function that `span` names, wherever it is defined so far, or record why that fails."""
         module, _, path = span.name.partition(":")
         head, *rest = path.split(".")
         places = [*self.modules, _vars(sys.modules.get("__main__"))]
@@ -1349,7 +1351,7 @@ class _Probe:
             self.frameworks.add(package)
 
     def forget_old_hooks(self, span: _Span) -> None:
-        """Bound the hooks of a function whose module is loaded again and again."""
+        """Keep only the span's newest eight hooks, because its module may be reloaded any number of times."""
         for hook in [hook for hook in list(self.hooks.values()) if hook.span is span][:-8]:
             hook.exchange(False)
             self.hooks.pop(hook.function, None)
@@ -1396,7 +1398,7 @@ class _Probe:
                 order += [each for each in callees if each not in stages]
                 stages.update(callees)
                 near = len(order) if len(below) <= direct else near
-        # A helper of several stages is no stage itself, nor is what it calls: it would take over the time of them all.
+        # A helper shared by several stages, or anything it calls, is not a stage: it would absorb all their time.
         called = [name for callees in below.values() for name in callees]
         helpers = [name for name in order if called.count(name) > 1]
         for name in helpers:
@@ -1569,7 +1571,7 @@ class _Probe:
                 if self.active:
                     try:  # noqa: SIM105
                         self.sampler.sample()
-                    except Exception:  # The program changes what is being read; the next sample will do.
+                    except Exception:  # The program changed the data being read; skip this sample.
                         pass
                 cost_ns = thread_time_ns() - cpu_start_ns
                 if now - retried_at >= RETRY_NS:
@@ -1893,5 +1895,5 @@ def _enter_program() -> None:
 
 if __name__ == "sitecustomize":
     _enter_program()
-elif _SHARED_NAME in sys.modules:  # A copy of this file passes its marks to the probe that is running.
+elif _SHARED_NAME in sys.modules:  # A copy of this file forwards its marks to the probe that is running.
     globals().update({name: getattr(sys.modules[_SHARED_NAME], name) for name in __all__})

@@ -48,9 +48,9 @@ Report = dict[str, Any]
 ALLOWANCE_NS = 1_000_000_000
 """How much of the program's time the first forks may take, so that a short run gets a verdict."""
 OVERDRAFT_CALLS = 10
-"""So many forks may overdraw the allowance, by at most the same again. Large programs fork slowly."""
+"""Number of initial forks that may overdraw the allowance, by up to `ALLOWANCE_NS`. Large programs fork slowly."""
 BURST_NS = 250_000_000
-"""The most unused time that is saved up later, for programs that call the function in bursts."""
+"""Most unused time that can be saved up after the initial allowance, for programs that call the function in bursts."""
 SHARE = 0.05
 """The share of the program's time that forks may take until the result has settled."""
 SETTLED_SHARE = 0.01
@@ -58,19 +58,19 @@ SETTLED_CALLS = 1000
 SETTLED_FAILURES = 20
 COPIES_MAX = 20
 DELAY_MAX_NS = 20_000_000_000
-"""How long the first calls of all trials may delay the program, unless the user has asked for those calls."""
+"""Most that comparing the first calls of all trials may delay the program, unless the user set `--try-calls`."""
 COPY_WAIT_MAX_NS = 2_000_000_000
-"""On the same condition, the program stops waiting for a copy that has run this long."""
+"""The program stops waiting for a copy that has run this long, unless the user set `--try-calls`."""
 TIMED_CALLS = 50
 TIMED_SHARE = 0.1
-"""The share of the first calls that is timed beyond `TIMED_CALLS`. Timing takes as long as all the rest."""
+"""Share of the first calls beyond `TIMED_CALLS` that is also timed, because timing doubles a comparison's cost."""
 HANG_S = 5.0
 """How long a function may run in the copy, in addition to ten times the duration of the real call."""
 HANG_MAX_S = 60.0
 FINISH_S = 10.0
 """How long the program waits at exit for its remaining copies."""
 FINISH_MAX_S = 30.0
-"""The same while there are too few results for an interval."""
+"""Replaces `FINISH_S` while there are too few results for a confidence interval."""
 VERDICT_CALLS = 3
 FORK_HANDLERS_S = 10
 """The time limit for the handlers that the program has registered with `os.register_at_fork`."""
@@ -101,7 +101,7 @@ class Sampler:
         self._earn(now_ns)
         taken = has_room and self._credit_ns > (-ALLOWANCE_NS if self._taken < OVERDRAFT_CALLS else 0)
         self._taken += taken
-        # Aim for half of the savings, so that the last calls of a burst can be afforded as well as the first.
+        # Steer the credit towards half of `BURST_NS`, so that a burst's last calls are as affordable as its first.
         self._draw(now_ns, 1.5 if not taken else 0.9 if self._credit_ns > BURST_NS / 2 else 1.1)
         return taken
 
@@ -226,7 +226,7 @@ class Trial:
             copy.real_call = ((monotonic_ns() - copy.forked_ns) / 1e9, raised)
 
     def candidate(self, old: Callable[..., Any]) -> Callable[..., Any] | None:
-        """Return the new function for real use, or None if it cannot be loaded. Only this imports it here."""
+        """Return the new function, or None if it cannot be loaded. Only this method imports it into the program."""
         if self._candidate is None and not self._candidate_failed:
             # Set first: the candidate's module may call the old function while it is imported.
             self._candidate_failed = True
@@ -426,7 +426,8 @@ def _after_fork_in_child() -> None:
 
 
 def _uncover_the_programs_modules() -> None:
-    """Forget each module imported for this file that would hide one of the program's own, such as its `signal.py`."""
+    """Drop from `sys.modules` each module imported for this file that hides one of the program's, such as
+    `signal.py`."""
     names = list(sys.modules)
     folder = os.path.dirname(os.path.realpath(sys.argv[0])) if os.path.isfile(sys.argv[0]) else os.getcwd()
     for name in names[names.index(__name__) + 1 :]:

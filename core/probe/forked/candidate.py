@@ -1,4 +1,4 @@
-"""Find the new function of `--try OLD=NEW`."""
+"""Loads the new function of `--try OLD=NEW`."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def keep_numba_from_writing() -> bool:
 
 
 def parameter_notes(old: Callable[..., Any], new: Callable[..., Any]) -> list[str]:
-    """Return a note if the parameters differ. The probe fills in the old defaults, so no comparison shows that."""
+    """Return a note if the parameters differ. A comparison would miss that: the probe passes in the old defaults."""
     try:
         first, second = (inspect.signature(each, follow_wrapped=False).parameters for each in (old, new))
     except (TypeError, ValueError):

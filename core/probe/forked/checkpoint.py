@@ -1,7 +1,7 @@
-"""Save the state that a call can change, and restore it in place, so that the call can be repeated for timing.
+"""Saves the state that a call can change, and restores it in place, so that the call can be repeated for timing.
 
 Nothing is deep-copied. The checkpoint walks from the arguments and from the globals that the user's functions name, and
-saves the direct contents of each mutable object. Locks, sockets and other native objects are passed over. Only timing
+saves the direct contents of each mutable object. Locks, sockets and other native objects are skipped. Only timing
 depends on this: equality is judged on first calls in separate processes.
 """
 
@@ -35,7 +35,7 @@ class _Saved(NamedTuple):
 
 
 class Checkpoint:
-    """The state reachable from `roots`, nearest first, and that of the global random generators."""
+    """A snapshot of the state reachable from `roots` (breadth-first), and of the global random generators."""
 
     def __init__(self, roots: Iterable[Any]) -> None:
         self.functions: list[FunctionType] = []
@@ -63,7 +63,7 @@ class Checkpoint:
                         queue.extend(children[:OBJECTS_MAX])
 
     def restore(self) -> set[int]:
-        """Find everything that has changed, restore it, and return the indices of what has changed."""
+        """Restore every saved object that has changed, and return the indices of those objects."""
         changed = {index for index, saved in enumerate(self._saved) if not saved.is_unchanged()}
         self._changed.update((index, self._saved[index]) for index in changed)
         self.restore_again()
@@ -193,7 +193,8 @@ class Checkpoint:
             yield read(name)
 
     def _save_lru_cache(self, function: Any) -> None:
-        """Remove later entries from the cache. Clearing it would also take away the hits that the real call has."""
+        """Save the cache's keys, so that a restore removes only later entries; clearing would lose the real call's
+        hits."""
         tables = [each for each in gc.get_referents(function) if type(each) is dict and each is not function.__dict__]
         table = tables[-1]
         if len(table) == function.cache_info().currsize:

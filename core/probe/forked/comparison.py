@@ -55,7 +55,7 @@ class Call(NamedTuple):
 
 
 class Turn(NamedTuple):
-    """The program's permission for a copy to start."""
+    """The message with which the program lets a waiting copy start its comparison."""
 
     limit_s: float
     real_call_raised: bool
@@ -74,13 +74,14 @@ class _Stop(Exception):
 
 
 def compare_and_exit(call: Call, isolation: Isolation, random_state: Any, turn_fd: int, report_fd: int) -> NoReturn:
-    """Wait for the turn, compare, write the report and exit without running any of the program's exit handlers."""
+    """Wait for the program's `Turn`, compare, write the report, and exit without running the program's exit
+    handlers."""
     try:
         try:
             if isolation.failure:
                 raise _Stop(not_compared=f"the copy could not be isolated: {isolation.failure}")
             isolation.detach()
-            turn = Turn(*marshal.loads(os.read(turn_fd, 4096)))  # At the end of the pipe, this raises.
+            turn = Turn(*marshal.loads(os.read(turn_fd, 4096)))  # This raises if the program has closed the pipe.
             if not turn.is_urgent:
                 os.nice(NICENESS)
             isolation.restrict()
@@ -196,7 +197,7 @@ class _Worker:
         self._notes: list[str] = []
 
     def run(self, form: str, job: Callable[[_Worker], None]) -> None:
-        # In case the copy is killed and cannot end this process.
+        # A fallback timeout, in case the copy is killed and cannot end this process.
         signal.alarm(int(10 * (self._comparison.turn.limit_s + OVERHEAD_LIMIT_S)))
         try:
             # A fork reseeds the global generator.
@@ -209,7 +210,7 @@ class _Worker:
             elif form == "empty":
                 self._function = lambda *_, **__: None
             self._isolation.before_call()
-            # A refusal during an import only raises, because libraries probe for what they may do.
+            # Set only now: during an import a refusal must merely raise, because libraries test what they may do.
             self._isolation.on_refusal = self._refused
             self._send("value", None)
             job(self)
@@ -271,7 +272,7 @@ class _Worker:
 
 
 class _Supervised:
-    """The copy's view of a worker. A worker that fails in any way raises `_Stop`."""
+    """The copy's handle on a worker process. Its methods raise `_Stop` if the worker fails in any way."""
 
     def __init__(self, comparison: _Comparison, form: str, pid: int, descriptor: int) -> None:
         self._comparison, self._isolation = comparison, comparison.isolation

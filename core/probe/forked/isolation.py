@@ -63,7 +63,7 @@ _SQLITE_READS = (20, 21, 31, 33)
 
 
 class Isolation:
-    """The guards of one copy. It is created in the program, and entered in the child."""
+    """The guards that isolate one forked copy. The program creates this object, and the child calls `enter`."""
 
     def __init__(self, keep: tuple[int, ...]) -> None:
         self.on_refusal: Callable[[str], object] | None = None
@@ -122,7 +122,7 @@ class Isolation:
             return
         kinds = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom, *([sqlite.Connection] if sqlite else []))
         for each in _instances(kinds):
-            with contextlib.suppress(Exception):  # It is closed, or belongs to another thread.
+            with contextlib.suppress(Exception):  # The object may be closed, or belong to another thread.
                 if not isinstance(each, io.IOBase):
                     each.set_authorizer(self._authorize)
                 elif each.fileno() in self._written_files:
@@ -210,7 +210,7 @@ class Isolation:
         # the real one's journal.
         file_outlet, self._file_trap = os.pipe()
         self._socket_trap, self._socket_outlet = socket.socketpair()
-        # A read from the trap shows by the absence of this byte.
+        # If this byte is missing later, something has read from the trap.
         self._socket_outlet.send(b"\n")
         self._socket_outlet.shutdown(socket.SHUT_WR)
         self.traps = {file_outlet: WRITES_FILE, self._socket_outlet.fileno(): "writes to an open socket or pipe"}
@@ -242,7 +242,7 @@ class Isolation:
         return False
 
     def _reopen(self, descriptor: int) -> None:
-        """Give a read-only file an offset of its own: an inherited descriptor shares the program's."""
+        """Reopen a read-only file, because an inherited descriptor shares its offset with the program."""
         try:
             offset = os.lseek(descriptor, 0, os.SEEK_CUR)
             reopened = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY)

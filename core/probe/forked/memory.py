@@ -21,7 +21,7 @@ def protect_shared() -> bool:
 
 
 def prefault() -> bool:
-    """Take now the page faults that the first call after a fork would take. Return whether that was possible."""
+    """Trigger in advance the page faults of the first call after a fork. Return whether that was possible."""
     regions, header = [], b""
     for line in _lines("smaps"):
         if not line[:1].isupper():

@@ -25,7 +25,7 @@ class Outcome(NamedTuple):
     arguments: dict[str, Description]
     """The arguments after the call, and the global queues, whose items leave the function like a result."""
     global_variables: dict[str, Description]
-    """The other data that the old function's code names in its module."""
+    """The other global data that the old function's code refers to."""
     notes: tuple[str, ...] = ()
 
 
@@ -48,7 +48,7 @@ def describe_result(result: Any) -> Description:
 
 
 def compare(old: Outcome, new: Outcome, tolerance: float) -> list[Finding]:
-    """Return the findings in the exceptions, the results and the arguments."""
+    """Compare the exceptions, results and arguments of two outcomes, and return the findings."""
     if old.exception != new.exception:
         words = [
             f"raised {each.exception}" if each.exception else f"returned {summary(each.result)}" for each in (old, new)
@@ -82,7 +82,8 @@ def is_lazy(found: list[Finding]) -> bool:
 
 
 def is_rounding(old: Outcome, new: Outcome, difference: str, unstable: set[str]) -> bool:
-    """Return whether the tolerance `ROUNDING` would make the outcomes equal. `difference` is the first without it."""
+    """Return whether the outcomes are equal within `ROUNDING`. `difference` is the first difference originally
+    found."""
     found = compare(old, new, float(ROUNDING))
     if difference.startswith("global "):
         found += compare_globals(old, new, float(ROUNDING))
@@ -90,7 +91,11 @@ def is_rounding(old: Outcome, new: Outcome, difference: str, unstable: set[str])
 
 
 def verdict(found: list[Finding], in_globals: list[Finding], unstable: set[str]) -> dict[str, Any]:
-    """Return the report on a call. `in_globals` only adds a note; the `unstable` paths differ between any two runs."""
+    """Return the report on one call.
+
+    Differences in `in_globals` only add a note. Differences at the `unstable` paths do not count, because those paths
+    differ even between two runs of the old function.
+    """
     differences = [each for each in found if each.kind == "difference"]
     for each in differences:
         if each.path not in unstable:

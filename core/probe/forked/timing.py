@@ -22,7 +22,7 @@ _THREAD = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)
 
 
 class Stopwatch:
-    """Times calls without the time that they wait for a processor, so that a busy machine does not distort them."""
+    """Times calls, excluding time spent waiting for a CPU, so that a busy machine does not distort the results."""
 
     def __init__(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self._args, self._kwargs = args, kwargs

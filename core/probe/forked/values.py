@@ -55,7 +55,7 @@ class Finding(NamedTuple):
 
 
 def library_class(module: str, *names: str) -> tuple[type, ...]:
-    """Return the named classes of `module` for `isinstance`, or no class if the module has not been imported."""
+    """Return the named classes of `module` for `isinstance`; an empty tuple if the module has not been imported."""
     found = (getattr(sys.modules.get(module), name, None) for name in names)
     return tuple(each for each in found if isinstance(each, type))
 
@@ -252,7 +252,7 @@ class _Describer:
 
 
 def _values(column: Any) -> Any:
-    """Return the values of a pandas column or index as a numpy array; time stamps with a zone get it as a field."""
+    """Return a pandas column or index as a numpy array, or as `_Zoned` if it holds timestamps with a time zone."""
     zone = getattr(column.dtype, "tz", None)
     return column.to_numpy() if zone is None else _Zoned(column.array.tz_convert(None).to_numpy(), str(zone))
 
@@ -308,7 +308,7 @@ def findings(old: Description, new: Description, root: str, tolerance: float) ->
 
 
 def summary(description: Description) -> str:
-    """Return a few words for the described value."""
+    """Return a short text that represents the described value."""
     return _shown(description, description[0][2][0])
 
 
@@ -321,7 +321,7 @@ def _difference(path: str, old: str, new: str) -> Finding:
 
 
 def _contrast(old: Description, first: Any, new: Description, second: Any) -> tuple[str, str]:
-    """Return a few words for each of two values; two long strings are shown from just before their difference."""
+    """Return a short text for each of two values; long strings are shown from just before their first difference."""
     if type(first) is type(second) and isinstance(first, (str, bytes)) and max(len(first), len(second)) > SHOWN_MAX:
         same = next((index for index, (a, b) in enumerate(zip(first, second)) if a != b), min(len(first), len(second)))
         if same > 20:
