@@ -298,7 +298,7 @@ def _result(case: Case, runs: list[dict[str, Any]]) -> ConsensusResult:
 
 
 async def measure_failovers(mode: str, count: int, console: Console) -> list[float]:
-    """Kill the leader under load `count` times, and return the seconds from each kill to the next decision."""
+    """Kill the leader `count` times, and return the seconds from each kill to the next decision."""
     times: list[float] = []
     with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
         async with running_cluster(Path(folder) / "cluster", 4, mode) as cluster:
