@@ -1,4 +1,4 @@
-"""From prices to proposals: agents, the user's own strategy, pattern matching, memory, risk."""
+"""Turns prices into proposals: built-in agents, user strategies, pattern matching, trade memory and risk sizing."""
 
 import importlib
 import importlib.util

@@ -1,7 +1,7 @@
-"""The six strategy agents: each a pure function from what it looks at to a signal float64[n] in [-1, 1].
+"""The six built-in agents. Each is a pure function from market inputs to a signal, float64[n] in [-1, 1].
 
 +1 is a full long, -1 a full short, 0 no opinion. `kernels.step.market` computes the four that need only prices. Signals
-are scaled by the instrument's own volatility, so that one scale serves a calm stock and a wild one, days and seconds.
+are scaled by each instrument's volatility, so one scale fits calm and volatile instruments, and daily and 1 s bars.
 """
 
 from __future__ import annotations
@@ -27,36 +27,36 @@ AGENTS: Final[tuple[Reason, ...]] = (
     Reason.VOLATILITY,
     Reason.NEWS,
 )
-"""Columns of every votes, weights and verdict array."""
+"""The column order of every array of votes, weights or memory multipliers."""
 
 
 def pattern_signal(forecast: PatternForecast | Forecast) -> NDArray[np.float64]:
-    """The forecast in units of its own spread, trusted as far as it stands out."""
+    """Return a signal from the expected return in units of its standard deviation, scaled by the confidence."""
     ratio = forecast.expected_return / np.maximum(forecast.deviation, LEAST)
     signal: NDArray[np.float64] = np.tanh(3.0 * ratio) * np.sqrt(forecast.confidence)
     return signal
 
 
 def momentum_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Follows the return of 20 steps and the MACD line, both in units of volatility."""
+    """Return a trend signal from the 20-step return and the MACD line, both in units of volatility."""
     return _price_signal(inputs, Reason.MOMENTUM)
 
 
 def mean_reversion_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Against the distance from the 20-step mean (beyond one deviation) and against an extreme RSI."""
+    """Return a signal that opposes an extreme RSI, and a close more than one deviation from its 20-step mean."""
     return _price_signal(inputs, Reason.MEAN_REVERSION)
 
 
 def breakout_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """With the close where it nears or leaves the channel of the 20 steps before."""
+    """Return a signal that follows a close near or beyond the edge of the previous 20 steps' price channel."""
     return _price_signal(inputs, Reason.BREAKOUT)
 
 
 def volatility_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Long in calm, short in storm: volatility of 20 steps against that of the whole history. No opinion where nothing
-    moved in 20 steps.
+    """Return a long signal if 20-step volatility is below that of the whole history, and a short signal if above.
 
-    Low volatility has been paid better than it should (Moreira & Muir 2017, Volatility-managed portfolios).
+    The signal is 0 if the price has not moved for 20 steps. Periods of low volatility have had higher risk-adjusted
+    returns (Moreira & Muir 2017, Volatility-managed portfolios).
     """
     return _price_signal(inputs, Reason.VOLATILITY)
 
@@ -68,21 +68,24 @@ def _price_signal(inputs: AgentInputs, agent: Reason) -> NDArray[np.float64]:
 
 
 def news_signal(sentiment: NDArray[np.float64]) -> NDArray[np.float64]:
-    """The decayed sentiment itself."""
+    """Return the decayed sentiment, clipped to [-1, 1]."""
     signal: NDArray[np.float64] = np.minimum(np.maximum(sentiment, -1.0), 1.0)
     return signal
 
 
 def channel_place(inputs: AgentInputs) -> NDArray[np.float64]:
-    """[n]: -1 at the bottom of the Donchian channel, +1 at its top, beyond outside; 0 in a channel without width."""
+    """Return each close's position in its Donchian channel, float64[n]: -1 at the bottom, +1 at the top.
+
+    A close outside the channel lies beyond ±1. A channel of zero width gives 0.
+    """
     low, high = inputs.indicators[:, Column.DONCHIAN_LOWER], inputs.indicators[:, Column.DONCHIAN_UPPER]
     return np.array(list(map(kernels.channel_place, inputs.close, low, high)), np.float64)
 
 
 def price_votes(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Votes float64[n, 6] of the four agents that need prices only; pattern and news are 0. A peer's own agents.
+    """Return the votes, float64[n, 6], of the four agents that need only prices. Followers judge proposals with these.
 
-    0 for an instrument that does not move.
+    The pattern and news columns are 0, as is the row of an instrument whose price never moves.
     """
     votes = np.zeros((len(inputs.close), len(AGENTS)))
     kernels.vote_on_prices(*inputs.for_kernels(), LEAST, votes)
@@ -92,7 +95,7 @@ def price_votes(inputs: AgentInputs) -> NDArray[np.float64]:
 def all_votes(
     inputs: AgentInputs, forecast: PatternForecast | Forecast | None, sentiment: NDArray[np.float64] | None
 ) -> NDArray[np.float64]:
-    """Votes float64[n, 6] of all agents, columns as `AGENTS`; an agent without its input says 0."""
+    """Return the votes of all agents, float64[n, 6], in the order of `AGENTS`. An agent whose input is None votes 0."""
     votes = price_votes(inputs)
     if forecast is not None:
         votes[:, 0] = pattern_signal(forecast) * inputs.moves
@@ -105,9 +108,10 @@ DIMENSIONS: Final = kernels.FEATURES
 
 
 def situation_vectors(inputs: AgentInputs) -> NDArray[np.float32]:
-    """float32[n, 16], each row of length 1: the direction of 16 features that are about 1 in ordinary times.
+    """Return a unit vector of 16 market features for each instrument, float32[n, 16].
 
-    All are free of the price level and scaled by volatility, so situations of different instruments compare.
+    The features are independent of the price level and scaled by volatility to about 1 in ordinary markets, so the
+    vectors of different instruments are comparable.
     """
     n, returns = len(inputs.close), np.ascontiguousarray(inputs.returns, np.float64)
     if returns.shape[1:] != (n,) or not len(returns):
@@ -118,15 +122,15 @@ def situation_vectors(inputs: AgentInputs) -> NDArray[np.float32]:
 
 
 class BuiltInAgents(Strategy):
-    """All of them, on the surface that a user's own strategy has."""
+    """The six built-in agents behind the same `Strategy` interface as a user's strategy."""
 
     needs = ("patterns", "news")
     agents = tuple(agent.name.lower() for agent in AGENTS)
 
     def signals(self, market: Market) -> NDArray[np.float64]:
-        """float64[n, agents]."""
+        """Return the votes, float64[n, agents]."""
         return all_votes(market.inputs, market.patterns, market.news)
 
 
-# names that stood here in release 0.1
+# Names that release 0.1 defined in this module.
 __getattr__ = forward("core.strategy.inputs")

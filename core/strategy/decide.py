@@ -1,4 +1,4 @@
-"""Weighing the agents into one proposal per instrument: the decision logic."""
+"""Combines the agents' votes into one proposal per instrument."""
 
 from __future__ import annotations
 
@@ -27,27 +27,29 @@ class DecisionConfig:
     full_signal: float = 0.45
     """Weighted vote at which a position has its full size."""
     gross_max: float = 1.5
-    """Sum of absolute target weights, fraction of equity."""
+    """Maximum sum of the absolute target weights, as a fraction of equity."""
     rebalance_fraction: float = 0.15
-    """Half-width of the band around the target in which nothing is traded, a fraction of the instrument's full size.
-    Outside it a trade goes to the nearer edge, not to the target: the best rule when costs are proportional (Davis and
-    Norman 1990, Portfolio selection with transaction costs)."""
+    """Half-width of the no-trade band around the target, as a fraction of the instrument's full size.
+
+    Outside the band, a trade goes to the nearer edge rather than to the target. This is optimal under proportional
+    costs (Davis and Norman 1990, Portfolio selection with transaction costs).
+    """
     order_fraction_min: float = 0.02
     """Smallest order, a fraction of the instrument's full size."""
     limit_offset_bps: float = 20.0
-    """How far beyond the close the limit price lies: far enough to cross the spread, near enough to protect. Never
-    beyond the price band of the limits."""
+    """Distance of the limit price from the close: enough to cross the spread while still limiting slippage. It is
+    capped by the price band of the limits."""
     closing_offset_bps: float = 60.0
-    """The same for closing everything at the end of a lap."""
+    """Replaces `limit_offset_bps` for the orders that close all positions at the end of a lap."""
     limit_offset_ticks_min: int = 2
-    """For low prices, where a few basis points are less than a tick."""
+    """Minimum distance of the limit price from the close; at low prices a few basis points are less than a tick."""
     reasons: tuple[Reason, ...] = AGENTS
-    """Whose vote each column is; repeated where there are more columns."""
+    """The agent that each column of votes belongs to; the tuple repeats if there are more columns."""
     zero_is_flat: bool = False
-    """A signal of exactly 0 closes the position, instead of leaving what is within the band."""
+    """Whether a signal of exactly 0 closes the whole position, ignoring the no-trade band."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for weights that are negative or all zero, or another field out of range."""
+        """Raise ValueError if a weight is negative, all weights are zero, or another field is out of range."""
         if min(self.base_weights) < 0 or sum(self.base_weights) <= 0:
             raise ValueError(
                 f"invalid agent weights base_weights = {self.base_weights}: none may be negative, and at least one "
@@ -65,18 +67,18 @@ class DecisionConfig:
 
 @dataclass(frozen=True, slots=True)
 class Combined:
-    """The agents' common view of n instruments."""
+    """The agents' combined signal for n instruments."""
 
     signal: NDArray[np.float64]
     """[n] in [-1, 1], the weighted vote."""
     reason: NDArray[np.uint8]
-    """[n] Reason of the agent with the largest say in the direction taken; NONE where nobody has one."""
+    """[n], the `Reason` of the agent that contributes most in the signal's direction; NONE if no agent does."""
 
 
 def combine(
     votes: NDArray[np.float64], multipliers: NDArray[np.float64], config: DecisionConfig | None = None
 ) -> Combined:
-    """Weighted mean of `votes` float64[n, k]; `multipliers` float64[n, k] is the memory's verdict."""
+    """Return the weighted mean of `votes`. The memory's `multipliers` scale the weights; both are float64[n, k]."""
     chosen = config or DecisionConfig()
     votes, multipliers = np.asarray(votes, np.float64), np.asarray(multipliers, np.float64)
     base, reasons = np.array(chosen.base_weights, np.float64), np.frombuffer(bytes(chosen.reasons), np.uint8)
@@ -91,11 +93,12 @@ def combine(
 _USUAL_GROSS: Final = DecisionConfig().gross_max
 
 OWN_DECISION: Final = DecisionConfig(base_weights=(1.0,), full_signal=1.0, reasons=(Reason.OWN,), zero_is_flat=True)
-"""For the user's own strategies: a signal of 1 is a full position, while agents seldom agree as much."""
+"""The configuration for user strategies. A full position takes a signal of 1; built-in agents seldom agree that
+much."""
 
 
 def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | None = None) -> NDArray[np.float64]:
-    """Signed fraction of equity to hold, float64[n]: signal times size, within the cap of gross exposure, scaled."""
+    """Return signed target fractions of equity, float64[n]: signal times size, scaled to the gross and VaR limits."""
     chosen = config or DecisionConfig()
     weights, _, gross_scale = _wanted(combined, sizing, chosen)
     return weights * (sizing.scale * gross_scale)
@@ -109,7 +112,7 @@ def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple
 
 
 def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Portfolio) -> NDArray[Any]:
-    """The same rows, each to hold what there is: PROPOSAL_DTYPE[n]."""
+    """Return a copy of `proposals`, PROPOSAL_DTYPE[n], in which every row is a HOLD of the expected position."""
     rows = proposals.copy()
     rows["side"], rows["quantity"], rows["confidence"], rows["reason"] = Side.HOLD, 0, 0.0, Reason.NONE
     rows["limit_price"] = np.maximum(marks, 1)
@@ -118,7 +121,7 @@ def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Port
 
 
 def close_ticks(close: NDArray[np.float64], tick_size: float) -> NDArray[np.int64]:
-    """Prices float64[n] as whole ticks int64[n], at least 1: the marks of this feed."""
+    """Convert prices, float64[n], to marks: whole ticks, int64[n], each at least 1."""
     ticks: NDArray[np.int64] = np.maximum(np.rint(close / tick_size), 1).astype(np.int64)
     return ticks
 
@@ -155,16 +158,17 @@ def plan_of_agents(
 ) -> Plan:
     """Plan the orders of the built-in agents; `core.strategy.planning.planner` does that for a user's strategy.
 
-    `marks` int64[n] ticks of this step (`close_ticks`). An order brings the position, orders in flight counted as
-    filled, to the edge of the band around its target; within the band the row is a HOLD. The last step of a lap closes
-    everything. Quantities are multiples of `order_lots`, by instrument. `limit_prices`: see `Orders.plan`.
-    `grids` are the venue's rules, if they are known.
+    An order moves the position, with orders in flight counted as filled, to the edge of the band around its target.
+    Within the band the row is a HOLD. The last step of a lap closes all positions.
+
+    `marks` are this step's closes in ticks, int64[n]. Quantities are multiples of each instrument's `order_lots`.
+    `grids` are the venue's order rules, if known. For `limit_prices`, see `Orders.plan`.
     """
     chosen = config or DecisionConfig()
     books = books_at(step, marks.tolist(), portfolio, with_history=False)
     orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)), grids)
     weights, gross, gross_scale = _wanted(combined, sizing, chosen)
-    # Limits are fixed sums while equity grows: beyond what they allow, more equity means no larger positions.
+    # The limits are fixed amounts, so positions must stop growing with equity once they reach them.
     gross = min(chosen.gross_max, max(gross, _USUAL_GROSS))
     orders.set_scale(sizing.scale, gross_scale, HEADROOM * limits.gross_exposure_max / gross)
     instruments, signals = range(len(marks)), combined.signal.tolist()

@@ -26,52 +26,51 @@ from net.frozen import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What k agents say of n instruments at one step."""
+    """The votes, weights and sizes of k agents for n instruments at one step."""
 
     votes: NDArray[np.float64]
-    """[n, k] in [-1, 1]. Of a strategy that fails its last ones: its part of the positions stays as it is. Where this
-    process has heard none, those that its part must be of."""
+    """[n, k] in [-1, 1]. A strategy that fails repeats its last votes, so that its share of the positions is kept. If
+    it has not voted since this process started, its votes are inferred from the current positions."""
     weights: NDArray[np.float64]
-    """[k], 0 or more."""
+    """[k], each agent's weight; 0 or more."""
     sizes: NDArray[np.float64] | None
-    """[n, k], fraction of equity at a full signal; NaN where the strategy leaves that to the risk stage, None where all
-    do."""
+    """[n, k], the fraction of equity at a full signal. NaN selects the default size; None if all are NaN."""
     limit_prices: NDArray[np.float64] | None
-    """[n], quote currency, of the first strategy with a weight that names one; else NaN, or None where none does."""
+    """[n] in the quote currency, from the first strategy with a nonzero weight that sets one. NaN if no strategy does;
+    None if all are NaN."""
     is_silent: bool
-    """No strategy said anything that counts."""
+    """Whether no strategy gave a valid result at this step."""
     options: Options | None = None
     """The exits and the rebalancing rule that the strategy gave last; None if all have their defaults."""
 
 
 class Ensemble:
-    """All that trade in one node."""
+    """Runs all strategies of one node and merges their results."""
 
     def __init__(
         self, sources: Sequence[StrategySource], limit_s: float, event: Callable[[Severity, str], None]
     ) -> None:
-        """Without `sources`, the built-in agents trade. `limit_s` limits one call of one strategy; if it is infinite,
-        `ask_now` always answers.
-        """
+        """Without `sources`, the built-in agents trade. `limit_s` is the time limit for one call of one strategy; if it
+        is infinite, `ask_now` never returns None."""
         self.is_own = bool(sources)
         self.decision = OWN_DECISION if self.is_own else DecisionConfig()
-        """How their votes become positions."""
+        """The configuration that turns votes into positions."""
         self.agents_max = AGENTS_MAX if self.is_own else len(AGENTS)
-        """Columns that votes can have."""
+        """Maximum number of columns of votes."""
         each = with_prefixes(sources)
         self._members = [GuardedStrategy(source, limit_s, event, prefix=prefix) for source, prefix in each]
         self._built_in = BuiltInAgents()
-        """These need no guard."""
+        """The built-in agents are trusted, so they run without `GuardedStrategy`."""
         self._weights = {f"{prefix}{WEIGHT.name}": WEIGHT.default for _, prefix in each} if len(each) > 1 else {}
-        """By name as the log has it, in the order of the members; one that trades alone has none."""
+        """Each member's capital weight, keyed by its parameter name in the log; empty for a single strategy."""
         self._last: list[tuple[NDArray[np.float64], NDArray[np.float64]] | None] = []
-        """By member, the signals and sizes that it gave last."""
+        """Each member's last signals and sizes; None if it has given none."""
         self.forget()
         self._may_hold = True
-        """Whether there may be positions of strategies that have said nothing since this process started."""
+        """Whether positions may belong to strategies that have given no signals since this process started."""
 
     def forget(self) -> None:
-        """A new lap begins, without positions: whoever fails in it wants none."""
+        """Reset the last signals for a new lap. It starts flat, so a strategy that fails then wants no positions."""
         self._last = [None] * len(self._members)
         self._options: Options | None = None
         self._may_hold = False
@@ -88,7 +87,7 @@ class Ensemble:
 
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
-        """Return the status of the user's strategies."""
+        """The status of each user strategy."""
         told = tuple(member.status for member in self._members)
         weights = [OwnParameter(name, value, WEIGHT.low, WEIGHT.high) for name, value in self._weights.items()]
         if not weights:
@@ -99,25 +98,25 @@ class Ensemble:
 
     @property
     def digest(self) -> bytes:
-        """SHA-256 of the code of each of the user's own."""
+        """The concatenated SHA-256 digests of the user strategies' code."""
         return b"".join(member.digest for member in self._members)
 
     @property
     def parts(self) -> tuple[TimedPart, ...]:
-        """When the last calls ran, each followed by its parts."""
+        """The timing of each strategy's last call, followed by the spans that the strategy timed within it."""
         return tuple(part for member in self._members for part in member.parts)
 
     @property
     def is_quick(self) -> bool:
-        """Whether all answer at once, as far as their last calls tell."""
+        """Whether every strategy's last call was fast enough to run the next one on the event loop."""
         return not self._members or all(member.is_quick for member in self._members)
 
     def needs(self, what: str) -> bool:
-        """Whether one of them asks for it (`Strategy.needs`)."""
+        """Return whether any strategy lists the input `what` in `Strategy.needs`."""
         return any(what in each.needs for each in self._members) if self._members else what in self._built_in.needs
 
     async def start(self, history: Callable[[], Market], parameters: Mapping[str, float]) -> None:
-        """Load the user's own and give them the history; `parameters` are those that the session began with."""
+        """Load the user strategies and start them with the history and the session's initial `parameters`."""
         self._weigh(parameters)
         keys = iter(SWITCH_OF_KEY)
         for member in self._members:
@@ -133,12 +132,12 @@ class Ensemble:
             member.start_now(history(), parameters, keys, kind)
 
     def _weigh(self, parameters: Mapping[str, float]) -> None:
-        """Also those that say nothing: an operator gives their share to the others."""
+        """Update the capital weights, also of failing strategies, so that an operator can reassign their share."""
         for name in self._weights:
             self._weights[name] = min(max(parameters.get(name, WEIGHT.default), WEIGHT.low), WEIGHT.high)
 
     async def ask(self, question: Question) -> Said:
-        """One after another: two at once would slow each other."""
+        """Call the strategies and merge their results. They run in turn, as concurrent calls would slow each other."""
         for member in self._members:
             await member.ask(question)
         return self._together(question)
@@ -152,7 +151,7 @@ class Ensemble:
         return self._together(question) if answered else None
 
     def no_opinion(self, n: int) -> Said:
-        """In place of an answer where nobody was asked."""
+        """Return all-zero votes for n instruments, for a step at which no strategy was called."""
         return Said(np.zeros((n, 1)), np.ones(1), None, None, is_silent=True)
 
     def _together(self, question: Question) -> Said:
@@ -167,7 +166,7 @@ class Ensemble:
         unheard: list[bool] = []
         for at, member in enumerate(self._members):
             columns = max(1, len(member.agents))
-            # one that trades alone has all, and leaves it to memory which of its ideas has how much
+            # A single strategy gets all the capital; the memory alone weights its agents.
             weight = shares[at] / columns if shares else 1.0
             if member.said is not None:
                 own, size, prices, _ = member.said
@@ -207,7 +206,7 @@ class Ensemble:
         return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options)
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:
-        """These, of all members, are what each gave last."""
+        """Split the combined `votes` and `sizes` by member, and store them as each member's last result."""
         ends = np.cumsum([max(1, len(member.agents)) for member in self._members])[:-1]
         self._last = list(zip(np.split(votes, ends, axis=1), np.split(sizes, ends, axis=1), strict=True))
 
@@ -219,7 +218,8 @@ def _held_beside(
     weights: NDArray[np.float64],
     silent: NDArray[np.bool_],
 ) -> NDArray[np.float64]:
-    """The signal, float64[n], by which the `silent` columns, bool[k], hold what the others do not."""
+    """Infer the signal, float64[n], with which the `silent` columns, bool[k], account for the part of the current
+    positions that the other columns do not explain."""
     usual = position_sizing(market.inputs).weight[:, None]
     full = weights * np.where(np.isnan(sizes), usual, sizes)
     held = market.positions * market.closes[:, -1] / max(market.equity, LEAST)

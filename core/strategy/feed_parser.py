@@ -24,7 +24,7 @@ from core.runtime.module_command import environment_of, module_command
 
 TEXT_CHARACTERS_MAX: Final = 300
 DOCUMENT_BYTES_MAX: Final = 4 << 20
-"""Applies both before and after decompression."""
+"""Size limit of a feed document, both before and after decompression."""
 CPU_MAX_S: Final = 10
 MEMORY_BYTES_MAX: Final = 512 << 20
 """Address space of the child; macOS does not enforce it."""
@@ -32,7 +32,7 @@ MEMORY_BYTES_MAX: Final = 512 << 20
 
 @dataclass(frozen=True, slots=True)
 class FeedEntry:
-    """An entry of a feed: its title, safe to show, and its date, Unix time, where it has one."""
+    """A feed entry: its title, cleaned for display, and its Unix timestamp if it has one."""
 
     title: str
     dated_s: float | None
@@ -66,10 +66,10 @@ def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
 def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
     import feedparser  # only the child needs it
 
-    # Without a charset the header would say ASCII: then the document knows better.
+    # A header without a charset would imply ASCII, so let the document declare its own encoding.
     headers = {"content-type": content_type} if "charset=" in content_type.lower() else {}
-    # As a stream: of bytes feedparser thinks that they may name a file.
-    # Titles alone are read, and as text: what would make whole pages safe takes minutes for some of them.
+    # Pass a stream, because feedparser may treat bytes as a file name. Only titles are read, as plain text, so skip
+    # HTML sanitising, which takes minutes for some pages.
     parsed: Any = feedparser.parse(
         io.BytesIO(document), response_headers=headers, resolve_relative_uris=False, sanitize_html=False
     )
@@ -80,7 +80,7 @@ def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
 
 
 def parse_titles(document: bytes) -> list[str]:
-    """The titles alone; raises as `parse_entries`."""
+    """Return the titles of `parse_entries`, with the same exceptions."""
     return [entry.title for entry in parse_entries(document)]
 
 
@@ -100,25 +100,25 @@ def _without_comments(text: str) -> str:
 
 
 def _date(entry: Any) -> float | None:
-    """When it was published, else when it was changed last."""
+    """Return the Unix time of the entry's publication, or else of its last update."""
     for name in ("published_parsed", "updated_parsed"):
         if name in entry and entry[name] is not None:
             return float(calendar.timegm(entry[name]))
     return None
 
 
-# No tag goes on behind another "<": else each of many that never end would be read to the end of the text.
+# A tag ends at the next "<". Otherwise every unclosed tag would be scanned to the end of the text.
 _BREAK: Final = re.compile(r"<(?:br|/p|/div|/li|/h\d)\b[^<>]*>", re.IGNORECASE)
 _TAG: Final = re.compile(r"</?[a-z][^<>]*>", re.IGNORECASE)
 
 
 def unpacked(data: bytes, encoding: str = "") -> bytes:
-    """A document as it was before gzip or deflate, if it was packed: servers do so unasked, too, and files may be.
+    """Decompress `data` if it is gzip or deflate. Local files may be compressed, and servers may compress unasked.
 
-    Raises ValueError for one that is cut short, or too large.
+    Raises ValueError if the document is damaged, truncated or too large.
     """
     if len(data) <= DOCUMENT_BYTES_MAX and (data.startswith(b"\x1f\x8b") or "deflate" in encoding.lower()):
-        is_raw = not data.startswith((b"\x1f\x8b", b"\x78"))  # some take deflate for the bare form
+        is_raw = not data.startswith((b"\x1f\x8b", b"\x78"))  # some servers send raw deflate, without a zlib header
         unpacker = zlib.decompressobj(-zlib.MAX_WBITS if is_raw else zlib.MAX_WBITS | 32)
         try:
             data = unpacker.decompress(data, DOCUMENT_BYTES_MAX + 1)
@@ -132,7 +132,7 @@ def unpacked(data: bytes, encoding: str = "") -> bytes:
 
 
 def clean(text: str) -> str:
-    """Printable characters only (a title could carry terminal escapes), single spaces, bounded length."""
+    """Shorten `text`, collapse its whitespace and replace unprintable characters, such as terminal escapes."""
     printable = "".join(character if character.isprintable() else " " for character in text[: 4 * TEXT_CHARACTERS_MAX])
     return " ".join(printable.split())[:TEXT_CHARACTERS_MAX]
 

@@ -51,56 +51,57 @@ from core.tracing.sampling import sampled_thread
 from net.frozen import dataclass
 
 START_MAX_S: Final = 120.0
-"""For the import of the file, and again for `Strategy.start`; nodes wait for both before they trade."""
+"""Time limit for the import, and separately for `Strategy.start`. A node waits for both before it trades."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
-"""Above the limit of the check before the start, so that a strategy which passed there is not stopped here."""
+"""CPU time limit for the import. It exceeds that of the start-up check, so a strategy that passed is not stopped
+here."""
 CPU_POLL_S: Final = 0.25
 _IMPORTER: Final = "importlib._bootstrap"
 COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", _IMPORTER)
 """Modules that are on a thread's stack while it compiles or imports. A step's time limit excludes that time."""
 QUICK_S: Final = 0.005
-"""Processor time of a call below which the next one runs on the event loop, unless it waited for something."""
+"""If a call uses less CPU time than this and does not block, the next call runs on the event loop."""
 ALARM_S: Final = 0.05
-"""After so long there it is stopped, and asked again in its thread."""
+"""Time after which a call on the event loop is interrupted and repeated in the strategy's thread."""
 WAITS_S: Final = ALARM_S / 2
-"""A call that took so long, whatever its processor time, waited."""
+"""Elapsed time from which a call counts as blocking, however little CPU time it used."""
 PRINTED_BYTES_MAX: Final = 1_000_000
 """Maximum amount of a strategy's printed output that goes to the node's log."""
 PARTS_MAX: Final = 1_000
-"""Timed parts of one call; what a strategy times beyond them is in its own time."""
+"""Maximum number of spans recorded within one call. Further spans count towards the call's own time."""
 LINES_TOLD: Final = 10
 """Maximum number of a strategy's printed lines shown in the event log."""
 
 TimedPart: TypeAlias = tuple[str, int, int]
-"""Name, start and end, ns of `time.perf_counter_ns`."""
+"""A span's name, start and end; the times come from `time.perf_counter_ns`."""
 
 
 class _StoppedError(BaseException):
-    """Raised in the strategy's thread to end a call that takes too long; `except Exception` lets it pass."""
+    """Raised inside a strategy to end a call that takes too long. `except Exception` does not catch it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a strategy is asked at one step."""
+    """The inputs of a strategy at one step."""
 
     market: Market
     toggles: Toggles
     parameters: Mapping[str, float]
-    """By name as the log has it (`core.strategy.load.parameters_of`)."""
+    """Parameter values, keyed by their names in the log (`core.strategy.load.parameters_of`)."""
     leads: bool
-    """Only the node that leads tells of faults and of what is printed: all others meet with the same."""
+    """Whether this node leads. Only the leader reports faults and printed lines, as all nodes see the same ones."""
 
 
 @dataclass(slots=True)
 class _Call:
-    """Work for the strategy's thread; `done` gets the answer, or what was raised, on the event loop."""
+    """A job for the strategy's thread. `done` receives its result or exception on the event loop."""
 
     work: Callable[[], Any]
     loop: asyncio.AbstractEventLoop
     done: asyncio.Future[tuple[Any, BaseException | None]]
 
     def finish(self, answer: Any, error: BaseException | None) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
+        with contextlib.suppress(RuntimeError):  # the loop is closed, so no caller is waiting
             self.loop.call_soon_threadsafe(self._set, answer, error)
 
     def _set(self, answer: Any, error: BaseException | None) -> None:
@@ -109,7 +110,7 @@ class _Call:
 
 
 class _Thread(threading.Thread):
-    """Runs one call after another; a daemon, so that a strategy that hangs keeps no process alive."""
+    """Runs a strategy's calls in turn. It is a daemon thread, so a hung strategy cannot keep the process alive."""
 
     def __init__(self) -> None:
         super().__init__(name="strategy", daemon=True)
@@ -120,7 +121,7 @@ class _Thread(threading.Thread):
     def run(self) -> None:
         while True:
             self.is_busy = False
-            with contextlib.suppress(_StoppedError):  # it may come a moment after the call that it was meant for
+            with contextlib.suppress(_StoppedError):  # the interrupt may arrive just after its call has ended
                 while True:
                     self._run(self.calls.get())
 
@@ -135,7 +136,7 @@ class _Thread(threading.Thread):
         call.finish(answer, error)
 
     def interrupt(self) -> None:
-        """End the running call at its next line of Python. Where none runs, the next one must not be hit."""
+        """Stop the running call at its next Python line. Do nothing if idle, so that the next call is not affected."""
         if self.is_busy:
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self.ident or 0), ctypes.py_object(_StoppedError))
 
@@ -145,7 +146,7 @@ class _Thread(threading.Thread):
         return time.clock_gettime(clock_of(self.ident)) if clock_of else 0.0
 
     def line(self, source: StrategySource) -> int | None:
-        """The line of the strategy that runs now."""
+        """Return the line of the strategy's file that this thread is executing, if any."""
         frames = _stack(sys._current_frames().get(self.ident or 0))
         return next((frame.f_lineno for frame in frames if is_of(source, frame.f_code.co_filename)), None)
 
@@ -188,7 +189,7 @@ def _alarm(seconds: float) -> Iterator[None]:
 
 
 class GuardedStrategy:
-    """One node's instance of it."""
+    """One node's instance of a user strategy, with time limits and handling of its failures."""
 
     def __init__(
         self,
@@ -207,11 +208,11 @@ class GuardedStrategy:
         self._prefix = prefix
         self._thread = _Thread()
         self.strategy: Strategy | None = None
-        """Once it is loaded."""
+        """The instance; None until it has loaded and started."""
         self._switches: dict[str, tuple[str, Switch]] = {}
-        """By key: the attribute's name, and the switch."""
+        """The attribute name and the switch, for each toggle key."""
         self._parameters: dict[str, Parameter[Any]] = {}
-        """By name as the log has it."""
+        """The declared parameters, keyed by their names in the log."""
         self._values: dict[str, float] = {}
         """Parameter values used at the last step."""
         self._fault = ""
@@ -220,19 +221,19 @@ class GuardedStrategy:
         self._steps = self._silent = self._lines = self._bytes = 0
         self._watch: StateWatch | None = None
         self._waited = 0
-        """Steps at which there were fewer bars than `history`."""
+        """Number of steps at which there were fewer bars than `history`."""
         self.history = 0
         """Number of bars that the class declares, or 0."""
         self.options_refusal = "they need a session with one strategy" if prefix else ""
         """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
         self.said: Answer | None = None
-        """The answer at the last step; None if the strategy failed."""
+        """The result of the last step; None if the strategy failed."""
         self.parts: tuple[TimedPart, ...] = ()
-        """When the last call ran, and its parts."""
+        """The timing of the last call, followed by the spans that the strategy timed within it."""
 
     @cached_property
     def digest(self) -> bytes:
-        """SHA-256 of its code; empty where that cannot be read."""
+        """SHA-256 of the strategy's code; empty if the code cannot be read."""
         try:
             return self._source.digest()
         except OSError:
@@ -274,16 +275,17 @@ class GuardedStrategy:
 
     @property
     def is_quick(self) -> bool:
-        """Whether `ask_now` answers, as far as the last call tells."""
+        """Whether `ask_now` is expected to finish in time, judging by the last call."""
         if self.strategy is None or self._limit_s == math.inf:
             return True
         # The alarm can interrupt only the main thread.
         return self._is_quick and threading.current_thread() is threading.main_thread()
 
     async def start(self, history: Market, parameters: Mapping[str, float], keys: Iterator[str]) -> None:
-        """Load it and give it the history; what goes wrong silences it for good, and is told.
+        """Load the strategy and start it with `history`. A failure is reported and disables the strategy permanently.
 
-        `parameters`: those that the session began with. `keys`: free ones, of which its switches take the first.
+        `parameters` are the session's initial values. The strategy's switches take the next free toggle keys from
+        `keys`.
         """
         try:
             kind = await self._call(partial(load_strategy, self._source), START_MAX_S, "the import", IMPORT_CPU_MAX_S)
@@ -316,7 +318,7 @@ class GuardedStrategy:
         self.strategy, self._is_quick = strategy, False
 
     def _take(self, strategy: Strategy, values: Mapping[str, float]) -> None:
-        """Raises ValueError for a value that a parameter cannot have."""
+        """Set the strategy's parameters from `values`. Raises ValueError for an invalid value."""
         for name, each in self._parameters.items():
             value = values.get(name, each.default)
             if value != getattr(strategy, each.name) or name not in self._values:
@@ -324,7 +326,7 @@ class GuardedStrategy:
                 setattr(strategy, each.name, value)
 
     async def ask(self, question: Question) -> None:
-        """Have `said` answer; where the last call was slow in a thread of its own, so that the event loop goes on."""
+        """Call the strategy and store its result in `said`. A slow one runs in its thread, not on the event loop."""
         if self.is_quick and self.ask_now(question):
             return
         assert self.strategy is not None, "a strategy that failed to load is handled by ask_now"
@@ -338,7 +340,7 @@ class GuardedStrategy:
         self._answered(question, said, fault, times)
 
     def ask_now(self, question: Question) -> bool:
-        """Have `said` answer on the event loop; False where that took too long, and `ask` is to be awaited."""
+        """Call the strategy on the event loop and set `said`. Return False if it took too long; then await `ask`."""
         times: list[int] = []
         said, fault = None, ""
         if self.strategy is not None and self._limit_s == math.inf:
@@ -370,7 +372,7 @@ class GuardedStrategy:
             self._is_quick = time.thread_time() - began_cpu_s < QUICK_S and time.perf_counter() - began_s < WAITS_S
 
     def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
-        """Call the strategy and check its answer. `times` gets the start and end of the call."""
+        """Call the strategy and validate its result. The start and end of the call are appended to `times`."""
         market = question.market._for_strategy(self.history, strict_window)
         if market is None:
             self._waited += 1
@@ -395,7 +397,7 @@ class GuardedStrategy:
         return answer
 
     def _answered(self, question: Question, said: Answer | None, fault: str, times: list[int]) -> None:
-        """`times`: start and end of the call, where there was one."""
+        """Record a step's result, fault and spans. `times` has the start and end of the call, if one was made."""
         self.said, self.parts = said, ()
         self._steps += 1
         self._silent += said is None
@@ -423,7 +425,7 @@ class GuardedStrategy:
         """
         if self._thread.is_busy:
             line = self._thread.line(self._source)
-            self._thread.interrupt()  # perhaps it caught the last one
+            self._thread.interrupt()  # the strategy may have caught the previous interrupt
             raise StrategyError(sentence(self._source, line, "the strategy is still computing an earlier step"))
         if not self._thread.is_alive():
             self._thread.start()

@@ -1,4 +1,4 @@
-"""What the built-in agents, memory and the risk stage look at: prices of one step, worked out once."""
+"""Price statistics that are computed once per step for the built-in agents, the memory and the risk stage."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from kernels.step.market import read_prices
 
 @dataclass(frozen=True, slots=True)
 class AgentInputs:
-    """What prices say about n instruments at one step."""
+    """Closes, returns, indicators and volatilities of n instruments at one step."""
 
     close: NDArray[np.float64]
-    """[n] quote currency."""
+    """[n], in the quote currency."""
     returns: NDArray[np.float64]
-    """[t - 1, n] simple returns, oldest first, one row a step."""
+    """[t - 1, n], simple returns, one row per step, oldest first."""
     indicators: NDArray[np.float64]
-    """[n, columns] of `kernels.indicator_table`; NaN replaced by what says nothing."""
+    """[n, columns], as in `kernels.indicator_table`, with NaNs replaced by neutral values."""
     volatility: NDArray[np.float64]
-    """[n] of the last 20 steps, a step; never 0, see `moves`."""
+    """[n], volatility per step over the last 20 steps; never 0, see `moves`."""
     long_volatility: NDArray[np.float64]
-    """[n] of the whole history, a step; never 0, see `moves`."""
+    """[n], volatility per step over the whole history; never 0, see `moves`."""
 
     @property
     def moves(self) -> NDArray[np.bool_]:
-        """[n]: False where the price is the same over the whole history. That is no calm: nothing is known of it."""
+        """[n], False if the price is constant over the whole history, so its volatility is unknown rather than low."""
         result: NDArray[np.bool_] = self.long_volatility > LEAST
         return result
 
@@ -42,10 +42,10 @@ class AgentInputs:
 
 
 def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] | None = None) -> AgentInputs:
-    """Stage `strategy_indicators`. `history` float64[n, t], t >= 2, closes up to and with this step; `indicators` of
-    them where they are known (`kernels.indicator_table`).
+    """Compute the inputs from `history`, float64[n, t]: the closes up to and including this step.
 
-    Raises ValueError on a price that is not positive and finite, or a history shorter than 2 steps.
+    `indicators` is the history's `kernels.indicator_table`, if already computed. Raises ValueError for a price that is
+    not positive and finite, or a history shorter than 2 steps.
     """
     if history.ndim != 2 or history.shape[1] < 2:
         raise ValueError(

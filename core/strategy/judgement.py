@@ -1,9 +1,8 @@
-"""How a node judges another's proposals: by its strategies, its memory, and risk checks that are its own.
+"""Judges another node's proposals with this node's strategies, memory and local risk checks.
 
-Every voting node does so on each proposal, and vetoes with a reason; f + 1 vetoes deny the proposal. The risk checks
-come in addition to the replicated limits, with this node's own clock and feed. The day of the daily loss is the
-market's, and on a recording so is the second of the order rate. An order that only brings a position closer to zero
-always passes the checks, except for the order rate and the clock.
+Every voting node judges each proposal and may veto it with a reason; f + 1 vetoes deny the proposal. The risk checks
+add to the replicated limits and use this node's clock and feed. The daily loss is measured in market time, as is the
+order rate on a recording. An order that only reduces a position is exempt from all but the order rate and clock checks.
 """
 
 from __future__ import annotations
@@ -37,13 +36,13 @@ _SECOND_NS: Final = 1_000_000_000
 @dataclass(frozen=True, slots=True)
 class JudgementConfig:
     neighbours: int = 8
-    """Memories looked at for each proposal."""
+    """Number of similar past trades retrieved for each proposal."""
     memory_evidence_min: float = 4.0
-    """Sum of similarities of trades on the proposed side before memory may veto."""
+    """Minimum sum of similarities of past trades on the proposed side for a memory veto."""
     memory_outcome_max: float = -0.75
-    """Veto when their mean outcome (-1 ruinous, 0 even, 1 splendid) is at or below this."""
+    """Memory vetoes if those trades' mean outcome is at or below this: -1 is a large loss, 0 even, 1 a large profit."""
     hold_below: float = 0.05
-    """A weighted vote weaker than this is a HOLD of the peer."""
+    """This node's opinion is HOLD if the absolute weighted vote is below this."""
 
 
 _DEFAULTS: Final = JudgementConfig()
@@ -64,14 +63,16 @@ def judge(
     weights: NDArray[np.float64] | None = None,
     situations: NDArray[np.float32] | None = None,
 ) -> NDArray[Any]:
-    """This node's opinions, OPINION_DTYPE[rows], row by row as PROPOSAL_DTYPE `proposals`.
+    """Return this node's opinion of each row of `proposals`, OPINION_DTYPE[rows].
 
-    `feed_step`, `inputs` and `marks` are of the peer's own feed at the newest step it has. Side and confidence are
-    those of its own strategies, weighed by its own memory. A veto says, first that applies: the feed is at another
-    step; a limit would be broken, or the price is off its own marks; memory of such trades is bad. What reduces a
-    position is never vetoed by memory. `votes` float64[n, k] of k agents with `weights` float64[k] are its strategies';
-    without them the built-in agents speak that need prices only. `situations`: `situation_vectors` of the inputs, where
-    they are known. Raises TypeError when `proposals` has another dtype.
+    An opinion's side and confidence come from this node's strategies, weighted by its memory. Its veto is the first
+    that applies: the feed is at another step; the order breaks a limit or is priced too far from this node's marks;
+    similar past trades lost money. Memory never vetoes an order that reduces a position.
+
+    `feed_step`, `inputs` and `marks` describe the newest step of this node's feed. `votes`, float64[n, k], and
+    `weights`, float64[k], come from its k agents; the default is the built-in agents that need only prices.
+    `situations` are the inputs' `situation_vectors`, if already computed. Raises TypeError unless `proposals` has
+    PROPOSAL_DTYPE.
     """
     chosen, decision = config or _DEFAULTS, decision or DecisionConfig()
     if proposals.dtype != PROPOSAL_DTYPE:
@@ -81,12 +82,12 @@ def judge(
     instruments = opinions["instrument"] = proposals["instrument"]
     sides, vetoes, is_fresh = proposals["side"], opinions["veto"], steps == feed_step
     vetoes[:] = check(proposals, portfolio, marks, limits)
-    # `check` has vetoed an unknown instrument; the first one stands in for it.
+    # `check` has vetoed unknown instruments; map them to index 0 to keep the lookups in range.
     instruments = instruments * (instruments < len(marks))
     votes = (price_votes(inputs) if votes is None else votes).take(instruments, 0)
     multipliers = np.empty(votes.shape)
     multipliers[:] = 1.0 if weights is None else weights
-    # A HOLD changes nothing: memory is asked about orders only.
+    # A HOLD changes nothing, so search the memory only for orders.
     orders = (sides * is_fresh).nonzero()[0]
     if memory is not None and len(orders) and len(memory):
         rows, side = instruments[orders], sides[orders]
@@ -104,19 +105,19 @@ def judge(
 
 @dataclass(frozen=True, slots=True)
 class PreTradeLimits:
-    """What one node lets pass."""
+    """The limits of one node's local pre-trade risk checks."""
 
     orders_per_s_max: int = 5_000
     """Orders per second: by this node's clock on a live market, in market time on a recording."""
     var_budget_fraction: float = 0.10
-    """Value at risk of the positions with the order, one step ahead at 97.5 %, as a fraction of equity."""
+    """Maximum one-step 97.5 % value at risk of the positions including the order, as a fraction of equity."""
     daily_loss_fraction_max: float = 0.25
-    """Loss of equity since the start of the UTC day; beyond it positions are only reduced."""
+    """Maximum fraction of equity lost since the start of the UTC day; beyond it, positions may only be reduced."""
     clock_skew_ms_max: float = 1_000.0
-    """Between the proposer's clock and this node's."""
+    """Maximum difference between the proposer's clock and this node's."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError that names the bad limit."""
+        """Raise ValueError if a limit is not positive."""
         for name in ("orders_per_s_max", "var_budget_fraction", "daily_loss_fraction_max", "clock_skew_ms_max"):
             if not getattr(self, name) > 0:
                 raise ValueError(f"pre-trade risk: {name} = {getattr(self, name)}; must be a positive number")
@@ -128,14 +129,14 @@ def _day_of(time_ns: int, lap: int) -> tuple[int, int]:
 
 
 class PreTradeRisk:
-    """The state behind the checks: recent orders, and the equity that the day began with."""
+    """A node's pre-trade risk checks, with their state: recent order times and the day's opening equity."""
 
     def __init__(self, limits: PreTradeLimits) -> None:
         self.limits = limits
         self._accepted_ns: deque[int] = deque(maxlen=limits.orders_per_s_max)
         self._day = -1
         self._market_day: tuple[int, int] | None = None
-        """Lap and day of the market, once `open_day` was called; until then days follow the clock."""
+        """The market's current lap and day. Until `open_day` is first called, it is None and days follow the clock."""
         self._day_equity = 0
 
     def begins_day(self, time_ns: int, lap: int) -> bool:
@@ -143,11 +144,11 @@ class PreTradeRisk:
         return _day_of(time_ns, lap) != self._market_day
 
     def open_day(self, time_ns: int, lap: int, equity: int) -> None:
-        """Measure the daily loss from `equity`, in quanta, from the step that ends at market time `time_ns`."""
+        """Start a market day at the step that ends at `time_ns`; its loss is measured from `equity`, in quanta."""
         self._market_day, self._day_equity = _day_of(time_ns, lap), equity
 
     def accepted(self, orders: int, now_ns: int) -> None:
-        """So many orders were committed just now."""
+        """Count `orders` orders, committed at `now_ns`, towards the order rate."""
         self._accepted_ns.extend([now_ns] * orders)
 
     def check(
@@ -160,11 +161,12 @@ class PreTradeRisk:
         now_ns: int,
         market_ns: int | None = None,
     ) -> NDArray[np.uint8]:
-        """Veto codes uint8[rows] of PROPOSAL_DTYPE rows that are well formed and of known instruments.
+        """Return a veto code, uint8[rows], for each PROPOSAL_DTYPE row. Rows must be valid and name known instruments.
 
-        `marks` int64[n] ticks and `returns` float64[t, n] of this node's own feed; `proposed_ns` the proposer's clock,
-        `now_ns` this node's, both Unix. The first that applies: clock skew, order rate, daily loss, VaR budget.
-        `market_ns` replaces `now_ns` for the order rate; `accepted` must then be given market times too.
+        The first failing check gives the code: clock skew, order rate, daily loss, VaR budget. `marks`, int64[n] in
+        ticks, and `returns`, float64[t, n], come from this node's feed. `proposed_ns` and `now_ns` are the Unix times
+        of the proposer and of this node. `market_ns` replaces `now_ns` for the order rate; `accepted` must then be
+        given market times too.
         """
         orders = proposals["side"].nonzero()[0]
         veto = np.zeros(len(proposals), np.uint8)
@@ -221,7 +223,7 @@ class PreTradeRisk:
         return vetoes
 
     def _room(self, now_ns: int) -> int:
-        # What is dated ahead was accepted before the clock was set back: it must not count for hours.
+        # Future timestamps mean that the clock was set back. Drop them, or they could count for hours.
         while self._accepted_ns and not 0 <= now_ns - self._accepted_ns[0] < _SECOND_NS:
             self._accepted_ns.popleft()
         return self.limits.orders_per_s_max - len(self._accepted_ns)
@@ -231,7 +233,7 @@ class PreTradeRisk:
     ) -> list[int]:
         """Return the rows that the VaR budget refuses. `adds` has the instrument and the signed lots of each row.
 
-        Unless all fit together, each is counted on top of those before it that passed.
+        If the rows do not all fit, each is checked together with the earlier rows that passed.
         """
         if books.equity <= 0:
             return list(adds)

@@ -39,12 +39,12 @@ Described = TypeVar("Described", Switch, Parameter[Any])
 
 
 class StrategyError(Exception):
-    """What the strategy did wrong, with its file and line."""
+    """A failure of a strategy. The message names its file and, if known, the line."""
 
 
 def load_strategy(source: StrategySource) -> type[Strategy]:
-    """The class that `source` names. Raises StrategyError with file and line."""
-    sys.modules["tradetui"] = tradetui  # the class that a file inherits from must be the one that is known here
+    """Import and return the class that `source` names. Raises StrategyError."""
+    sys.modules["tradetui"] = tradetui  # the strategy must inherit from this process's `Strategy` class
     sys.modules["tradetui.probe"] = probe  # code that is shared with a profiled program may import its marks
     try:
         module = importlib.import_module(source.module) if source.file is None else _module_of(source.file)
@@ -61,15 +61,16 @@ def load_strategy(source: StrategySource) -> type[Strategy]:
 
 
 def described(strategy: type[Strategy], kind: type[Described]) -> dict[str, Described]:
-    """Its switches or parameters by the name of the attribute, in the order in which the class names them."""
+    """Return the strategy's switches or parameters, keyed by attribute name, in order of declaration."""
     attributes = {name: value for each in reversed(strategy.__mro__) for name, value in vars(each).items()}
     return {name: value for name, value in attributes.items() if isinstance(value, kind)}
 
 
 WEIGHT: Final = Parameter(1.0, 0.0, 1e9, "weight")
-"""A parameter that each of several strategies has: its share of the capital is this over the sum of all."""
+"""The parameter added to each strategy if several trade. A strategy's share of the capital is its weight over the
+sum."""
 AGENTS_MAX: Final = 16
-"""Columns of signals, of all strategies together: a session's memory has room for so many."""
+"""Maximum number of signal columns over all strategies; a session's memory stores this many votes per trade."""
 NEEDS: Final = ("patterns", "news", "book")
 HISTORY_MAX: Final = 100_000
 
@@ -77,7 +78,7 @@ HISTORY_MAX: Final = 100_000
 def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
     """Return the number of bars that a strategy declares, or 0. Raises ValueError if it cannot be given that many."""
     history: object = strategy.history
-    # Before `history` had a meaning, a strategy was free to use the name for a method, a parameter or its own data.
+    # Older strategies may use the name `history` for a method, a parameter or their own data.
     if not isinstance(history, (Real, str)):
         return 0
     most = HISTORY_ROWS if live else HISTORY_MAX
@@ -90,7 +91,7 @@ def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
 
 
 def parameters_of(strategy: type[Strategy], prefix: str) -> dict[str, Parameter[Any]]:
-    """Its parameters by name as the log has it. `prefix`: see `with_prefixes`."""
+    """Return the strategy's parameters, keyed by their names in the log. For `prefix`, see `with_prefixes`."""
     return {f"{prefix}{name}": each for name, each in described(strategy, Parameter).items()}
 
 
@@ -112,7 +113,7 @@ def _class_in(module: types.ModuleType, source: StrategySource) -> type[Strategy
 
 
 def _module_of(file: Path) -> types.ModuleType:
-    """Its name cannot be that of a module that others import."""
+    """Execute `file` as a module, under a prefixed name that cannot shadow an importable module."""
     module = types.ModuleType(f"tradetui_strategy_{file.stem}")
     module.__file__ = str(file)
     sys.modules[module.__name__] = module
@@ -224,7 +225,7 @@ def check_classes(
 
 
 def check_parameters(values: Mapping[str, float], known: Sequence[OwnParameter]) -> None:
-    """Raises ValueError for one that is not `known`, or for a value that it cannot have."""
+    """Raise ValueError if `values` has a parameter that is not `known`, or an invalid value."""
     named = {each.name: Parameter(each.value, each.low, each.high, each.name) for each in known}
     for name, value in values.items():
         if name not in named:
@@ -233,12 +234,12 @@ def check_parameters(values: Mapping[str, float], known: Sequence[OwnParameter])
 
 
 def with_prefixes(sources: Sequence[StrategySource]) -> list[tuple[StrategySource, str]]:
-    """Each strategy with what the names of its parameters begin with: nothing where it trades alone."""
+    """Pair each strategy with the prefix of its parameter names, which is empty for a single strategy."""
     return [(source, "" if len(sources) == 1 else f"{source.label}.") for source in sources]
 
 
 def told(source: StrategySource, error: BaseException) -> str:
-    """An exception in a sentence that begins with the file and the line of it that raised."""
+    """Describe `error` in one sentence that starts with the strategy's file and the line that raised it."""
     places = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
     if isinstance(error, SyntaxError):
         places.append((error.filename or "", error.lineno))
@@ -272,7 +273,7 @@ def _missing_beside(source: StrategySource, error: FileNotFoundError) -> str:
 def _text_of(error: BaseException) -> str:
     try:
         return str(error)
-    except Exception:  # its class is the strategy's own, too
+    except Exception:  # the strategy may define the exception class, with a broken `__str__`
         return "its text cannot be read"
 
 

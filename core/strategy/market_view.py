@@ -36,7 +36,10 @@ def market_at(
     book: Callable[[int], Levels] | None = None,
     states: Sequence[str] = (),
 ) -> Market:
-    """The market at `step`, whose closes end `history` float64[n, t]. `inputs`: of them, where they are known."""
+    """Return the `Market` that a strategy sees at `step`.
+
+    `history`, float64[n, t], ends with that step's closes. `inputs` are its `AgentInputs`, if already computed.
+    """
     spec = data.spec
     books = portfolio if isinstance(portfolio, Books) else books_at(step.number, step.close.tolist(), portfolio)
     return Market(
@@ -64,7 +67,7 @@ def _in_units(levels: Levels, spec: MarketSpec, instrument: int) -> Levels:
 
 
 def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
-    """Everything before the first trading step: what `Strategy.start` gets, the same on every node."""
+    """Return the `Market` for `Strategy.start`: all data before the first trading step, identical on every node."""
     rows = data.layout.first_trading_row
     return Market(
         data.closes(0, rows),

@@ -1,7 +1,7 @@
-"""The ReasoningBank: lessons of closed trades, found again by similarity of their situation.
+"""The ReasoningBank: a memory of closed trades ("lessons"), searched by similarity of the market situation.
 
-Rows live in SQLite and, mirrored, in arrays; a search reads the arrays only. A lesson remembers the situation and the
-agents' votes when the trade was opened, so `observe` keeps those of recent steps until their trades close.
+Lessons are stored in SQLite and mirrored in arrays; a search reads only the arrays. A lesson holds the situation and
+the agents' votes at the time the trade was opened, so `observe` keeps these for recent steps.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ _VICTIMS: Final = 256
 @dataclass(frozen=True, slots=True)
 class BankConfig:
     capacity: int = 10_000
-    """Lessons kept, in the file and in memory."""
+    """Maximum number of lessons, both in the file and in memory."""
     observed_steps: int = 1_024
-    """Steps whose situations are kept; a trade held longer leaves no lesson."""
+    """Number of recent steps whose situations are kept. A trade that is held longer is not stored."""
     typical_profit_bps: float = 150.0
-    """Profit at which an outcome counts tanh(1) = 0.76."""
+    """Scale of a trade's outcome, which is tanh(profit / typical_profit_bps)."""
     minimum_profit_bps: float = 5.0
-    """A trade that moved less teaches nothing."""
+    """A trade with a smaller profit or loss than this is not stored."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a size or scale that is not positive."""
+        """Raise ValueError if a size or scale is too small."""
         if self.capacity < _CAPACITY_MIN or self.observed_steps < 1 or self.typical_profit_bps <= 0:
             raise ValueError(
                 f"invalid {self}: capacity must be at least {_CAPACITY_MIN}, and observed_steps and "
@@ -47,21 +47,21 @@ class BankConfig:
 
 @dataclass(frozen=True, slots=True)
 class Learned:
-    """What one call of `learn` did with its closed trades."""
+    """Counts of the closed trades in one call of `ReasoningBank.learn`."""
 
     wins: int
     losses: int
     skipped: int
-    """Too small to teach, known already, or opened before this process observed anything."""
+    """Trades not stored: the result was too small, they were stored already, or their opening step was not observed."""
 
 
 class ReasoningBank:
-    """One node's memory. Not thread-safe: one thread, the trading one."""
+    """One node's memory of closed trades. It is not thread-safe; use it only from the trading thread."""
 
     def __init__(
         self, path: Path, instruments: int, dimensions: int, agents: int = 6, config: BankConfig | None = None
     ) -> None:
-        """Opens the file and loads it. Raises `core.strategy.memory_file.MemoryFileError` when it cannot be used."""
+        """Open and load the file. Raises `core.strategy.memory_file.MemoryFileError` if it cannot be used."""
         self.config = config or BankConfig()
         self.dimensions = dimensions
         self.agents = agents
@@ -79,7 +79,7 @@ class ReasoningBank:
         self._digest = 0
         self._victims: list[int] = []
         self._unsaved: dict[int, Row] = {}
-        """Lessons of `absorb` that are not in the file yet, by slot."""
+        """Lessons added by `absorb` that are not in the file yet, keyed by slot."""
         steps = self.config.observed_steps
         self._observed_step = np.full(steps, -1, np.int64)
         self._observed = np.zeros((steps, instruments, dimensions), np.float32)
@@ -92,12 +92,12 @@ class ReasoningBank:
 
     @property
     def digest(self) -> bytes:
-        """16 bytes over the set of trades remembered, in any order; equal sets have equal digests."""
+        """A 16-byte digest of the set of stored trades, independent of their order."""
         return self._digest.to_bytes(16, "big")
 
     @property
     def problem(self) -> str:
-        """What is wrong with the file, in words; empty when nothing is."""
+        """The last checkpoint error of the file; empty if there is none."""
         return self._file.problem
 
     @property
@@ -112,8 +112,7 @@ class ReasoningBank:
         self._file.close()
 
     def observe(self, step: int, situations: NDArray[np.float32], votes: NDArray[np.float64]) -> None:
-        """Keep what was seen and said at `step`: unit rows float32[n, d], votes float64[n, k] in [-1, 1] of the first
-        k agents."""
+        """Record the situations at `step`, float32[n, d] unit rows, and the first k agents' votes, float64[n, k]."""
         at = step % self.config.observed_steps
         self._observed_step[at] = step
         self._observed[at] = situations
@@ -124,10 +123,10 @@ class ReasoningBank:
     def vector_search(
         self, situations: NDArray[np.float32], k: int = 8
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-        """The k most similar lessons of each situation: (indices int64[n, k], cosine float32[n, k]), best first. Exact.
+        """Return the k most similar lessons for each situation, best first: int64[n, k] indices, float32[n, k] cosines.
 
-        `situations` float32[n, d] rows of length 1. Where there are fewer than k lessons, index -1 and similarity 0.
-        Raises ValueError for k beyond 64 or below 1.
+        `situations` is float32[n, d] with unit rows. The search is exact. If there are fewer than k lessons, the result
+        is padded with index -1 and similarity 0. Raises ValueError unless k is 1 to 64.
         """
         if not 1 <= k <= 64:
             raise ValueError(f"vector_search: the number of neighbours is k = {k}; must be 1 to 64")
@@ -141,7 +140,7 @@ class ReasoningBank:
         return indices, similarity
 
     def trajectory_lookup(self, indices: NDArray[np.int64], similarity: NDArray[np.float32]) -> Trajectories:
-        """The trades behind the lessons that `vector_search` found; counts them as used."""
+        """Return the trades of the lessons that `vector_search` found, and count a use of each lesson."""
         similarity = np.maximum(similarity, 0, dtype=np.float32)
         used = indices
         if np.minimum.reduce(indices, None, initial=0) < 0:
@@ -151,10 +150,10 @@ class ReasoningBank:
         return Trajectories(similarity, self._votes.take(indices, 0), self._side[indices], self._outcome[indices])
 
     def learn(self, closed_trades: Sequence[ClosedTrade]) -> Learned:
-        """Judge closed trades by realised profit after fees and keep a lesson of each win and loss, one transaction.
+        """Store a lesson for each winning or losing trade, judged by realised profit after fees, in one transaction.
 
-        Raises `core.strategy.memory_file.MemoryFileError` when the file cannot be written; then nothing was learned. Of
-        more trades than a quarter of the capacity the last ones are kept.
+        Only the last `capacity // 4` trades are considered. Raises `core.strategy.memory_file.MemoryFileError` if the
+        file cannot be written; nothing is stored then.
         """
         rows = self._lessons(closed_trades)
         if rows or self._unsaved:
@@ -165,14 +164,14 @@ class ReasoningBank:
         return Learned(wins, len(rows) - wins, len(closed_trades) - len(rows))
 
     def absorb(self, closed_trades: Sequence[ClosedTrade]) -> None:
-        """Do what `learn` does, but leave writing the file to its next call, so that no cycle waits for SQLite."""
+        """Add lessons like `learn`, but defer writing them until the next `learn`, so no cycle waits for SQLite."""
         rows = self._lessons(closed_trades)
         self._put(rows)
         for row in rows:
             self._unsaved[row[0]] = row
 
     def _lessons(self, closed_trades: Sequence[ClosedTrade]) -> list[Row]:
-        """Return a row, with its slot, for each trade that teaches something new."""
+        """Return a row, with its slot, for each new trade that is worth storing."""
         config, observed_step = self.config, self._observed_step.item
         found: dict[bytes, tuple[ClosedTrade, float, int]] = {}
         for trade in closed_trades[-(config.capacity // 4) :]:
@@ -180,7 +179,7 @@ class ReasoningBank:
             profit_bps = 1e4 * trade.profit / trade.entry_value if trade.entry_value > 0 else 0.0
             if observed_step(at) != trade.opened_step or abs(profit_bps) < config.minimum_profit_bps:
                 continue
-            # The key names the trade, so that one that is replayed from the log is learned once.
+            # The key identifies the trade, so that replaying the log does not store it twice.
             text = f"{trade.opening_order}|{trade.closing_order}|{trade.instrument}|{trade.closing_trade_id}"
             key = hashlib.blake2b(text.encode(), digest_size=16).digest()
             if key not in self._keys and key not in found:
@@ -210,7 +209,7 @@ class ReasoningBank:
         if len(older) > _VICTIMS:
             is_candidate = worth <= np.partition(worth, _VICTIMS)[_VICTIMS]
             older, worth = older[is_candidate], worth[is_candidate]
-        # Uses count towards the next round only if they are recent.
+        # Halve the use counts, so that recent uses matter most at the next eviction.
         self._hits >>= 1
         victims: list[int] = older[np.lexsort((serials[older], worth))[:_VICTIMS]][::-1].tolist()
         return victims
@@ -236,7 +235,7 @@ class ReasoningBank:
     def _load(self) -> None:
         rows = self._file.load()
         if rows and max(row[0] for row in rows) >= len(rows):
-            # A smaller capacity left holes: close them, so that used slots are 0 to count - 1.
+            # A reduced capacity left gaps. Renumber the slots so that they run from 0 to count - 1.
             rows = [(slot, *row[1:]) for slot, row in enumerate(rows)]
             self._file.write(rows, moved=True)
         self._put(rows)
@@ -250,24 +249,24 @@ class ReasoningBank:
 
 @dataclass(frozen=True, slots=True)
 class Trajectories:
-    """The trades behind the k nearest situations of each of n queries. Slots without a memory have similarity 0."""
+    """The past trades in the k nearest situations of each of n queries. Padding entries have similarity 0."""
 
     similarity: NDArray[np.float32]
-    """[n, k], cosine, 0 where there is nothing or it points away."""
+    """[n, k], cosine similarity; 0 for padding and for negative cosines."""
     votes: NDArray[np.float32]
-    """[n, k, agents]: what each agent said when the trade was opened."""
+    """[n, k, agents]: each agent's vote when the trade was opened."""
     side: NDArray[np.int8]
     """[n, k]: +1 long, -1 short."""
     outcome: NDArray[np.float32]
-    """[n, k]: realised profit after fees in units of the typical one, squashed to (-1, 1)."""
+    """[n, k]: tanh of the realised profit after fees over `BankConfig.typical_profit_bps`, in (-1, 1)."""
 
 
 @dataclass(frozen=True, slots=True)
 class VerdictConfig:
     strength: float = 0.75
-    """How far a unanimous memory moves a weight from 1."""
+    """How far a multiplier moves from 1 if all similar trades agree."""
     prior: float = 2.0
-    """Evidence (sum of similarities) at which memory counts half."""
+    """Evidence (sum of similarities) at which the memory has half its full effect."""
     weight_min: float = 0.4
     weight_max: float = 1.6
 
@@ -285,10 +284,10 @@ def _checked(trajectories: Trajectories) -> tuple[NDArray[Any], ...]:
 
 
 def verdict(trajectories: Trajectories, config: VerdictConfig | None = None) -> NDArray[np.float64]:
-    """Weight multipliers float64[n, agents], 1.0 where memory says nothing.
+    """Return a multiplier for each agent's weight, float64[n, agents]; 1.0 if there are no similar trades.
 
-    An agent is right when its vote pointed to the side that would have made money: the trade's side if it won, the
-    other one if it lost. The similarity-weighted mean of that, shrunk by a prior, moves its weight.
+    An agent was right if it voted for the side that would have made money: the trade's side if the trade won, the other
+    side if it lost. The similarity-weighted mean of this score, shrunk by a prior, sets the multiplier.
     """
     chosen, trades = config or _DEFAULT_VERDICT, _checked(trajectories)
     multipliers = np.empty(trades[1].shape[::2])
@@ -299,9 +298,9 @@ def verdict(trajectories: Trajectories, config: VerdictConfig | None = None) -> 
 def record_of_side(
     trajectories: Trajectories, side: NDArray[np.int8]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """How trades of `side` int8[n] went in situations like these: (mean outcome, evidence), float64[n] each.
+    """Return the mean outcome and the evidence, each float64[n], of the similar trades on `side`, int8[n].
 
-    Evidence is the sum of similarities of the trades that were on that side; the mean is 0 without any.
+    The evidence is the sum of those trades' similarities. The mean is 0 if there are none.
     """
     similarity, _, sides, outcomes = _checked(trajectories)
     if len(side) != len(sides):

@@ -1,4 +1,4 @@
-"""The SQLite file of the ReasoningBank: fixed slots, one transaction a batch, checkpoints off the trading thread."""
+"""The ReasoningBank's SQLite file, with fixed slots, one transaction per batch and background checkpoints."""
 
 from __future__ import annotations
 
@@ -36,26 +36,25 @@ Row = tuple[int, int, bytes, int, int, int, int, int, int, int, int, int, float,
 
 
 class MemoryFileError(RuntimeError):
-    """The memory's file cannot be used; the text says why and what to do."""
+    """The memory's file cannot be used. The message gives the cause and the remedy."""
 
 
 class LessonFile:
-    """Rows of at most `capacity` slots.
+    """An SQLite table of at most `capacity` lessons, keyed by slot.
 
-    WAL with synchronous=NORMAL: a commit is one write, without fsync; after a power cut the last lessons may be
-    missing, the file is never torn.
-
-    Checkpoints would stall a commit by an fsync, so a thread of its own makes them, on its own connection.
+    In WAL mode with synchronous=NORMAL, a commit is one write without fsync: a power cut may lose the last lessons, but
+    cannot corrupt the file. A checkpoint needs an fsync, so a separate thread runs checkpoints on its own connection.
     """
 
     def __init__(self, path: Path, capacity: int, dimensions: int, agents: int) -> None:
-        """Opens or creates. Raises MemoryFileError when the file is no memory of this shape."""
+        """Open or create the file. Raises MemoryFileError if that fails, or if the stored lessons have another
+        shape."""
         self._path = path
         self._commits = 0
         self._due = threading.Event()
         self._closed = threading.Event()
         self.problem = ""
-        """The last error of a checkpoint, empty when they work."""
+        """The error of the last checkpoint; empty if it succeeded."""
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._connection = sqlite3.connect(path, isolation_level=None, timeout=5.0, check_same_thread=False)
@@ -63,7 +62,7 @@ class LessonFile:
             self._connection.execute("PRAGMA synchronous=NORMAL")
             self._connection.execute("PRAGMA wal_autocheckpoint=0")
             self._open_schema(capacity, dimensions, agents)
-            # From here on it is the trading thread's: it must not wait for whoever else looks into the file.
+            # The trading thread uses this connection, and must not wait for another connection's lock.
             self._connection.execute("PRAGMA busy_timeout=0")
         except (sqlite3.Error, OSError) as error:
             raise MemoryFileError(
@@ -83,22 +82,22 @@ class LessonFile:
                 f"the file holds trade records of shape {found[0]}, but this version needs {wanted}"
             )
         self._connection.execute(_CREATE)
-        # A smaller capacity than last time keeps the youngest that fit.
+        # If the capacity was reduced, keep the newest lessons that fit.
         self._connection.execute(
             "DELETE FROM lesson WHERE slot NOT IN (SELECT slot FROM lesson ORDER BY serial DESC LIMIT ?)", (capacity,)
         )
 
     def load(self) -> list[Row]:
-        """Every row, oldest first."""
+        """Return all rows, oldest first."""
         return self._connection.execute("SELECT * FROM lesson ORDER BY serial").fetchall()
 
     def count(self) -> int:
         return int(self._connection.execute("SELECT count(*) FROM lesson").fetchone()[0])
 
     def write(self, rows: Sequence[Row], moved: bool = False) -> None:
-        """Put rows into their slots in one transaction, replacing what was there; `moved` empties the table first.
+        """Write rows to their slots in one transaction, replacing their contents; `moved` empties the table first.
 
-        Raises MemoryFileError where that cannot be done now; then nothing is written. Never waits for a lock.
+        Never waits for a lock. Raises MemoryFileError if the write fails; nothing is written then.
         """
         try:
             self._connection.execute("BEGIN IMMEDIATE")
@@ -136,13 +135,13 @@ class LessonFile:
             with_own.close()
 
     def close(self) -> None:
-        """Checkpoint what is left and close."""
+        """Run a final checkpoint and close the file."""
         if self._closed.is_set():
             return
         self._closed.set()
         self._due.set()
         self._thread.join(timeout=10.0)
         with contextlib.suppress(sqlite3.Error):
-            # What stays in the write-ahead log is read from there when the file is opened again.
+            # If this fails, SQLite recovers the write-ahead log when the file is next opened.
             self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         self._connection.close()

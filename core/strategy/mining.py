@@ -1,17 +1,17 @@
 """Mines a pattern library from history: k-medoids under DTW, forward returns, and an out-of-sample test.
 
-Only the part of a recording that belongs to the library is read (see `core.strategy.patterns`), and only its first 70 %
-makes patterns; the rest, with no row in common, judges them. Clusters by Voronoi iteration (Park and Jun 2009, A simple
-and fast algorithm for K-medoids clustering) from a regular grid of candidates.
+Only the library's part of a recording is read (see `core.strategy.patterns`). Its first 70 % yields the patterns; the
+rest, with no row in common, tests them. Clustering is by Voronoi iteration (Park and Jun 2009, A simple and fast
+algorithm for K-medoids clustering), starting from a regular grid of candidate windows.
 
-The figure of quality is the rank correlation between the mean return that followed a cluster in sample and out of
-sample. Its null distribution comes from the same returns shifted in time, all instruments together and round the end:
-that keeps their autocorrelation and what instruments have in common, and breaks only the tie to the patterns. A shift
-is never shorter than a window and its return, either way round: a shorter one would pair a window with a return inside
-it, or with one that overlaps its own.
+Quality is the rank correlation between the clusters' mean forward returns in sample and out of sample. Its null
+distribution comes from shifting the returns circularly in time, by the same amount for all instruments. This keeps
+their autocorrelation and cross-correlation, and breaks only their link to the patterns. A shift is at least a window
+plus its horizon in either direction; a shorter one would pair a window with a return that overlaps the window or its
+own return.
 
-Every finished task is kept in the work folder, so that a run that was stopped goes on where it was. Neither the
-recording nor the labels of its candidates need fit into memory: both are on disk, and read a part at a time.
+Each finished task is saved in the work folder, so a stopped run can resume. The recording and the candidates' labels
+are read from disk in parts, so neither has to fit into memory.
 """
 
 from __future__ import annotations
@@ -33,22 +33,22 @@ from core.strategy.mining_workers import Assign, Candidates, Centre, Task, Worke
 IN_SAMPLE: Final = 0.7
 
 CHUNK: Final = 2_048
-"""Candidates to a task."""
+"""Number of candidates per task."""
 
 CLUSTERS_A_TASK: Final = 32
 
 SHIFTS: Final = 999
-"""At the most; fewer where the rows out of sample have no more."""
+"""Maximum number of shifts in the significance test; a short out-of-sample part allows fewer."""
 
 FORMAT: Final = 2
 
 Report = Callable[[str, int, int], None]
-"""Told the stage, tasks done and tasks in all."""
+"""A progress callback that takes the stage, the number of finished tasks and the total number."""
 
 
 @dataclass(frozen=True, slots=True)
 class MiningSettings:
-    """What decides the library, and nothing else: who mines it does not."""
+    """All settings that determine the mined library. The choice of workers does not affect it."""
 
     source: str
     window: int = 64
@@ -59,7 +59,7 @@ class MiningSettings:
     iterations: int = 5
     seed: int = 1
     reading: str = ""
-    """How the recording is read, see `core.market.load.load_market`."""
+    """Options for reading the recording; see `core.market.load.load_market`."""
 
     @property
     def band(self) -> int:
@@ -69,7 +69,7 @@ class MiningSettings:
         """Return a digest of the settings and the recording's data."""
         settings = asdict(self)
         if not self.reading:
-            # as before there was such a choice, for work that was stopped then
+            # Keep the key of work that was saved by a release without this setting.
             del settings["reading"]
         digest = hashlib.sha256(json.dumps([FORMAT, settings], sort_keys=True).encode())
         digest.update(partitions_of(self.source, self.reading).digest.encode())
@@ -78,23 +78,24 @@ class MiningSettings:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class MinedLibrary:
-    """k patterns by number of members, most first; arrays as `core.strategy.patterns.PatternLibrary` has them."""
+    """k mined patterns, largest cluster first. The arrays correspond to `core.strategy.patterns.PatternLibrary`."""
 
     patterns: NDArray[np.float32]
     instrument: NDArray[np.int64]
     end_row: NDArray[np.int64]
     members: NDArray[np.int64]
     forward_return: NDArray[np.float64]
-    """Mean over the cluster's members in sample."""
+    """Mean forward return of each cluster's in-sample members."""
     members_out: NDArray[np.int64]
     forward_return_out: NDArray[np.float64]
-    """Mean over those that joined it out of sample, NaN where none did."""
+    """Mean forward return of each cluster's out-of-sample members; NaN if it has none."""
     horizon: int
     rank_correlation: float
     p_value: float
-    """Share of shifted returns, these among them, that correlate as much or more."""
+    """Fraction of the shifts, counting the unshifted returns as one, whose correlation is at least
+    `rank_correlation`."""
     shifts: int
-    """That they were shifted by; no p-value is below 1 / (shifts + 1)."""
+    """Number of shifts tested; the p-value is at least 1 / (shifts + 1)."""
     symbols: NDArray[np.str_]
     """Names of the recording's instruments."""
     span_ns: NDArray[np.int64]
@@ -103,10 +104,10 @@ class MinedLibrary:
 
 
 def mine(settings: MiningSettings, workers: Workers, work: Path, report: Report) -> MinedLibrary:
-    """Mine the library, or go on with what `work` has of it. `remove_work` when the library is safe.
+    """Mine a library, resuming from the tasks saved in `work`. Call `remove_work` once the library is saved.
 
-    Raises ValueError for settings out of range or a recording too short, MarketDataError for one that is refused,
-    WorkersError.
+    Raises ValueError if a setting is out of range or the recording is too short, MarketDataError if the recording is
+    refused, and WorkersError if the workers fail.
     """
     inside, outside = _samples(settings)
     folder = work / settings.key()
@@ -129,7 +130,7 @@ def mine(settings: MiningSettings, workers: Workers, work: Path, report: Report)
 
 
 def remove_work(settings: MiningSettings, work: Path) -> None:
-    """Finished tasks of these settings, and `work` itself where nothing else is in it. Raises OSError."""
+    """Delete the saved tasks of these settings, and `work` itself if it is then empty. Raises OSError."""
     shutil.rmtree(work / settings.key())
     if not any(work.iterdir()):
         work.rmdir()
@@ -150,7 +151,7 @@ def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
         "digest": found.digest, "reading": settings.reading,
     }  # fmt: skip
     inside = Candidates(first_end=settings.window - 1, stop_end=split - settings.horizon, **common)
-    # no row of a window or of its return is on both sides
+    # The two samples share no row, in a window or in its forward return.
     outside = Candidates(first_end=split + settings.window - 1, stop_end=rows - settings.horizon, **common)
     if not (len(inside) and len(outside)):
         raise ValueError(
@@ -162,7 +163,7 @@ def _samples(settings: MiningSettings) -> tuple[Candidates, Candidates]:
 
 
 class _Stages:
-    """Runs stages of tasks, each finished task kept in a file of its own."""
+    """Runs the stages of mining, and saves each task's result in its own file."""
 
     def __init__(self, workers: Workers, folder: Path, report: Report) -> None:
         self._workers = workers
@@ -178,7 +179,7 @@ class _Stages:
         self, stage: str, candidates: Candidates, labels: Labels, medoids: NDArray[np.int64], band: int
     ) -> NDArray[np.int64]:
         members = labels.members(len(medoids))
-        # a copy of an earlier medoid has no members and stays
+        # A duplicate of an earlier medoid has no members; leave it unchanged.
         filled = [k for k, numbers in enumerate(members) if len(numbers)]
         groups = [filled[first : first + CLUSTERS_A_TASK] for first in range(0, len(filled), CLUSTERS_A_TASK)]
         tasks = [Centre(candidates, tuple(members[k] for k in group), band) for group in groups]
@@ -187,7 +188,7 @@ class _Stages:
         return centred
 
     def _run(self, stage: str, tasks: Sequence[Task]) -> list[Path]:
-        """The file of each task's result."""
+        """Run the tasks that have no saved result, and return the result files of all tasks."""
         files = [self._folder / f"{stage}-{number}.npy" for number in range(len(tasks))]
         missing = [number for number, file in enumerate(files) if not file.exists()]
         done = len(tasks) - len(missing)
@@ -210,7 +211,7 @@ def _judge(
     done: int,
     report: Report,
 ) -> MinedLibrary:
-    """samples and labels: in sample and out of sample."""
+    """Test the clusters out of sample and build the library. Both tuples are (in sample, out of sample)."""
     inside, outside = samples
     k = len(medoids)
     members, total = np.zeros(k, np.int64), np.zeros((1, k))
@@ -224,7 +225,7 @@ def _judge(
     mean_out = means_out[0]
     both = (members > 0) & (members_out > 0)
     correlation = _rank_correlation(mean[both], mean_out[both])
-    # the first is not shifted, and counts as one of them
+    # The first row is unshifted, and counts as one of the shifts.
     as_much = sum(_rank_correlation(mean[both], shifted[both]) >= correlation for shifted in means_out)
     order = np.argsort(-members, kind="stable")
     order = order[members[order] > 0]
@@ -251,8 +252,9 @@ def _judge(
 def _shifted_totals(
     settings: MiningSettings, outside: Candidates, labels: Labels, k: int, report: Report
 ) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
-    """Members of each cluster, int64 [k], and the sum of the returns after them: as they were, then under each shift,
-    float64 [1 + shifts, k]. One instrument is in memory at a time.
+    """Return each cluster's member count, int64[k], and the sums of their forward returns, float64[1 + shifts, k].
+
+    The first row of sums is unshifted. Only one instrument is in memory at a time.
     """
     steps = outside.per_instrument
     shifts = [0, *_shifts(settings, steps)]
@@ -270,7 +272,7 @@ def _shifted_totals(
 
 
 def _shifts(settings: MiningSettings, steps: int) -> list[int]:
-    """Candidates to shift by, no shift twice; round the end `steps` - s is as far as s."""
+    """Return distinct circular shifts, in candidates, that are at least a window plus its horizon either way."""
     least = -(-(settings.window + settings.horizon) // settings.stride)
     free = max(0, steps - 2 * least + 1)
     chosen = np.arange(free)
@@ -280,13 +282,13 @@ def _shifts(settings: MiningSettings, steps: int) -> list[int]:
 
 
 def _means(totals: NDArray[np.float64], count: NDArray[np.int64]) -> NDArray[np.float64]:
-    """Row by row; NaN for a cluster without members."""
+    """Divide each row of `totals` by `count`; a cluster without members gives NaN."""
     empty = np.full_like(totals, np.nan)
     return np.divide(totals, count, out=empty, where=np.broadcast_to(count > 0, totals.shape))
 
 
 def _rank_correlation(a: NDArray[np.float64], b: NDArray[np.float64]) -> float:
-    """Spearman's; 0 for fewer than three values. Equal values share no rank: means of returns are hardly ever equal."""
+    """Return Spearman's correlation, or 0 for fewer than three values. Ties are rare, so ranks are not averaged."""
     if a.size < 3:
         return 0.0
     ranks = [np.argsort(np.argsort(values, kind="stable"), kind="stable") for values in (a, b)]
@@ -301,7 +303,7 @@ def save_library(path: Path, settings: MiningSettings, library: MinedLibrary) ->
     partial.replace(path)
 
 
-# Which cluster each candidate belongs to, on disk: a file a task, read a part at a time.
+# The candidates' cluster labels are stored on disk, one file per task, and read in parts.
 
 MEMBERS_MAX: Final = 256
 """Maximum number of members used to choose a medoid; a larger cluster is sampled evenly."""
@@ -309,24 +311,24 @@ MEMBERS_MAX: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Labels:
-    """Files of int32 .npy arrays: the labels of candidates 0.., `chunk` to a file, fewer in the last."""
+    """The cluster label of each candidate, in int32 .npy files of `chunk` labels each; the last may have fewer."""
 
     files: Sequence[Path]
     chunk: int
 
     def parts(self) -> Iterator[tuple[int, NDArray[np.int32]]]:
-        """Each file's first candidate and its labels."""
+        """Yield the number of each file's first candidate, and the file's labels."""
         for number, file in enumerate(self.files):
             yield number * self.chunk, np.load(file)
 
     def between(self, first: int, stop: int) -> NDArray[np.int32]:
-        """Labels of candidates first..stop-1."""
+        """Return the labels of the candidates in [first, stop)."""
         numbers = range(first // self.chunk, -(-stop // self.chunk))
         together = np.concatenate([np.load(self.files[number]) for number in numbers])
         return together[first - numbers.start * self.chunk :][: stop - first]
 
     def members(self, clusters: int) -> list[NDArray[np.int64]]:
-        """Candidates of each cluster in order, at most `MEMBERS_MAX` of them."""
+        """Return each cluster's candidate numbers in ascending order, sampled evenly down to `MEMBERS_MAX`."""
         counts = np.zeros(clusters, np.int64)
         for _, labels in self.parts():
             counts += np.bincount(labels, minlength=clusters)

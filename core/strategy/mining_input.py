@@ -1,7 +1,7 @@
-"""What mining reads: the library's part of a recording, memory-mapped, from a folder that each machine makes itself.
+"""Provides the input of mining: the library's part of a recording, memory-mapped from a local cache folder.
 
-A worker on another machine reads the recording there and partitions it there: nothing of it is sent. Folders lie in the
-user's cache, are shared by the processes of a machine, and go when nothing has opened them for a week.
+Each machine reads and partitions its own copy of the recording, so no market data is sent to workers. The folders are
+in the user's cache, are shared by a machine's processes, and are deleted after a week without use.
 """
 
 from __future__ import annotations
@@ -34,13 +34,11 @@ _FORMAT: Final = 5
 
 
 def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.float64]:
-    """Closes of the library's part of a recording, float64 [instruments, rows], memory-mapped; trading rows are not
-    in it.
+    """Return the closes of the library's part of a recording, as a memory-mapped float64[instruments, rows].
 
-    digest: of the recording that is meant, empty for any. reading: see `core.market.load.load_market`.
-
-    Raises MarketDataError for one that is refused, ValueError where this machine has another one under that name,
-    OSError where the cache cannot be written.
+    `digest`, unless empty, is the recording's expected digest. For `reading`, see `core.market.load.load_market`.
+    Raises MarketDataError if the recording is refused, ValueError if this machine's copy has another digest, and
+    OSError if the cache cannot be written.
     """
     found = partitions_of(source, reading)
     if digest and found.digest != digest:
@@ -52,7 +50,7 @@ def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.fl
 
 
 def partitions_of(source: str, reading: str = "") -> Partitions:
-    """The recording's partitions on this machine, made now where they are not there yet. Raises as `closes_of`."""
+    """Return this machine's partitions of the recording, creating them if needed. Raises MarketDataError or OSError."""
     return _partitions(source, reading, _key(source, reading))
 
 
@@ -61,7 +59,7 @@ def _partitions(source: str, reading: str, key: str) -> Partitions:
     root = _root()
     folder = root / key
     with (root / f"{key}.lock").open("w", encoding="utf-8") as lock:
-        # the first process of this machine makes them, the others wait
+        # The first process on this machine creates the partitions while the others wait.
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.is_dir():
             _remove_unused(root)
@@ -85,7 +83,7 @@ def _make(source: str, reading: str, folder: Path) -> None:
         with suppress(MarketDataError):
             partition_panel(*panel, folder)
             return
-    # what cannot be read a part at a time is read, or refused, as trading does
+    # A recording that cannot be read in parts is loaded whole, with the same checks as for trading.
     data = load_market(source, reading=reading)
     rows = data.layout.library_rows
     span_ns = int(data.ts_ns[0]), int(data.ts_ns[rows - 1])
@@ -119,7 +117,7 @@ def _root() -> Path:
 
 @lru_cache(maxsize=1)
 def _private_folder() -> tempfile.TemporaryDirectory[str]:
-    """Where the cache cannot be written: of this process alone, and gone with it."""
+    """Return a temporary folder that replaces an unwritable cache. It is deleted when this process exits."""
     return tempfile.TemporaryDirectory(prefix="tradetui-partitions-")
 
 

@@ -22,18 +22,16 @@ from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import library_topk, pack_library
 from net.extras import install_command
 
-# The parts of mining that run in workers: pure functions of their arguments and the recording.
-#
-# A worker reads its part of the recording itself (`core.strategy.mining_input`), so a task carries only row numbers and
-# the present medoids. The same task gives the same bits in any process, which makes a library independent of who mined
-# it.
+# The parts of mining that run in workers are pure functions of their arguments and the recording. A worker reads the
+# recording itself (`core.strategy.mining_input`), so a task carries only row numbers and the current medoids. A task
+# gives bit-identical results in any process, so the library does not depend on the workers.
 
 Numbers = NDArray[np.int32] | NDArray[np.int64]
 
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """Windows of one recording: ends first_end, first_end + stride, … below stop_end, of every instrument."""
+    """The candidate windows of a recording: for each instrument, those ending at range(first_end, stop_end, stride)."""
 
     source: str
     window: int
@@ -53,18 +51,18 @@ class Candidates:
         return self.instruments * self.per_instrument
 
     def place(self, numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Instrument and end row of candidates by number; numbers go by instrument, then by time."""
+        """Return the instrument and end row of each candidate. Candidates are numbered by instrument, then by time."""
         instrument, step = np.divmod(numbers, self.per_instrument)
         return instrument, self.first_end + step * self.stride
 
     def windows(self, numbers: NDArray[np.int64]) -> NDArray[np.float32]:
-        """Candidates by number, z-normalised: float32 [n, window]."""
+        """Return the z-normalised windows of the candidates `numbers`, float32[n, window]."""
         instrument, end = self.place(numbers)
         closes = closes_of(self.source, self.digest, self.reading)
         return z_normalise(closes[instrument[:, None], end[:, None] + np.arange(1 - self.window, 1)])
 
     def returns(self, numbers: NDArray[np.int64], horizon: int) -> NDArray[np.float64]:
-        """The simple return over the horizon after each candidate: float64 [n]."""
+        """Return the simple return over the `horizon` steps after each candidate, float64[n]."""
         instrument, end = self.place(numbers)
         closes = closes_of(self.source, self.digest, self.reading)
         return np.asarray(closes[instrument, end + horizon] / closes[instrument, end] - 1.0)
@@ -72,7 +70,7 @@ class Candidates:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Assign:
-    """Which medoid is nearest to candidates first..stop-1. Gives int32 [stop - first], equal distances by index."""
+    """A task that finds the nearest medoid of each candidate in [first, stop); ties go to the lower index."""
 
     candidates: Candidates
     first: int
@@ -88,9 +86,9 @@ class Assign:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Centre:
-    """The medoid of each of several clusters: the member with the least sum of distances to the others.
+    """A task that finds each cluster's medoid: the member with the smallest sum of distances to the others.
 
-    members: candidate numbers of each cluster, 1 or more. Gives int64 [clusters].
+    `members` holds the candidate numbers of each cluster, none empty. The result is int64[clusters].
     """
 
     candidates: Candidates
@@ -107,36 +105,37 @@ class Centre:
 
 
 def run_task(task: Assign | Centre) -> Numbers:
-    """What a worker calls."""
+    """Run `task`; this is the entry point in a worker."""
     return task.run()
 
 
 LOSSES_MAX: Final = 3
-"""So often the pool may break before mining gives up: a task that kills every worker must end."""
+"""Number of times the process pool may break before the run fails, so a task that kills workers is not retried
+forever."""
 
 IN_FLIGHT_MIN: Final = 16
 
 TASKS_A_THREAD: Final = 3
-"""With a Dask scheduler: one runs, the others wait at the worker."""
+"""Tasks submitted per Dask worker thread: one runs while the others wait at the worker."""
 
 Task = Assign | Centre
 
 
 class WorkersError(RuntimeError):
-    """Workers cannot be had, or die again and again; the text says what to do."""
+    """The workers cannot be reached, or keep dying. The message says what to do."""
 
 
 class Workers(Protocol):
     def results(self, tasks: Sequence[Task]) -> Iterator[tuple[int, Numbers]]:
-        """Every task's number and result, as they come."""
+        """Run the tasks, and yield each one's index and result in order of completion."""
 
     def close(self) -> None: ...
 
 
 class LocalProcesses:
-    """`count` processes of this machine, spawned so that they share no locks; with 1, tasks run in this process.
+    """Runs tasks in `count` local processes, or in this process if `count` is 1.
 
-    `run` is what they do with a task.
+    Each task is passed to `run`. The processes are spawned, not forked, so that they inherit no locks.
     """
 
     def __init__(self, count: int, run: Callable[[Any], Any] = run_task) -> None:
@@ -164,7 +163,7 @@ class LocalProcesses:
                     del left[futures[future]]
                     yield futures[future], result
             except BrokenProcessPool as error:
-                # a worker was killed: what it had is done again
+                # A worker was killed; run the unfinished tasks again.
                 self._losses += 1
                 self._pool.shutdown(wait=False, cancel_futures=True)
                 if self._losses > LOSSES_MAX:
@@ -179,9 +178,9 @@ class LocalProcesses:
 
 
 class DaskCluster:
-    """The workers of a Dask scheduler at `address`, tcp://host:port; they need tradetui installed.
+    """Runs tasks on the workers of the Dask scheduler at `address` (tcp://host:port); they need tradetui installed.
 
-    `run` is what they do with a task. What a lost worker had is done again by another.
+    Each task is passed to `run`. If a worker is lost, another one repeats its tasks.
     """
 
     def __init__(self, address: str, patience_s: float = 10.0, run: Callable[[Any], Any] = run_task) -> None:
@@ -196,7 +195,7 @@ class DaskCluster:
             raise WorkersError(mask_text(f"no Dask scheduler answers at {address}: {error}", address)) from None
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
-        """A bounded number of tasks is with the scheduler at a time: each carries the medoids."""
+        """Yield each task's index and result. Only a few are submitted at a time, as each carries the medoids."""
         futures: dict[Any, int] = {}
 
         def submit(number: int, task: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Where headlines come from: the sample that ships with the product, or the user's own RSS or Atom feed."""
+"""Supplies headlines, from the bundled sample or the user's RSS or Atom feed, and aggregates their sentiment."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ SEEN_MAX: Final = 4096
 EVENTS_MAX: Final = 32
 
 LATE_S: Final = 3_600.0
-"""Feeds tell of news some time after its date."""
+"""Age up to which a new entry is accepted after the first poll, because feeds publish entries late."""
 
 
 @dataclass(frozen=True, slots=True)
 class Headline:
-    """One headline. No instrument means that it speaks of the whole market."""
+    """One headline. If `instruments` is empty, it concerns the whole market."""
 
     step: int
     """Market step at which it became known."""
@@ -49,24 +49,24 @@ class Headline:
 
 
 class HeadlineFeed(Protocol):
-    """What the cycle asks for headlines. Never blocks."""
+    """A source of headlines for the trading cycle. No method blocks."""
 
     caption: str
-    """Names the source beside every figure that news took part in."""
+    """The name of the source, shown with every result that news influenced."""
 
     def fetch(self, step: int) -> list[Headline]:
-        """Headlines that became known at `step`."""
+        """Return the headlines that became known at `step`."""
 
     def take_events(self) -> list[str]:
-        """Texts for the event log since the last call: what went wrong and what to do."""
+        """Return and clear the pending error messages for the event log."""
 
     def close(self) -> None:
-        """Release threads."""
+        """Stop any background threads."""
 
 
 @dataclass(frozen=True, slots=True)
 class LabelledHeadline:
-    """A row of the sample: `label` is -1, 0 or +1; `part` is `rules` (seen while writing the lexicon) or `heldout`."""
+    """A row of the sample. `label` is -1, 0 or +1; `part` is `rules` (used to write the lexicon) or `heldout`."""
 
     part: str
     label: int
@@ -75,23 +75,23 @@ class LabelledHeadline:
 
 
 def load_sample() -> tuple[LabelledHeadline, ...]:
-    """The labelled sample of the package."""
+    """Load the labelled sample headlines that ship with the package."""
     text = resources.files("core.strategy").joinpath("sample_headlines.csv").read_text(encoding="utf-8")
     rows = csv.DictReader(text.splitlines())
     return tuple(LabelledHeadline(r["part"], int(r["label"]), r["instrument"], r["text"]) for r in rows)
 
 
 class SampleHeadlines:
-    """The sample, dealt out over the steps by a fixed stride: the same headlines at the same step on every node.
+    """Serves the sample headlines with a fixed stride, so that every node gets the same ones at the same step.
 
-    A headline of an instrument that is not traded here is dealt to one that is, so that any market hears news.
+    A headline about an instrument that is not traded is assigned to one that is, so that every market gets news.
     """
 
     caption = SAMPLE_CAPTION
-    _STRIDE: Final = 37  # shares no factor with the size of the sample, so that every headline has its turn
+    _STRIDE: Final = 37  # coprime with the sample size, so that every headline is used
 
     def __init__(self, instruments: Sequence[str], per_step: int = 2) -> None:
-        """Raises ValueError unless there is an instrument and `per_step` is 0 to 20."""
+        """Raise ValueError unless there is at least one instrument and `per_step` is 0 to 20."""
         if not instruments or not 0 <= per_step <= 20:
             raise ValueError(
                 "sample headlines: expected at least 1 instrument and 0 to 20 headlines per step, got"
@@ -113,17 +113,18 @@ class SampleHeadlines:
         return []
 
     def close(self) -> None:
-        """Nothing to release."""
+        """Do nothing: the sample uses no threads."""
 
 
 class RssHeadlines:
-    """The user's own RSS or Atom document, from an http(s) address or a file, polled by one background thread.
+    """Polls the user's RSS or Atom feed, at an http(s) URL or in a file, from a background thread.
 
-    `fetch` only empties a bounded queue, and drops what has waited for longer than `age_max_s`: a node that takes the
-    lead must not hear the headlines of its time as a follower as if they were new. Nor is news what the document dates
-    further back: at the first look than `age_max_s`, as a node may have been started again, and later than
-    `LATE_S`. A document that cannot be read leaves an event text and is tried again at the next interval. Instruments
-    are found in the text by symbol, or by the names in `aliases`.
+    `fetch` only drains a bounded queue. It drops headlines queued more than `age_max_s` ago, so that a new leader does
+    not treat those it received as a follower as news. Entries with old dates are ignored too: on the first poll, which
+    may follow a restart, those older than `age_max_s`; afterwards, those also older than `LATE_S`.
+
+    A failed read adds an event and is retried after `interval_s`. Instruments are recognised in a title by their symbol
+    or by a name in `aliases`.
     """
 
     def __init__(
@@ -137,7 +138,7 @@ class RssHeadlines:
         clock: Callable[[], float] = time.monotonic,
         unix_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Raises ValueError for an address of another scheme, or an interval, timeout or age that is not positive."""
+        """Raise ValueError for an unsupported URL scheme, or an interval, timeout or age that is not positive."""
         scheme = urllib.parse.urlsplit(address).scheme
         if len(scheme) > 1 and scheme not in ("http", "https"):  # one letter is a Windows drive
             raise ValueError(f"news address {mask_url(address)!r}: must be http://, https:// or the path of a file")
@@ -161,9 +162,9 @@ class RssHeadlines:
         self._parsed: tuple[int, str] | None = None
         """Hash of the last document that was parsed, and why it was refused, if it was."""
         self._validators: dict[str, str] = {}
-        """Headers that ask for the document only where it has changed since."""
+        """Conditional request headers, so that an unchanged document is not downloaded again."""
         self._queue: deque[tuple[float, tuple[str, ...], str]] = deque(maxlen=QUEUE_MAX)
-        """When it came, the instruments, the text."""
+        """The arrival time, instruments and text of each waiting headline."""
         self._events: deque[str] = deque(maxlen=EVENTS_MAX)
         self._seen: dict[str, None] = {}
         self._closed = threading.Event()
@@ -184,7 +185,7 @@ class RssHeadlines:
         return events
 
     def close(self) -> None:
-        """Ask the thread to end; it is a daemon and may finish a download that is under way."""
+        """Signal the polling thread to stop, without waiting; a download in progress may still finish."""
         self._closed.set()
 
     def _poll_forever(self) -> None:
@@ -292,10 +293,10 @@ def _patterns(instruments: Sequence[str], aliases: Mapping[str, Sequence[str]]) 
 
 
 class SentimentAggregator:
-    """Exponentially decaying mean tone per instrument.
+    """Keeps an exponentially decaying mean of the headline scores of each instrument.
 
-    Each headline adds its score with weight 1 (`market_weight` when it names no instrument); numerator and denominator
-    halve every `half_life_steps`. `prior_weight` neutral headlines pull towards 0, so that old news fades.
+    A headline has weight 1, or `market_weight` if it names no instrument. Weights halve every `half_life_steps`.
+    `prior_weight` is added to the denominator, so the mean fades towards 0 without new headlines.
     """
 
     def __init__(
@@ -305,7 +306,7 @@ class SentimentAggregator:
         market_weight: float = 0.25,
         prior_weight: float = 1.0,
     ) -> None:
-        """Raises ValueError for a half-life or prior weight that is not positive, or a negative market weight."""
+        """Raise ValueError for a half-life or prior weight that is not positive, or a negative market weight."""
         if half_life_steps <= 0 or prior_weight <= 0 or market_weight < 0:
             raise ValueError(
                 f"sentiment: half_life_steps {half_life_steps} and prior_weight {prior_weight} must be positive, and "
@@ -322,9 +323,9 @@ class SentimentAggregator:
     def update(
         self, step: int, headlines: Sequence[Headline], scores: Sequence[float], lap: int = 0
     ) -> NDArray[np.float64]:
-        """Sentiment float64[n] in [-1, 1] at `step`, these headlines included. Unknown instruments are ignored.
+        """Add the headlines and return the sentiment at `step`, float64[n] in [-1, 1]. Unknown instruments are ignored.
 
-        Steps count over all laps and do not go back; another lap starts from nothing.
+        `step` counts across laps and must not decrease. A new `lap` resets the sentiment to 0.
         """
         fade = self._decay ** (step - self._step) if lap == self._lap else 0.0
         self._sum *= fade

@@ -1,9 +1,9 @@
-"""The tone of a finance headline, by a small lexicon of our own with rules of direction.
+"""Scores the tone of a financial headline with a small purpose-built lexicon and rules for words of direction.
 
 General word lists misread finance: "costs fall" is good, "loss narrows" is good, "cuts forecast" is bad. So the lexicon
-keeps apart words that are good or bad by themselves (beats, recalls), words that only say up or down (rises, cuts), and
-things that one would rather see shrink (costs, losses, defaults). A word of direction takes its meaning from the thing
-nearest to it; a negation turns what follows it.
+separates words that are good or bad by themselves (beats, recalls), words that only give a direction (rises, cuts), and
+quantities that should grow (profits) or shrink (costs, losses). A word of direction takes its sign from a nearby
+quantity, and a negation inverts the words that follow it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _REACH_AFTER: Final = 3
 _REACH_BEFORE: Final = 4
 _BAD_THING_WEIGHT: Final = 0.4
 _SATURATION: Final = 0.8
-"""A single clear word scores 0.67, two agreeing ones 0.92."""
+"""Slope of the saturation curve: one clear word scores 0.67, and two that agree score 0.92."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -92,9 +92,9 @@ _THING: Final[dict[str, int]] = dict.fromkeys(_GOOD_THINGS, 1) | dict.fromkeys(_
 
 
 def score(text: str) -> float:
-    """Tone of one headline in [-1, 1]: above 0 good for the price, below 0 bad, 0.0 when nothing is known.
+    """Return a headline's tone in [-1, 1]: positive is good for the price, negative bad, 0.0 neutral or unknown.
 
-    Reads the first 400 characters, English only.
+    Only the first 400 characters are read, and only English is understood.
     """
     words = _WORD.findall(text[:_CHARACTERS_MAX].lower())
     spoken_for: set[int] = set()
@@ -128,5 +128,5 @@ def _value(words: list[str], at: int, spoken_for: set[int]) -> float:
 
 def _saturate(total: float) -> float:
     scaled = _SATURATION * total
-    # Monotone, 0 at 0, no transcendental function: the same on every machine.
+    # The curve is monotone and 0 at 0. It avoids transcendental functions, so every machine gets the same result.
     return max(-1.0, min(1.0, 1.5 * scaled / (1.0 + abs(scaled))))

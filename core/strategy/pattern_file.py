@@ -17,12 +17,12 @@ from numpy.typing import NDArray
 from net.bounded import KIB, MIB, LimitError, size_text
 
 UNPACKED_BYTES_MAX: Final = 512 * MIB
-"""Room for a million patterns of 128 steps."""
+"""Maximum total size of the arrays; enough for a million patterns of 128 steps."""
 SYMBOLS_MAX: Final = 100_000
 PER_PATTERN: Final = ("forward_return", "instrument", "end_row")
 
 _OPTIONAL: Final = ("symbols", "span_ns")
-"""Files of earlier versions lack these arrays."""
+"""Arrays that files from earlier releases lack."""
 _HEADER_BYTES_MAX: Final = 16 * KIB
 _UNREADABLE: Final = (
     ArithmeticError, EOFError, LookupError, RuntimeError, SyntaxError, TypeError, ValueError,
@@ -31,11 +31,11 @@ _UNREADABLE: Final = (
 
 
 class _RefusalError(ValueError):
-    """The headers describe no usable library."""
+    """The file's arrays do not form a usable library."""
 
 
 class _ShortReads(io.FileIO):
-    """Refuses long reads: zipfile reads an archive's directory in one call, whatever size the archive claims."""
+    """A file that refuses long reads: zipfile reads an archive's directory in one call, whatever size it claims."""
 
     def read(self, size: int | None = -1, /) -> bytes:
         if size is not None and size > MIB:
@@ -64,7 +64,7 @@ def read_arrays(path: Path) -> dict[str, NDArray[Any]]:
     except _UNREADABLE as error:
         raise ValueError(f"{path} is not a pattern library; create one with `tradetui mine`") from error
     for name, array in arrays.items():
-        # The extremes show every NaN and infinity, without a temporary array.
+        # Any NaN or infinity shows in the minimum or maximum, which need no temporary array.
         if name != "symbols" and not np.isfinite([array.min(), array.max()]).all():
             raise _refusal(path, name)
     return arrays

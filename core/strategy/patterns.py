@@ -21,8 +21,8 @@ PATTERNS: Final = 1_000
 PATTERN_STEPS: Final = 64
 
 PRUNED_FROM: Final = 10
-"""Patterns for each neighbour asked for, from which on the pruned search is the faster one: in windows of 8 to 128
-steps it then took 0.3 to 1.0 of the batch's time, with fewer patterns up to 1.2."""
+"""Library size per requested neighbour from which the pruned search beats the batch kernel. With windows of 8 to 128
+steps it took 0.3 to 1.0 times the batch's time from this size on, and up to 1.2 times below it."""
 
 UNDATED: Final = "patterns of unknown dates: possible look-ahead bias"
 
@@ -33,7 +33,7 @@ _SEED: Final = 64
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PatternLibrary:
-    """`count` windows, ordered by instrument and then time. Read-only arrays."""
+    """`count` price windows and their forward returns, in read-only arrays."""
 
     patterns: NDArray[np.float32]
     """[count, length], each row z-normalised."""
@@ -47,7 +47,7 @@ class PatternLibrary:
     symbols: tuple[str, ...] = ()
     """Symbols of the recording that the library was mined from."""
     span_ns: tuple[int, int] | None = None
-    """Unix time of the first and of the last row that a mined library was read from; None where nobody knows."""
+    """Unix times of the first and last row that a mined library was built from; None if unknown."""
 
     def __len__(self) -> int:
         return len(self.end_row)
@@ -56,14 +56,14 @@ class PatternLibrary:
 def build_library(
     data: MarketData, count: int = PATTERNS, length: int = PATTERN_STEPS, horizon: int = 1, seed: int = _SEED
 ) -> PatternLibrary:
-    """Windows from the first 40 % of the data and all its instruments, spread evenly over both.
+    """Build a library of windows spread evenly over the instruments and the first 40 % of the data.
 
-    A window and the return that followed it both end inside that part. Each instrument gives the same number of
-    windows (the first ones one more where it does not divide), at equal distances; the seed only shifts each
-    instrument's grid, so that not all share their dates. A recording too short for `count` different windows gives
-    every window it has. Raises ValueError where it has none, or for a count, length or horizon below 1.
+    Each window and its forward return end inside that part. Every instrument gives the same number of equally spaced
+    windows; any remainder goes to the first instruments. `seed` only offsets each instrument's grid, so that their
+    dates differ. A recording with fewer than `count` distinct windows gives all it has. Raises ValueError if it has
+    none, or if `count`, `length` or `horizon` is below 1.
     """
-    # here, so that the command that checks settings and data does not load numba for it
+    # Imported late, so that checking the settings and data does not load numba.
     from kernels.dtw import z_normalise
 
     if min(count, length, horizon) < 1:
@@ -94,9 +94,9 @@ def build_library(
 
 
 def mined_library(path: Path, length: int) -> PatternLibrary:
-    """The library that `tradetui mine` wrote, its patterns `length` steps long.
+    """Load a library that `tradetui mine` wrote. Its patterns must be `length` steps long, with a horizon of 1.
 
-    Raises ValueError that says what is wrong with the file, and what to do.
+    Raises ValueError with the cause and the remedy if the file cannot be used.
     """
     arrays = read_arrays(path)
     patterns, horizon = arrays["patterns"], int(arrays["horizon"].item())
@@ -120,9 +120,9 @@ def mined_library(path: Path, length: int) -> PatternLibrary:
 
 
 def hindsight(library: PatternLibrary, data: MarketData) -> str:
-    """The caption for a mined library that knows more than one could when trading began, or may; empty where not.
+    """Return a look-ahead warning for a mined library, or "" if all its data precedes the traded period.
 
-    Raises ValueError where it has the very returns that are traded: the swarm would trade by its own future.
+    Raises ValueError if the library overlaps the traded period and shares an instrument with it.
     """
     if library.span_ns is None:
         return UNDATED
@@ -141,7 +141,7 @@ def hindsight(library: PatternLibrary, data: MarketData) -> str:
 
 
 def check_window(settings: Settings, data: MarketData) -> None:
-    """Raises ValueError where the live window of these settings is longer than what the feed remembers."""
+    """Raise ValueError if the setting `window_steps` exceeds the history that the feed keeps."""
     most = data.layout.history_rows
     if settings.window_steps > most:
         raise ValueError(
@@ -152,10 +152,7 @@ def check_window(settings: Settings, data: MarketData) -> None:
 
 
 def library_of(settings: Settings, data: MarketData) -> PatternLibrary:
-    """The library that a swarm of these settings trades by.
-
-    Raises ValueError as `check_window`, `build_library`, `mined_library`.
-    """
+    """Load or build the pattern library that `settings` select. Raises ValueError if it does not fit the data."""
     check_window(settings, data)
     if settings.patterns:
         return mined_library(Path(settings.patterns), settings.window_steps)
@@ -165,13 +162,13 @@ def library_of(settings: Settings, data: MarketData) -> PatternLibrary:
 def _choose(
     count: int, instruments: int, first: int, stop: int, seed: int
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Instrument and last row of each window; last rows lie in [first, stop)."""
+    """Return the instrument and the last row of each window; the last rows lie in [first, stop)."""
     available = stop - first
     phases = np.random.default_rng(seed).random(instruments)
     chosen = []
     for index, phase in enumerate(phases):
         quota = min(available, count // instruments + (index < count % instruments))
-        # Distances are at least one row, so no window comes twice.
+        # The spacing is at least one row, so no window is chosen twice.
         offsets = ((np.arange(quota) + phase) * available / quota).astype(np.int64) if quota else np.arange(0)
         chosen.append(np.column_stack((np.full(quota, index), first + offsets)))
     table = np.concatenate(chosen).astype(np.int64)
@@ -184,9 +181,9 @@ def _choose(
 @dataclass(frozen=True, slots=True)
 class PatternConfig:
     neighbours: int = 32
-    """Nearest patterns that take part."""
+    """Number of nearest patterns used for a forecast."""
     prior_neighbours: float = 8.0
-    """Effective neighbours at which confidence is shrunk by half."""
+    """Effective number of neighbours at which the confidence is halved."""
 
 
 _DEFAULTS: Final = PatternConfig()
@@ -194,14 +191,14 @@ _DEFAULTS: Final = PatternConfig()
 
 @dataclass(frozen=True, slots=True)
 class PatternForecast:
-    """For each of n instruments, float64[n]."""
+    """The return forecast from pattern matching for n instruments. Every field is float64[n]."""
 
     expected_return: NDArray[np.float64]
-    """Weighted mean of the returns that followed, as a fraction."""
+    """Weighted mean of the neighbours' forward returns, as a fraction."""
     deviation: NDArray[np.float64]
-    """Weighted standard deviation of them."""
+    """Weighted standard deviation of the neighbours' forward returns."""
     confidence: NDArray[np.float64]
-    """0..1: how far the mean stands out of its own error."""
+    """From 0 to 1; it grows with the ratio of the mean to its standard error."""
 
 
 def forecast_from_distances(
@@ -217,7 +214,7 @@ def forecast_from_distances(
             f"`distances` has shape {distances.shape}: must be 2-D, with one column for each of the "
             f"{len(forward_return)} patterns"
         )
-    from kernels.nearest import nearest  # here: whoever only starts a swarm must not wait for numba
+    from kernels.nearest import nearest  # imported late, so that starting a swarm does not load numba
 
     indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))
     return forecast_from_neighbours(indices, least, forward_return, chosen)
@@ -229,13 +226,13 @@ def forecast_from_neighbours(
     forward_return: NDArray[np.float64],
     config: PatternConfig | None = None,
 ) -> PatternForecast:
-    """Forecast from the k nearest patterns: indices int64[n, k], their distances float32[n, k] in any order.
+    """Forecast from the k nearest patterns: `indices`, int64[n, k], and `distances`, float32[n, k], in any order.
 
-    Nadaraya-Watson with a Gaussian kernel whose width is the mean distance of the neighbours, so that weights do not
-    depend on the unit of the distance. A distance that is not finite (a candidate that a lower bound ruled out) weighs
-    nothing.
+    This is a Nadaraya-Watson estimate with a Gaussian kernel. Its width is the neighbours' mean distance, so the
+    weights do not depend on the unit of distance. A non-finite distance (a candidate that a lower bound ruled out) has
+    weight 0.
     """
-    import kernels.step.market  # here: whoever only starts a swarm must not wait for numba
+    import kernels.step.market  # imported late, so that starting a swarm does not load numba
 
     if distances.ndim != 2 or distances.shape != indices.shape:
         raise ValueError(f"`distances` {distances.shape} and `indices` {indices.shape} must have the same 2-D shape")

@@ -1,4 +1,4 @@
-"""The risk stage of a cycle: what could be lost, how much may be risked, what room is left."""
+"""The risk stage of a cycle: value at risk, position sizes, and the room left under the exposure limits."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from kernels.risk import portfolio_var_es
 @dataclass(frozen=True, slots=True)
 class RiskConfig:
     level: float = 0.975
-    """Confidence of value at risk and expected shortfall."""
+    """Confidence level of value at risk and expected shortfall."""
     value_at_risk_max: float = 0.03
-    """Fraction of equity that one step may lose at `level`; beyond it every target shrinks in proportion."""
+    """Maximum one-step value at risk, as a fraction of equity. Above it, all targets shrink in proportion."""
     volatility_target_step: float = 0.007
-    """Volatility of the whole portfolio a step, as a fraction of equity, if instruments moved independently."""
+    """Target portfolio volatility per step, as a fraction of equity, assuming independent instruments."""
     sharpe_step: float = 0.03
-    """Skill assumed for the Kelly cap: expected return over volatility, a step (0.03 is about 0.5 a year of days)."""
+    """Sharpe ratio per step assumed for the Kelly cap. On daily bars, 0.03 is about 0.5 annualised."""
     kelly_multiplier: float = 0.25
     """Fraction of full Kelly."""
     weight_max: float = 0.15
@@ -47,43 +47,44 @@ class ValueAtRisk:
 
     @property
     def worse(self) -> float:
-        """The larger of both methods."""
+        """The larger of the historical and the normal value at risk."""
         return max(self.historical, self.normal)
 
 
 @dataclass(frozen=True, slots=True)
 class Sizing:
-    """How much each instrument may weigh at full signal."""
+    """The size of each instrument's position at a full signal."""
 
     weight: NDArray[np.float64]
     """[n], fraction of equity, 0 or more."""
     scale: float
-    """0..1, applied to all: below 1 when value at risk is above its limit."""
+    """A factor from 0 to 1 for all weights; below 1 if the value at risk would exceed its limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class NotionalExposure:
-    """Notional in quanta, orders in flight counted at their worst."""
+    """A portfolio's notional exposure in quanta. Gross exposure assumes the worst-case fills of orders in flight."""
 
     gross: int
     net: int
     gross_fraction: float
     """Gross exposure as a fraction of equity; 0 when there is no equity."""
     room: int
-    """What the hard gross limit still allows."""
+    """Notional still available under the gross exposure limit."""
     position_room: NDArray[np.int64]
-    """[n]: what each instrument's limit still allows."""
+    """[n], notional still available under each instrument's position limit."""
 
 
 def var_calculation(inputs: AgentInputs, weights: NDArray[np.float64], config: RiskConfig | None = None) -> ValueAtRisk:
-    """Stage `risk_var_calculation`: of `weights` float64[n] over the returns of the history."""
+    """Return the value at risk of the portfolio `weights`, float64[n], over the returns of the history."""
     chosen = config or _DEFAULTS
     return ValueAtRisk(*portfolio_var_es(inputs.returns, weights, chosen.level).tolist())
 
 
 def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Sizing:
-    """Stage `risk_position_sizing`: volatility target, capped by fractional Kelly and by the largest weight; 0 for an
-    instrument that does not move. The scale is 1 until `within_value_at_risk` sets it.
+    """Size each position for the volatility target, capped by fractional Kelly and by `weight_max`.
+
+    An instrument whose price never moves gets size 0. The scale is 1 until `within_value_at_risk` sets it.
     """
     return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS), 1.0)
 
@@ -114,7 +115,7 @@ def _full_weights(
     risk = min(target, config.kelly_multiplier * config.sharpe_step)
     if not (0.0 < risk < math.inf and config.weight_max > 0.0):
         raise ValueError(f"invalid {config}: the volatility target, Kelly fraction and largest weight must be positive")
-    # The slower or the faster estimate, whichever is more cautious.
+    # Use the larger of the short-term and the long-term volatility.
     cautious = np.maximum(np.maximum(volatility, long_volatility), LEAST)
     weights: NDArray[np.float64] = np.minimum(risk / cautious, min(config.weight_max, 1.0))
     weights[long_volatility <= LEAST] = 0.0
@@ -122,10 +123,10 @@ def _full_weights(
 
 
 def is_far_below(floor: float, volatility_max: float, level: float = _DEFAULTS.level) -> bool:
-    """Return whether the value at risk is below `floor` if the root mean square return is at most `volatility_max`.
+    """Return True if a root mean square return of at most `volatility_max` guarantees a value at risk below `floor`.
 
-    Neither the historical nor the normal one exceeds the root mean square over sqrt(1 - level) (Chebyshev). This bound
-    settles most intraday steps.
+    Neither the historical nor the normal value at risk exceeds the root mean square over sqrt(1 - level) (Chebyshev).
+    This bound settles most intraday steps.
     """
     return volatility_max * volatility_max < floor * floor * (1.0 - level)
 
@@ -142,18 +143,17 @@ def value_at_risk_or_floor(
 
 
 def within_value_at_risk(sizing: Sizing, wanted: ValueAtRisk, config: RiskConfig | None = None) -> Sizing:
-    """`sizing` with the scale that brings its targets to the largest value at risk, from that of those unscaled.
+    """Return `sizing` scaled so that its targets meet the VaR limit. `wanted` is the VaR of the unscaled targets.
 
-    It is theirs and not that of the positions held: a small portfolio that is to grow would pass, and one that was cut
-    for its risk would be free to grow again at the next step. Value at risk grows in proportion with the weights, so
-    the scaled targets are at the limit.
+    The targets are measured, not the current positions: otherwise a small portfolio could grow past the limit, and one
+    that was just cut would grow again at the next step. VaR is proportional to the weights, so one factor suffices.
     """
     chosen = config or _DEFAULTS
     return Sizing(sizing.weight, min(1.0, chosen.value_at_risk_max / max(wanted.worse, chosen.value_at_risk_max)))
 
 
 def exposure_checks(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limits) -> NotionalExposure:
-    """Stage `risk_exposure_checks`."""
+    """Return the portfolio's exposure at `marks`, and the room left under `limits`."""
     worst = worst_exposure(portfolio, marks)
     gross = total(worst)
     equity = portfolio.equity(marks)

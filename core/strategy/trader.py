@@ -66,7 +66,7 @@ from kernels.indicator_table import IndicatorStream, start_indicators, step_indi
 from kernels.readiness import is_compiled
 
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
-"""Earlier releases defined these here."""
+"""Aliases of constants that earlier releases defined in this module."""
 NEIGHBOURS_REMEMBERED = 8
 TRADES_WAITING_MAX = 10_000
 MEMORY_RETRY_S = 5.0
@@ -79,7 +79,7 @@ OLD_RULES = (
 
 
 def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
-    """The sample, or the user's own RSS or Atom feed."""
+    """Open the headline source that the settings select: the sample, or an RSS or Atom feed."""
     return SampleHeadlines(symbols) if settings.headlines == "sample" else RssHeadlines(settings.headlines, symbols)
 
 
@@ -90,7 +90,7 @@ def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
 
 
 class Trader:
-    """One node's view of the market. All arrays are by instrument, in the order of `MarketSpec.instruments`."""
+    """Runs one node's strategy stages and judges proposals. Arrays are in the order of `MarketSpec.instruments`."""
 
     def __init__(
         self,
@@ -101,9 +101,9 @@ class Trader:
         event: Callable[[Severity, str], None],
         strategies: Sequence[StrategySource] = (),
     ) -> None:
-        """Builds the pattern library and opens the memory. Raises what these raise (nothing is half-open then).
+        """Build the pattern library and open the memory; their exceptions propagate.
 
-        `strategies`, the user's own, trade in place of the built-in agents, once `start` has run.
+        The user's `strategies`, if any, replace the built-in agents. Call `start` to load them.
         """
         self._settings = settings
         self._state = state
@@ -123,7 +123,7 @@ class Trader:
         self._wishes: Wishes | None = None
         self._var_scale = 1.0
         self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
-        """This node's own proposals for the whole step and their vetoes, with the inputs that gave them."""
+        """Cache of this node's own proposals for the step and their vetoes, with the books and limits used."""
         self._planned: Plan | None = None
         self._is_live = data.spec.is_live
         self.clock_ns: Callable[[], int] = lambda: time.time_ns()
@@ -141,7 +141,7 @@ class Trader:
         elif settings.gpu:
             event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
         self._history: NDArray[np.float64] | None = None
-        """Closes up to and with the present step, which `_inputs` are of."""
+        """The closes up to and including the current step, from which `_inputs` is computed."""
         self._inputs: AgentInputs | None = None
         self._situations: NDArray[np.float32] | None = None
         self._forecast: PatternForecast | None = None
@@ -151,22 +151,22 @@ class Trader:
         self._sizing: Sizing | None = None
         self._bars = BarHistory(data)
         self._said: Said | None = None
-        """At step `_asked_at`."""
+        """The strategies' result at step `_asked_at`."""
         self._asked_at = self._observed_at = -1
         self._asking = asyncio.Lock()
         self.live_books: Callable[[int], Levels] | None = None
-        """Order books of a live market, where `needs_books`."""
+        """Returns an instrument's order book on a live market; used only if `needs_books`."""
         self.live_states: Callable[[int], Sequence[str]] | None = None
         """Returns the state of each instrument at a step of a live market."""
 
     async def start(self) -> None:
-        """Load the user's own strategies, where there are some, and give them the history."""
+        """Load the user strategies, if any, and start them with the history."""
         history = partial(market_before, self._feed.data, self._bars, self._settings.starting_cash)
         await self._ensemble.start(history, parse_parameters(self._settings.strategy_parameters))
 
     @property
     def captions(self) -> tuple[str, ...]:
-        """What must stand beside every result of this trader."""
+        """Notes that must be shown with every result, such as modelling assumptions and parameter values."""
         own = self._ensemble
         if not own.is_own:
             return self._captions
@@ -179,22 +179,22 @@ class Trader:
 
     @property
     def takes_time(self) -> bool:
-        """Whether `foresee` is to be awaited before `judge`."""
+        """Whether the strategies are slow, so that `foresee` must be awaited before `judge`."""
         return not (self._ensemble.is_quick or self.needs_books)
 
     @property
     def weighs_by_memory(self) -> bool:
-        """Whether the memory of closed trades decides between several agents of the user's strategies."""
+        """Whether the memory of closed trades weights the user strategies' agents; this needs more than one agent."""
         return self._said is not None and self._ensemble.is_own and len(self._said.weights) > 1
 
     @property
     def needs_books(self) -> bool:
-        """Whether a strategy reads order books: these differ between nodes, so others check its limits only."""
+        """Whether a strategy reads order books. Books differ between nodes, so followers check only the limits."""
         return self._ensemble.needs("book")
 
     @property
     def names_prices(self) -> bool:
-        """Whether a strategy named limit prices at the present step: then proposals do not tell where the market is."""
+        """Whether a strategy set its own limit prices at this step, so proposals do not indicate market prices."""
         return self._said is not None and self._said.limit_prices is not None
 
     @property
@@ -204,13 +204,13 @@ class Trader:
 
     def logged_cuts(self) -> dict[int, int]:
         """Return `cuts` as the log stores them: a mask for each instrument that has any."""
-        # The band is a part of the built-in agents' own rule, so it changes only the trades of a user's strategy.
+        # The no-trade band is part of the built-in agents' own logic, so it counts as a cut only for a user's strategy.
         return {} if self._planned is None else self._planned.cut_masks(None if self._ensemble.is_own else Cut.BAND)
 
     def closing_bars(self, rows: NDArray[np.void]) -> NDArray[np.void]:
-        """BAR_DTYPE[k]: of the step and instrument of each row, the recorded close in place of all four prices.
+        """Return a BAR_DTYPE row for each of `rows`, with the recorded close as all four prices and a volume of 0.
 
-        `rows` are of one step. Raises IndexError for an instrument that there is not.
+        All `rows` must belong to one step. Raises IndexError for an unknown instrument.
         """
         data = self._feed.data
         row = data.layout.row_of(int(rows["step"][0]))
@@ -219,12 +219,12 @@ class Trader:
 
     @property
     def strategies(self) -> tuple[StrategyStatus, ...]:
-        """How the user's own strategies do in this node; none where the built-in agents trade."""
+        """The status of each user strategy in this node; empty if the built-in agents trade."""
         return self._ensemble.status
 
     @property
     def strategy_digest(self) -> bytes:
-        """SHA-256 of each of the user's own strategies; empty where the built-in agents trade."""
+        """The concatenated SHA-256 digests of the user strategies' code; empty if the built-in agents trade."""
         return self._ensemble.digest
 
     def close(self) -> None:
@@ -232,7 +232,7 @@ class Trader:
         self._headlines.close()
 
     def memory_digest(self) -> tuple[int, bytes]:
-        """Lessons remembered, and 16 bytes over which trades they are of."""
+        """Return the number of stored lessons and a 16-byte digest of their trades."""
         return len(self._bank), self._bank.digest
 
     @property
@@ -241,16 +241,16 @@ class Trader:
 
     @property
     def lap(self) -> int:
-        """Counted from 1, as people do."""
+        """The current pass through the recording, counted from 1."""
         return self._step.lap + 1 if self._step is not None else 1
 
     def begins_lap(self, step: int) -> bool:
-        """Whether the recording begins at `step`, or begins again."""
+        """Return whether `step` is the first step of a pass through the recording."""
         return step % self._feed.data.layout.steps_per_lap == 0
 
     @property
     def marks(self) -> NDArray[np.int64]:
-        """Ticks, int64[n]: closes of the last step this node saw, zeros before the first."""
+        """The closes of this node's latest step in ticks, int64[n]; zeros before the first step."""
         return self._step.close if self._step is not None else np.zeros_like(self._state.marks)
 
     def _advance(self, step: int) -> Step:
@@ -269,7 +269,7 @@ class Trader:
         return self._step
 
     def prices_changed(self, step: int) -> None:
-        """A live market's bars are other ones from this step on than they were: look at them anew."""
+        """Discard cached prices from `step` on and read them again, because the live market's bars have changed."""
         self._feed.read_again_from(step)
         self._bars.forget_from(self._feed.data.layout.row_of(step))
         if self._step is not None and self._step.number >= step:
@@ -279,17 +279,17 @@ class Trader:
     def _prepare(self) -> tuple[AgentInputs, NDArray[np.float32]]:
         if self._inputs is None or self._situations is None:
             history = self._history = self._feed.history
-            # The running indicators depend on the step at which this process started, which trades must not.
+            # Incremental indicators depend on the step at which this process started; a user's trades must not.
             indicators = None if self._ensemble.is_own else self._follow_indicators(history)
             self._inputs = agent_inputs(history, indicators)
             if self._ensemble.is_own:
                 for seen in (history, self._inputs.returns, *self._inputs.for_kernels()):
-                    seen.setflags(write=False)  # strategies see it
+                    seen.setflags(write=False)  # user strategies get these arrays
             self._situations = situation_vectors(self._inputs)
         return self._inputs, self._situations
 
     def _opening_books(self) -> Books:
-        """Return the account as the present step found it, whatever part of the step is already decided."""
+        """Return the account at the start of the current step, even if part of the step is already decided."""
         if self._books is None:
             state, step = self._state, self.step
             # On a recording no order is sent until its whole step is decided, so none of these has a fill.
@@ -315,8 +315,9 @@ class Trader:
             self._planner.open_day(portfolio.positions.tolist(), portfolio.cash, self._closes, time_ns, lap)
 
     def _follow_indicators(self, history: NDArray[np.float64]) -> NDArray[np.float64] | None:
-        """The indicators go on from the last step where the feed went one further, else begin anew with the history;
-        None while they are not compiled.
+        """Return the indicator table, or None while its kernel is not compiled.
+
+        The table is updated incrementally if the feed advanced by one step, and otherwise recomputed from `history`.
         """
         if not is_compiled("indicators"):
             return None
@@ -330,7 +331,7 @@ class Trader:
     # The stages of a cycle, in order.
 
     def ingest(self, step: int, tracer: CycleTracer) -> None:
-        """Span `market_data_ingestion`, then the indicators that later stages share."""
+        """Advance the feed to `step`, and compute the indicators that later stages share."""
         start_ns = perf_counter_ns()
         self._advance(step)
         start_ns = tracer.timed("market_data_ingestion", start_ns)
@@ -339,7 +340,7 @@ class Trader:
         _time_strategy(tracer, start_ns)
 
     async def match_patterns(self, kernel: DtwKernel, tracer: CycleTracer) -> None:
-        """Span `pattern_matching_dtw`: the live windows against the library, where a strategy needs that."""
+        """Match the latest prices against the pattern library, if a strategy needs patterns."""
         if not self._ensemble.needs("patterns"):
             return
         start_ns = perf_counter_ns()
@@ -348,7 +349,7 @@ class Trader:
         tracer.timed("pattern_matching_dtw", start_ns)
 
     def read_news(self, tracer: CycleTracer) -> None:
-        """Span `news_sentiment_analysis`, where a strategy needs that."""
+        """Fetch and score the headlines and update the sentiment, if a strategy needs news."""
         if not self._ensemble.needs("news"):
             return
         step, start_ns = self.step, perf_counter_ns()
@@ -363,7 +364,7 @@ class Trader:
             self._event(Severity.WARNING, text)
 
     def query_memory(self, tracer: CycleTracer) -> None:
-        """Span `reasoningbank_query`: what happened in similar situations, and what closed trades taught."""
+        """Add newly closed trades to the memory, then look up past trades in situations like the current one."""
         _, situations = self._prepare()
         start_ns = perf_counter_ns()
         self._bank.absorb(self._closed_trades)
@@ -376,7 +377,7 @@ class Trader:
         tracer.timed("reasoningbank_query", start_ns)
 
     async def consult(self, tracer: CycleTracer) -> None:
-        """Ask the strategies: a part of span `strategy_signal_generation`, where the user's own have spans too."""
+        """Get the strategies' signals for the current step, and record the spans of user strategies."""
         start_ns = perf_counter_ns()
         if self._ensemble.is_own:
             await self._ask(self.step, leads=True)
@@ -389,7 +390,7 @@ class Trader:
         _time_strategy(tracer, start_ns)
 
     async def foresee(self, step: int) -> None:
-        """Do the part of `judge` that needs no proposals, and wait for strategies that take their time."""
+        """Compute the signals for `step` ahead of `judge`, waiting for slow strategies if necessary."""
         if self._ensemble.is_own:
             await self._ask(step, leads=False)
         elif self._reach(step) == step:
@@ -400,14 +401,14 @@ class Trader:
         return (self._advance(step) if self._step is None or step > self._step.number else self._step).number
 
     async def _ask(self, step: int, *, leads: bool) -> None:
-        """What they say at `step`, unless the feed has gone on: asked once, whoever wants it."""
+        """Call the strategies for `step`, unless the feed is past it. A follower calls them only once per step."""
         async with self._asking:
             if self._reach(step) == step and (leads or step != self._asked_at):
                 self._said = await self._ensemble.ask(self._question(leads=leads))
                 self._asked_at = step
 
     def _view(self, *, leads: bool) -> Said:
-        """What the strategies say at the present step; nothing where they had to be waited for, and nobody has."""
+        """Return the strategies' result for the current step, or no opinion if they are slow and were not awaited."""
         step = self.step
         if self._asked_at != step:
             if self._ensemble.is_own:
@@ -421,7 +422,7 @@ class Trader:
         return self._said or self._ensemble.no_opinion(len(self.marks))
 
     def _question(self, *, leads: bool) -> Question:
-        """Only the leader looks at patterns and news."""
+        """Build the strategies' inputs for the current step. Only the leader includes patterns and news."""
         inputs, _ = self._prepare()
         assert self._step is not None
         assert self._history is not None
@@ -447,7 +448,7 @@ class Trader:
         return book.bids, book.asks
 
     def vote(self, tracer: CycleTracer) -> None:
-        """The strategies' common view, whose targets `assess_risk` judges; a part of span `strategy_execution`."""
+        """Combine the agents' votes, weighted by the memory, into the signals that `assess_risk` sizes."""
         assert self._trajectories is not None
         start_ns = perf_counter_ns()
         said = self._view(leads=True)
@@ -461,7 +462,7 @@ class Trader:
         _time_strategy(tracer, start_ns)
 
     def assess_risk(self, tracer: CycleTracer) -> None:
-        """Span `risk_calculations`: how large positions may be, and how much of that the agents' targets may take."""
+        """Size the positions, and scale the targets down to the value-at-risk limit."""
         inputs, _ = self._prepare()
         start_ns = part_ns = perf_counter_ns()
         if self._wishes is not None:
@@ -478,7 +479,7 @@ class Trader:
         tracer.timed("risk_calculations", start_ns)
 
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
-        """Span `strategy_execution`: one proposal per instrument, PROPOSAL_DTYPE[n]."""
+        """Plan the step's orders, and return one proposal per instrument, PROPOSAL_DTYPE[n]."""
         _, situations = self._prepare()
         start_ns = perf_counter_ns()
         self._planned = self._plan()
@@ -506,7 +507,7 @@ class Trader:
         )
 
     def _grids(self) -> Sequence[OrderGrid]:
-        """Return the venue's rules. An instrument that is not trading is stopped, so it claims no cash or exposure."""
+        """Return the order rules. An instrument that is not trading is stopped, so it claims no cash or exposure."""
         grids, states = self._state.venue_rules.grids, self.live_states(self.step) if self.live_states else ()
         if all(state == InstrumentState.TRADING for state in states):
             return grids
@@ -514,7 +515,7 @@ class Trader:
         return [grid if state == InstrumentState.TRADING else grid._replace(is_stopped=True) for grid, state in each]
 
     def _observe(self, situations: NDArray[np.float32], said: Said) -> None:
-        """For memory, which judges each agent by the trades that close."""
+        """Record this step's situations and votes, so that the memory can rate the agents when its trades close."""
         self._observed_at = self.step
         self._bank.observe(self._observed_at, situations, said.votes)
 
@@ -523,10 +524,10 @@ class Trader:
     def judge(
         self, step: int, proposals: NDArray[np.void], proposed_ns: int, portfolio: Portfolio | None = None
     ) -> NDArray[np.void]:
-        """Return this node's opinions on another's proposals, OPINION_DTYPE[k], from its own feed at that step.
+        """Return this node's opinions on the leader's proposals, OPINION_DTYPE[k], from its own feed at `step`.
 
-        The feed never goes back: proposals of an earlier step than it has reached are judged stale. `portfolio`
-        replaces the replicated one, for example with a copy that lacks the reservations of these proposals.
+        The feed never rewinds, so proposals for an earlier step are vetoed as stale. `portfolio` replaces the
+        replicated portfolio, for example with a copy that lacks the reservations of these proposals.
         """
         step = self._reach(step)
         inputs, situations = self._prepare()
@@ -558,9 +559,9 @@ class Trader:
         return opinions
 
     def _step_vetoes(self, orders: NDArray[np.void], said: Said) -> NDArray[np.uint8]:
-        """Check the risk of orders of a recorded step, whichever way the leader divides the step into batches.
+        """Return the risk vetoes for orders of a recorded step, independent of how the leader batches the step.
 
-        Orders that this node would propose too are checked together with the rest of its own step.
+        Orders that this node would also propose are checked together with the rest of its own proposals for the step.
         """
         assert self._step is not None
         planner, books, limits, closes = self._planner, self._opening_books(), self._state.limits, self._closes
@@ -586,14 +587,14 @@ class Trader:
         self._planner.risk.accepted(orders, now_ns)
 
     def remember(self, trades: Sequence[ClosedTrade]) -> None:
-        """Trades that closed; `learn` judges them at its next call."""
+        """Queue closed trades to be added to the memory."""
         self._closed_trades += trades
         del self._closed_trades[:-TRADES_WAITING_MAX]
 
     def learn(self) -> None:
-        """Judge the trades that closed since the last call, and write all new lessons to the memory's file.
+        """Add the queued closed trades to the memory, and write all new lessons to its file.
 
-        Memory is advice: a file that cannot be written is told of once, the trades wait, and trading goes on.
+        The memory is only advisory: a write failure is reported once, the trades stay queued, and trading continues.
         """
         problem = self._bank.problem
         if self._closed_trades or not self._bank.is_saved:

@@ -27,7 +27,7 @@ from net.bounded import KIB
 
 IMPORT_CPU_MAX_S: Final = 12.0
 IMPORT_MAX_S: Final = 40.0
-"""Elapsed time, for an import that sleeps or waits."""
+"""Limit on an import's elapsed time; it catches imports that sleep or block."""
 POLL_S: Final = 0.02
 PRINTED_BYTES_MAX: Final = 64 * KIB
 REMEDY: Final = "move slow work into start()"

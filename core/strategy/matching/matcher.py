@@ -25,12 +25,12 @@ PYTHON_CHUNK = 50
 CELLS_AT_ONCE = 40_000_000
 """Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
 DISTANCES_AT_ONCE = 8_000_000
-"""12 bytes each while the nearest are chosen: 500 instruments and a million patterns would take 6 GB at once."""
+"""Maximum distances held at once, at 12 bytes each. All of 500 instruments and a million patterns would take 6 GB."""
 Answer = TypeVar("Answer")
 
 
 class PatternMatcher:
-    """One node's pattern library, and the windows of the last step."""
+    """Matches prices against one node's pattern library, reusing the previous step's windows."""
 
     def __init__(self, library: PatternLibrary, band_steps: int, *, gpu: bool) -> None:
         self._patterns = library.patterns
@@ -52,7 +52,7 @@ class PatternMatcher:
         return True
 
     async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
-        """Return what followed the patterns nearest to `closes`, float64[n, window]."""
+        """Forecast returns from what followed the patterns nearest to `closes`, float64[n, window]."""
         live = self._live_windows(closes)
         neighbours = self._neighbours
         if kernel is DtwKernel.AUTO:
@@ -98,10 +98,10 @@ class PatternMatcher:
         return np.concatenate(indices), np.concatenate(distances)
 
     async def _in_parts(self, match: Callable[[slice], Answer], windows: int) -> list[Answer]:
-        """Call `match` on parts of the windows, so that heartbeats continue in between.
+        """Call `match` on slices of the windows, so that heartbeats continue in between.
 
-        If a single window takes long (many patterns, or kernels that are not compiled), all parts run in a thread, and
-        they only save memory.
+        If a single window takes long (many patterns, or kernels that are not compiled), all slices run in a thread, and
+        slicing only saves memory.
         """
         length, band, patterns = self._patterns.shape[1], self._band_steps, len(self._patterns)
         cells = patterns * length * min(length, 2 * band + 1)
@@ -112,7 +112,7 @@ class PatternMatcher:
         at_once = CELLS_AT_ONCE // cells
         parts = [match(slice(at_once))]
         for first in range(at_once, windows, at_once):
-            for _ in range(2):  # what the first turn of the loop reads, the second one handles
+            for _ in range(2):  # one loop iteration reads the sockets, the next handles the messages
                 await asyncio.sleep(0)
             parts.append(match(slice(first, first + at_once)))
         return parts

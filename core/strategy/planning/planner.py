@@ -1,7 +1,7 @@
-"""From the answer of a user's strategy to the proposals of a step, and the risk checks on them.
+"""Turns the result of a user's strategy into the proposals of a step, and runs the risk checks on them.
 
-The result depends only on the answer, the books, the limits and the prices: never on a clock or on earlier calls.
-The one exception is the equity at which the market's day opened, which `Planner.open_step` records.
+The proposals depend only on that result, the books, the limits and the prices: never on a clock or on earlier calls.
+The only state is the market day's opening equity, which `Planner.open_step` records.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from core.strategy.ensemble import Said
 
 _TOLERANCE: Final = 1e-12
-"""A close exactly at a stop's level triggers it, however the division rounds."""
+"""Rounding tolerance, so that a close exactly at a stop's level triggers the stop."""
 _SIDE: Final = list(PROPOSAL_DTYPE.fields or ()).index("side")
 _OWN: Final = Reason.OWN.value
 _Number = TypeVar("_Number", int, float)
@@ -42,7 +42,7 @@ _Number = TypeVar("_Number", int, float)
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """What the strategies want at one step; lists are by instrument."""
+    """The strategies' combined signals, sizes and stops at one step. Lists are indexed by instrument."""
 
     signals: list[float]
     """From -1 to +1; 0 where a stop keeps the instrument flat."""
@@ -56,9 +56,9 @@ class Wishes:
     """The `Reason` of the stop that applies, or 0."""
     rebalances: list[bool]
     limit_prices: list[float] | None
-    """Ticks; NaN where the strategy names none."""
+    """Limit prices in ticks; NaN where the strategy sets none."""
     is_silent: bool
-    """The strategy failed: only stops are traded."""
+    """Whether the strategy failed at this step; then only stops are traded."""
 
 
 class Planner:
@@ -71,7 +71,7 @@ class Planner:
         self._tick_sizes = list(spec.tick_sizes)
         self._order_lots = list(spec.order_lots)
         self.grids: Sequence[OrderGrid] = ()
-        """The venue's rules by instrument; empty if the log has none."""
+        """The venue's order rules for each instrument; empty if the log has none."""
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
@@ -129,11 +129,11 @@ class Planner:
         )
 
     def use_window(self, history: NDArray[np.float64], windows: Windows, index: int) -> None:
-        """Take the returns and default sizes of the read-only `history` from `windows`, in which it has `index`."""
+        """Declare that the read-only `history` is window `index` of `windows`, to reuse its returns and sizes."""
         self._window = history, windows, index
 
     def _window_of(self, history: NDArray[np.float64]) -> tuple[Windows, int]:
-        """Up to three stages of a step need the returns of one window, so the last one is kept."""
+        """Return the `Windows` and index of `history`. The last result is cached, as up to three stages need it."""
         if self._window is None or self._window[0] is not history or history.flags.writeable:
             self._window = history, Windows(history, history.shape[1]), 0
         return self._window[1:]
@@ -201,7 +201,7 @@ class Planner:
             self.open_day(books.held_lots, books.booked_cash, history, time_ns, lap)
 
     def open_day(self, held_lots: list[int], cash: int, history: NDArray[np.float64], time_ns: int, lap: int) -> None:
-        """Record the equity at which a market day opens: `cash` in quanta, and the positions at the previous closes."""
+        """Record a market day's opening equity: `cash`, in quanta, plus the positions valued at the previous closes."""
         closes = map(round, map(truediv, history[:, -2].tolist(), self._tick_sizes))
         self.risk.open_day(time_ns, lap, cash + sum(map(mul, held_lots, closes)))
 
@@ -255,7 +255,7 @@ def _order_without_band(
 def _combined(
     said: Said, sizes: NDArray[np.float64], memory: NDArray[np.float64] | None
 ) -> tuple[list[float], list[float]]:
-    """Return the common signal and size of several agents; each counts by its weight and its size."""
+    """Return the combined signal and size of several agents; each agent counts by its weight and its size."""
     weights = (np.ones_like(said.votes) if memory is None else memory) * said.weights
     sized = weights * sizes
     signals = combine(said.votes, weights if said.sizes is None else sized, OWN_DECISION).signal

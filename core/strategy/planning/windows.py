@@ -12,7 +12,7 @@ from core.strategy.sizing import default_sizes, volatilities
 
 
 class Windows:
-    """The windows of k consecutive steps. Each value is computed for all of them when it is first needed.
+    """The price windows of k consecutive steps. Each statistic is computed for all of them on first use.
 
     A node has one step at a time. A backtest takes many, which spreads the fixed cost of each numpy call.
     """
@@ -44,7 +44,7 @@ class Windows:
 
     @cached_property
     def sizes(self) -> NDArray[np.float64]:
-        """Fraction of equity of a full position if the strategy names none, float64[k, n]."""
+        """The default size of a full position as a fraction of equity, float64[k, n]."""
         return default_sizes(self.returns, self._volatilities)
 
 

@@ -53,7 +53,7 @@ class Books:
     equity: int
     """Quanta."""
     entry_prices: list[float]
-    """Average price of the held lots; 0 where none are held."""
+    """Average entry price of each position; 0 for a flat one."""
     tracks: Tracks
 
     @property
@@ -108,7 +108,7 @@ class Books:
         return spec.quantity(np.array(self.expected_lots, np.int64))
 
     def courses(self) -> list[Course]:
-        """Return the course of each expected position. One that is only ordered counts as opened at the close."""
+        """Return the `Course` of each expected position. A position not filled yet counts as opened at the close."""
         step, courses = self.step, []
         tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
         each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)

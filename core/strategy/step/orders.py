@@ -1,4 +1,4 @@
-"""Turns wanted weights into targets and targets into orders within the limits, and records every cut on the way."""
+"""Turns weights into target positions and then into orders within the limits, recording each rule that cuts one."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from core.state.limits import Limits
 from core.strategy.step.books import Books
 
 HEADROOM: Final = 0.95
-"""Targets stay this far inside hard limits, so that a limit price a little off the mark is not vetoed."""
+"""Fraction of a hard limit that targets may use, so that a limit price slightly off the mark is not vetoed."""
 ROUNDING_REPORTED_FRACTION: Final = 0.01
-"""Nearly every quantity is rounded; a loss of less than this is not reported."""
+"""Fraction of a quantity that rounding must remove to be reported as a cut; nearly every quantity is rounded."""
 _LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
-"""From this quantity on, losing part of a lot is never reported."""
+"""Quantity from which rounding to whole lots is never reported."""
 _SHORT_UNREPORTED: Final = -_LOTS_UNREPORTED
 _SCALE_CUTS: Final = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
 _BAND: Final = Cut.BAND
@@ -125,7 +125,7 @@ class Orders:
         self._shared_cuts: Sequence[Cut] = ()
         self._is_risk_scaled = False
         self._shrunk_by_risk: set[int] = set()
-        """Instruments whose position shrinks although the signal still points its way."""
+        """Instruments whose position the VaR limit shrinks although the signal still favours it."""
 
     def set_scale(self, var_scale: float, gross_scale: float, equity_max: float) -> None:
         """Scale all weights for value at risk and for leverage, and apply them to at most `equity_max` quanta."""
@@ -171,7 +171,7 @@ class Orders:
         return lots - rest if lots > 0 else lots + rest
 
     def still_allowed(self, at: int, target: int) -> int:
-        """Lower an earlier target that is not reached yet to what the position limits allow at today's price."""
+        """Reduce an earlier, unreached target to what the position limits allow at the current close."""
         side = 1 if target > 0 else -1
         value_max = self._position_max if side > 0 else self._short_max
         allowed = int(value_max / self._books.closes[at])
@@ -182,7 +182,7 @@ class Orders:
         return side * allowed
 
     def rebalance(self, instruments: Iterable[int], sizes: Sequence[float], signals: Sequence[float]) -> None:
-        """Trade `instruments` to the edge of the band around their targets; `sizes` are the weights of full ones."""
+        """Trade `instruments` to the edge of the band around their targets; `sizes` are the full position weights."""
         closes, positions, targets = self._books.closes, self._books.expected_lots, self.targets
         scale, equity, longest, is_risk_scaled = self._scale, self._equity, self._position_max, self._is_risk_scaled
         band, order_lots, cuts = self._config.rebalance_fraction, self._order_lots, self._cuts
@@ -205,7 +205,8 @@ class Orders:
                 self._order(at, lots if target > expected else -lots, 0)
 
     def reach(self, at: int, target: int) -> None:
-        """Trade an instrument all the way to `target`. The order limit exempts closing, so that is not split."""
+        """Trade an instrument all the way to `target`. Closing is exempt from the order size limit, so it is not
+        split."""
         self.targets[at] = target
         expected = self._books.expected_lots[at]
         if gap := target - expected:
@@ -238,11 +239,11 @@ class Orders:
             self._cuts[Cut.CASH].add(at)
 
     def fit_exposure(self) -> None:
-        """Cut orders, in the order of the instruments, until they pass the gross exposure limit in any grouping.
+        """Cut orders, in instrument order, until they pass the gross exposure limit however they are batched.
 
-        The log checks each batch against those before it, and values an instrument that is not decided yet at its
-        previous close. The gateway sees only entries with orders, so its price for a position may be any close since
-        the entry. What either would deny depends on the toggles, unless the orders fit at the highest of those prices.
+        The state machine checks each batch after the earlier ones, and values an undecided instrument at its previous
+        close. The gateway sees only log entries with orders, so it may value a position at any close since the position
+        was opened. Orders must fit at the highest of these prices; otherwise the toggles would decide which are denied.
         """
         if not self._changes:
             return
@@ -278,10 +279,10 @@ class Orders:
         *,
         last_of_lap: bool = False,
     ) -> Plan:
-        """Price the orders.
+        """Price the orders and return the plan.
 
-        `limit_prices` are the strategy's own in ticks, NaN where it has none. They are kept within the price band;
-        where one is so strict that nothing within the band satisfies it, the row is a HOLD.
+        `limit_prices` are the strategy's own, in ticks; NaN selects the default. They are clamped to the price band. If
+        no price within the band satisfies the strategy's limit, the row is a HOLD.
         """
         books, config = self._books, self._config
         step = books.step
@@ -300,7 +301,7 @@ class Orders:
             offset = min(max(math.ceil(close * (offset_bps * 1e-4)), config.limit_offset_ticks_min), furthest)
             reach = furthest
             if limit_prices is not None and not last_of_lap and not math.isnan(limit_prices[at]):
-                # Rounded to the better side: a tick's float may lie a hair off it.
+                # Round towards the better price; 1e-6 absorbs the float error of a price that is exactly on a tick.
                 own = math.floor(max(-furthest - 1, min(side * (limit_prices[at] - close) + 1e-6, furthest + 1)))
                 if abs(own) > furthest:
                     self._cuts[Cut.LIMIT_PRICE].add(at)

@@ -1,1 +1,1 @@
-"""What surrounds a user's strategy: the history that it sees, and the checks of its answers and its state."""
+"""Support for a user's strategy: its price history, its imports, and checks of its results and its state."""

@@ -70,7 +70,7 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
 def _constant_fields(
     n: int, size: float, limit_price: float, *options: float
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], Options | None]:
-    """Check the fields of `Targets` after `signals` once, if each is one number: most strategies never change them."""
+    """Validate the fields of `Targets` after `signals` when all are scalars. Cached, as they seldom change."""
     symbols = ("",) * n
     sizes, limit_prices = _for_each("sizes", size, symbols), _for_each("limit_prices", limit_price, symbols)
     return sizes, limit_prices, _constant_options(n, *options)
@@ -121,7 +121,7 @@ def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
 
 @lru_cache(maxsize=8)
 def _constant_options(n: int, *values: float) -> Options | None:
-    """Most strategies return the same options at every step, so they are checked once."""
+    """Validate scalar exits and `rebalance`. Cached, as most strategies return the same values at every step."""
     options = _checked_options(("",) * n, *values)
     for array in options or ():
         array.flags.writeable = False
@@ -149,7 +149,10 @@ _EXPECTED: Final = {
 
 
 def _is_invalid(name: str, values: Any) -> Any:
-    """Test one number, or each number of an array. NaN selects the default, except for `rebalance`."""
+    """Return whether `values`, a number or an array, is invalid for the field `name`, element by element.
+
+    NaN is valid and selects the default, except for `rebalance`.
+    """
     if name == "rebalance":
         return (values != 0.0) & (values != 1.0)
     if name in ("sizes", "limit_prices"):

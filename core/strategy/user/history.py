@@ -23,7 +23,7 @@ class HistoryError(Exception):
 
 
 class _Block:
-    """Consecutive rows of the data, converted once. The last axis is the time."""
+    """A cache of consecutive rows of the data, each converted only once. The last axis is time."""
 
     def __init__(self, data: MarketData, convert: Callable[[int, int], NDArray[Any]]) -> None:
         self._data = data
@@ -76,7 +76,7 @@ class BarHistory:
         return self.at(row).bars(rows)
 
     def _known_bars(self, first: int, stop: int) -> NDArray[np.bool_]:
-        """Return bool[n, rows]."""
+        """Return whether each bar in the rows [first, stop) is known, bool[n, rows]; always True on a recording."""
         events = self._data.events
         if isinstance(events, LiveBars):
             return events.known(first, stop).T
@@ -122,9 +122,9 @@ class PastBars:
 
 
 class _Window(np.ndarray[Any, Any]):
-    """An array of bars that refuses `[..., -300:]` if it has fewer than 300, where numpy would return what there is.
+    """An array of bars on which `[..., -300:]` raises if it has fewer than 300; numpy would silently return fewer.
 
-    Whatever is computed from it is a plain array.
+    Results computed from it are plain arrays.
     """
 
     length = 0

@@ -12,16 +12,16 @@ from typing import Final
 from core.runtime.strategy.files import modules_beside
 
 _folders: Final[list[str]] = []
-"""What this module added to `sys.path`, the latest first."""
+"""The folders that this module added to `sys.path`, newest first."""
 _modules: Final[dict[str, Path]] = {}
 """The modules that were made importable, by name."""
 
 
 @contextmanager
 def imports_beside(file: Path) -> Iterator[None]:
-    """Execute `file` in this block. The modules that it imports from its folder stay importable afterwards.
+    """Make the modules that `file` imports from its folder importable, during this block and afterwards.
 
-    Installed modules take precedence.
+    Execute `file` inside the block. Installed modules take precedence.
     """
     before = sys.dont_write_bytecode
     if modules := {_name_of(path.relative_to(file.parent)): path for path in modules_beside(file)}:

@@ -19,10 +19,10 @@ _OURS: Final = ("_parts", "_switch_", "_parameter_")
 
 
 class StateWatch:
-    """Compares a strategy's attributes with those that it had after `start`.
+    """Compares a strategy's attributes with their values after `start`.
 
-    Assignments are looked for at every call. Changes within an object, such as `self.seen.append(x)`, cost more to
-    find, so they are looked for at the first calls and then at growing intervals.
+    Assignments are detected at every call. Changes within an object, such as `self.seen.append(x)`, cost more to
+    detect, so they are checked at the first calls and then at growing intervals.
     """
 
     def __init__(self, strategy: Strategy) -> None:
