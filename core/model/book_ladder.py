@@ -19,7 +19,7 @@ Level = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class LadderLevel:
-    """One price: what rests there in all, and how much of it is ours."""
+    """One price level: the total resting quantity, and our own share of it."""
 
     price: float
     quantity: float
@@ -28,7 +28,7 @@ class LadderLevel:
 
 @dataclass(frozen=True, slots=True)
 class BookLadder:
-    """Both sides, the best price first."""
+    """The bids and asks of one instrument, each with the best price first."""
 
     instrument: str
     bids: tuple[LadderLevel, ...]
@@ -39,7 +39,7 @@ class BookLadder:
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> BookLadder:
-        """Raises KeyError or TypeError for what is none."""
+        """Undo `to_dict`. Raises KeyError or TypeError for invalid values."""
         sides = (tuple(LadderLevel(**level) for level in values[side]) for side in ("bids", "asks"))
         return cls(str(values["instrument"]), *sides)
 
@@ -47,7 +47,7 @@ class BookLadder:
 def ladder(
     scale: MarketScale, instrument: int, bids: Sequence[Level], asks: Sequence[Level], own: Iterable[Order]
 ) -> BookLadder:
-    """The venue's levels with our open orders laid over them. An own level that the venue did not list is added."""
+    """Return the venue's levels with our open orders marked. Our own levels are added if the venue omitted them."""
     mine: dict[int, dict[int, int]] = {1: {}, -1: {}}
     for order in own:
         request = order.request

@@ -38,12 +38,12 @@ class Cause(IntEnum):
 
     @property
     def reason(self) -> str:
-        """A clause for the user; empty for an instrument that trades."""
+        """The cause in words, for messages; empty for an instrument that trades."""
         return _REASONS.get(self, f"the exchange reports the status {self.name}")
 
     @classmethod
     def of_status(cls, obstacle: str) -> Cause:
-        """Return the cause for `Listing.obstacle`."""
+        """Return the cause for a `Listing.obstacle`: the exchange's status, or empty if the instrument trades."""
         return _STATUSES.get(obstacle, cls.INACTIVE) if obstacle else cls.NONE
 
 

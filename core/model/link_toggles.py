@@ -19,7 +19,7 @@ class Links(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LinkToggles:
-    """How a process sends. It reads every codec and stream, so two ends of a link need not switch together."""
+    """The toggles that control sending. Receivers accept every setting, so the ends of a link may switch separately."""
 
     serialization: Serialization
     stream_multiplexing: bool
@@ -39,7 +39,6 @@ class LinkToggles:
         return asdict(self)
 
     def apply(self, links: Links) -> None:
-        """Make `links` follow these toggles."""
         links.set_codec(CodecKind[self.serialization.name])
         links.set_multiplexing(self.stream_multiplexing)
         links.set_zero_rtt(self.zero_rtt)

@@ -60,7 +60,7 @@ class SpanTree:
     spans: tuple[Span, ...]
 
     def __post_init__(self) -> None:
-        """Raises ValueError unless the spans form one tree with distinct, valid names."""
+        """Raise ValueError unless the spans form one tree with distinct, valid names."""
         if not 0 < len(self.spans) <= SPANS_MAX:
             raise ValueError(f"a loop needs 1 to {SPANS_MAX} spans, not {len(self.spans)}")
         if len(self.index) != len(self.spans) or UNTIMED in self.index or "" in self.index:
@@ -78,7 +78,7 @@ class SpanTree:
         return self.spans[self.index[name]]
 
     def __reduce__(self) -> str | tuple[type[SpanTree], tuple[tuple[Span, ...]]]:
-        """Pickle the swarm's tree by name, so that `is_swarm` still holds, and no tree with its caches."""
+        """Pickle the swarm's tree by name, so that `is_swarm` still holds, and any other tree without its caches."""
         return "SWARM_SPANS" if self.is_swarm else (SpanTree, (self.spans,))
 
     def with_span(self, span: Span) -> SpanTree:
@@ -101,7 +101,7 @@ class SpanTree:
 
     @cached_property
     def names(self) -> tuple[str, ...]:
-        """The names by index."""
+        """The span names, by index."""
         return tuple(span.name for span in self.spans)
 
     @cached_property
@@ -161,11 +161,11 @@ class Loop:
 
     @property
     def noun(self) -> str:
-        """What messages call the source."""
+        """The word for the source in messages."""
         return "swarm" if self.is_swarm else "program"
 
     def in_words(self, toggles: Toggles) -> str:
-        """Describe `toggles`, mentioning only what this loop has."""
+        """Describe `toggles` in words, mentioning only the toggles that this loop has."""
         if self.is_swarm:
             return in_words(toggles, self.switches)
         changed = differences(toggles, BASELINE, self.switches)

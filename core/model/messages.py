@@ -36,10 +36,10 @@ _ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
 
 @unique
 class Telemetry(IntEnum):
-    """Kinds on `Channel.TELEMETRY`."""
+    """Message kinds on `Channel.TELEMETRY`."""
 
     SUBSCRIBE = 1
-    """Operator to node or gateway: push from now on; body {"from_cycle": int, "events_after_ns": int,
+    """Operator to node or gateway: start pushing telemetry. Body {"from_cycle": int, "events_after_ns": int,
     "interval_s": float}."""
     CYCLES = 2
     STATUS = 3
@@ -48,109 +48,116 @@ class Telemetry(IntEnum):
 
 @unique
 class Control(IntEnum):
-    """Kinds on `Channel.CONTROL`; each is answered by REPLY with the same request id."""
+    """Message kinds on `Channel.CONTROL`. The response to a request is a REPLY with the same request id."""
 
     REPLY = 0
     PROFILE = 2
-    """Body {"seconds": float}: sample the node's event loop; the reply's files map names to bytes, and its
-    decisions count those committed meanwhile."""
+    """Profile the node's event loop. Body {"seconds": float}. The response has the profile's files, as bytes by name,
+    and the number of decisions committed meanwhile."""
     PROOFS_WANTED = 3
-    """Node to node: send the certificates of open decisions (after a restore from a peer's snapshot). No body."""
+    """Node to node, after restoring a peer's snapshot: request the certificates of open decisions. No body."""
     PROOFS = 4
-    """The answer; the body is that of `core.state.snapshot.proofs_of`."""
+    """The response to PROOFS_WANTED; the body comes from `core.state.snapshot.proofs_of`."""
     EPOCH = 5
-    """Which epoch runs, and who is in it: what a change of membership or of the mode must be signed over. Beside it the
-    toggles that hold: {"toggles"}."""
+    """Request the current epoch and its members, which are needed to sign a change of membership or mode. The response
+    also has the current toggles: {"toggles"}."""
     CHANGE_MEMBERS = 6
     """Body {"change": bytes}: a change of membership that an operator signed (`net.consensus.epoch`)."""
     TRADING = 7
-    """Body {"change": bytes}: a signed change of the trading state (`core.state.signed_changes`); to the gateway, which
-    obeys a stricter state at once and answers {"text", "orders_sent", "cancels_sent"}, and to the leader, which commits
-    it; "overtaken" in its answer: a change of a later date keeps trading looser, so this is to be signed again.
+    """Change the trading state. Body {"change": bytes}, signed (`core.state.signed_changes`).
+
+    The gateway applies a stricter state at once and responds with {"text", "orders_sent", "cancels_sent"}. The leader
+    commits the change. If its response has "overtaken" set, a newer change keeps the state less strict, and the
+    operator must sign again.
     """
     SET_TOGGLES = 8
-    """Body {"change": bytes}: toggles that an operator signed (`core.state.signed_changes`); answered {"text", "stale"}
-    once they hold."""
+    """Body {"change": bytes}: toggles that an operator signed (`core.state.signed_changes`). The response {"text",
+    "stale"} is sent once they are in force."""
     TRACE = 9
-    """Body {"after_ns": int}: what this node did when, lately, of which the end lies after that of its own clock
-    (`core.tracing.cycle_trace.TraceBuffer.to_dict`); to the gateway, what it and the session's own venue did."""
+    """Request the timed intervals that ended after {"after_ns": int} on the receiver's clock
+    (`core.tracing.cycle_trace.TraceBuffer.to_dict`). The gateway includes those of the session's own venue."""
     FAULT = 10
-    """Body {"fault": str}: do wrong on purpose from now on (`core.model.records.Fault`), or do right again."""
+    """Body {"fault": str}: start or end an injected fault (`core.model.records.Fault`)."""
     SESSION = 11
-    """What a monitor without the session's directory must know: {"name", "settings"}. No body."""
+    """Request the session's {"name", "settings"}, for a monitor without the session directory. No body."""
     LADDER = 13
-    """To the gateway, body {"instrument": str, "levels": int}: the venue's book (`core.model.book_ladder`)."""
+    """Request the venue's order book (`core.model.book_ladder`) from the gateway. Body {"instrument": str, "levels":
+    int}."""
     CLAIM = 12
     """Take or give up control (`core.model.messages.Claim`)."""
     TIMERS = 15
-    """Body {"on": bool}: time the spans of a cycle, or only the cycle; this node alone, until it is asked again."""
+    """Body {"on": bool}: time every span of a cycle, or only the whole cycle. Affects only the receiving node."""
     CYCLES = 16
-    """Body {"cycles": int}: trade so many in all before resting; this node alone, until it is started again. Of a swarm
-    that trades without end, or for longer, nothing changes."""
+    """Body {"cycles": int}: raise the total number of cycles to trade before resting. Affects only the receiving node,
+    until it restarts. Ignored if the node has a higher limit or none."""
     CHART = 18
-    """Body {"instrument": str, "steps": int}: the last so many prices and the equity (`core.model.price_chart`)."""
+    """Request the latest prices and equity (`core.model.price_chart`). Body {"instrument": str, "steps": int}."""
     ORDER = 19
-    """To the gateway, body {"order": str}, a client order id: what became of it (`core.model.order_history`). To a
-    node, with the place of its decision, {"order", "epoch", "index", "position"}: who proposed it, and who thought what
-    of it."""
+    """Request an order's history (`core.model.order_history`). The gateway takes {"order": client order id} and returns
+    the state changes. A node takes {"order", "epoch", "index", "position"} and returns the decision's proposer and the
+    opinions on it."""
     DENIED = 21
-    """The latest decisions that were denied: {"decisions"}, as of `core.model.order_history`. No body."""
+    """Request the latest denied decisions, {"decisions"}; see `core.model.order_history`. No body."""
     PROCESS = 20
-    """What the node's process uses (`core.model.records.ProcessUse`). No body."""
+    """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40
-    """To the gateway. Body {}: the orders in doubt, {"orders"}. Body {"resolution"}: end one of them, {"text"}. See
-    `core.model.resolution`."""
+    """To the gateway. Body {}: list the orders in doubt, response {"orders"}. Body {"resolution"}: end one of them,
+    response {"text"}. See `core.model.resolution`."""
     RECORDER = 60
-    """To a node, body {"note": bytes}: a recorder's note to the others; the reply {"notes"} holds theirs."""
+    """Recorder to node. Body {"note": bytes}: a note for the other recorders. The response {"notes"} holds theirs."""
     DISK = 30
     """Node to node: the body is the id of the sender's disk (`core.node.members.first_start`)."""
     KNOWN_DISK = 31
-    """The response: the first disk id that was seen with the receiver's key."""
+    """The response to DISK: the first disk id that was seen with the receiver's key."""
     HISTORY_WANTED = 32
-    """Node to node, body [after, last]: send the orders of these log entries (`core.node.members.backfill`)."""
+    """Node to node, body [after, last]: request the orders of these log entries (`core.node.members.backfill`)."""
     HISTORY = 33
-    """The response: a compressed `Excerpt`."""
+    """The response to HISTORY_WANTED: a compressed `Excerpt`."""
     LIMITS = 14
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17
     """Body {"change": bytes}: parameters of the user's own strategy that an operator signed."""
     MEMBER = 50
-    """To a node, gateway or recorder, like the next three (`core.runtime.remote`): {"version", "nonce"}. No body."""
+    """Request the {"version", "nonce"} of a node, gateway or recorder (`core.runtime.remote`). No body."""
     STOP = 51
-    """Body {"signature": bytes}: end the process for good. An operator signs the member's key and nonce."""
+    """Body {"signature": bytes}: stop the process permanently. An operator signs the member's key and nonce."""
     FILES = 52
-    """Body {"part": str}: take a snapshot of that part of the member's records; {"files": {name: bytes}}."""
+    """Body {"part": str}: take a snapshot of that part of the member's records. Response {"files": {name: bytes}}."""
     READ = 53
-    """Body {"name", "page", "digests"}: the first page of a snapshot's file, from `page` on, that the asker lacks."""
+    """Body {"name", "page", "digests"}: request the first page of a snapshot's file, from `page` on, that the sender
+    lacks."""
     RELAY = 54
-    """To a node. Body {"to", "kind", "values"}: pass one of the four on to a recorder. Body {}: the sender is one."""
+    """To a node. Body {"to", "kind", "values"}: forward a MEMBER, STOP, FILES or READ request to a recorder. Body {}:
+    register the sender as a recorder."""
 
 
 @unique
 class OrderKind(IntEnum):
-    """Kinds on `Channel.ORDER`, between the leading node and the gateway."""
+    """Message kinds on `Channel.ORDER`, between the nodes and the gateway."""
 
     PREPARE = 1
-    """An uncommitted payload: build its orders, send nothing."""
+    """Leader to gateway: build the orders of an uncommitted payload, but do not send them."""
     EXECUTE = 2
-    """A committed entry with its certificate and the positions in it to send now."""
+    """Leader to gateway: send the orders at the given positions of a committed entry, which comes with its
+    certificate."""
     JOURNALED = 3
     PLACED = 4
     """The venue acknowledged the order."""
     CLOSED = 5
-    """The order ended; the body names ids and, in the same order, states."""
+    """Orders have ended; the body lists their ids and, in the same order, their states."""
     REPORTS_SINCE = 6
     REPORTS = 7
     REFUSED = 8
     VENUE = 9
-    """The gateway's word on the venue; body {"state": str, "generation": int}."""
+    """Gateway to node: the state of the venue connection; body {"state": str, "generation": int}."""
     MEMBERS = 10
-    """A node's word on who votes, and how; body {"epoch": int, "mode": int, "membership": bytes, "rules": int}
-    (`net.consensus.membership`). Release 0.1 leaves `rules` out and means the first."""
+    """Node to gateway: the current voters (`net.consensus.membership`), consensus mode and log version; body {"epoch":
+    int, "mode": int, "membership": bytes, "rules": int}. Release 0.1 omits `rules`, which means version 1."""
     TRADING = 11
-    """Node to gateway: the committed entry of a change of the trading state or of the limits; body {"proof": bytes}.
-    Or the last such change that holds at the node, as a payload of the log; body {"applied": bytes}.
-    Gateway to node: a change that the gateway signed, to be committed; body {"change": bytes, "generation": int}.
+    """Node to gateway: a change of the trading state or of the limits. The body is either {"proof": bytes}, the
+    committed entry, or {"applied": bytes}, the log payload of the last such change that the node applied.
+
+    Gateway to node: a change of the trading state to be committed; body {"change": bytes, "generation": int}.
     """
     GENERATION = 16
     """Node to gateway: the appointed generation; body {"number": int, "nonce": bytes, "wanted": bool}. `wanted`: the
@@ -166,7 +173,7 @@ class OrderKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
-    """One node's status push."""
+    """The status that a node pushes to monitors."""
 
     status: NodeStatus
     toggles: Toggles
@@ -181,27 +188,28 @@ class NodeReport:
     captions: tuple[str, ...]
     market: str
     trading: str = "active"
-    """`core.state.signed_changes.TradingState` of the log as this node has applied it."""
+    """The `core.state.signed_changes.TradingState` in this node's replicated state."""
     trading_reason: str = ""
     fault: str = "none"
-    """What the node does wrong on purpose (`core.model.records.Fault`)."""
+    """The fault injected into this node (`core.model.records.Fault`)."""
     in_control: InControl | None = None
     limits: dict[str, float] = field(default_factory=dict)
-    """`core.state.limits.Limits` as this node has applied them: quote currency, the price band in basis points."""
+    """This node's `core.state.limits.Limits` by name: in basis points if the name ends in `_bps`, else quote
+    currency."""
     results: ResultsRow | None = None
     denials: tuple[tuple[str, int], ...] = ()
-    """Why decisions were denied, since this process started; the most frequent first."""
+    """Number of denied decisions by reason since this process started, the most frequent first."""
     told_ns: int = 0
-    """When this was so, by the node's clock (Unix)."""
+    """Unix time of this report, by the node's clock."""
     signed_ns: int = 0
-    """The latest date of an operator's signed change that this node has applied: a new one needs a later date."""
+    """Timestamp of the newest operator change that this node has applied; a new change needs a later one."""
     claimed_ns: int = 0
-    """The latest date of a claim to control that this node has heard."""
+    """Timestamp of the newest claim to control that this node has received."""
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayReport:
-    """The gateway's status push; `orders` are those that changed since the last one."""
+    """The status that a gateway pushes to monitors. `orders` holds the orders that changed since the last push."""
 
     pid: int
     venue: str
@@ -211,14 +219,14 @@ class GatewayReport:
     orders: tuple[OrderRow, ...]
     events: tuple[EventRow, ...] = field(default=())
     trading: str = "active"
-    """What the gateway lets through: as strict as the log's state, or stricter."""
+    """The trading state that the gateway enforces: at least as strict as the log's."""
     trading_reason: str = ""
     signed_ns: int = 0
-    """The date of the change of the trading state that it obeyed last."""
+    """Timestamp of the last change of the trading state that the gateway applied."""
     changes: tuple[ChangeCount, ...] = ()
     """Orders that the gateway or the venue denied, or that ended unfilled, by reason."""
     generation: int = 0
-    """The generation that the gateway acts as; 0 on a standby, and under rules 1 and 2."""
+    """The gateway's generation; 0 on a standby, and under log versions 1 and 2."""
     standby: bool = False
     """Whether the gateway waits for an appointment. It then has no link to the venue."""
     orders_in_doubt: int = 0
@@ -228,7 +236,7 @@ class GatewayReport:
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:
-    """What an operator must know of the running epoch; the answer to `Control.EPOCH`."""
+    """Return the response to `Control.EPOCH`: the fields of the epoch that an operator needs to sign changes."""
     return {
         "number": epoch.number,
         "mode": int(epoch.mode),
@@ -256,12 +264,12 @@ def epoch_from_dict(values: dict[str, Any]) -> Epoch:
 
 
 def pack(values: Any) -> bytes:
-    """MessagePack of plain values."""
+    """Encode plain values as MessagePack."""
     return bytes(msgpack.packb(values))
 
 
 def unpack(body: bytes) -> Any:
-    """Plain values back; raises ValueError on anything malformed."""
+    """Decode MessagePack. Raises ValueError if `body` is malformed."""
     try:
         return msgpack.unpackb(body, strict_map_key=False)
     except Exception as error:
@@ -269,7 +277,7 @@ def unpack(body: bytes) -> Any:
 
 
 def application(channel: Channel, kind: int, values: Any = None, *, request_id: int = 0) -> Application:
-    """An application message with a MessagePack body and no records."""
+    """Build an application message with a MessagePack body and no records."""
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
@@ -281,7 +289,7 @@ def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
     values["toggles"] = record.toggles.as_dict()
     for name in _ARRAYS:
         values[name] = values[name].tobytes()
-    del values["own_spans"]  # an earlier release reads cycles that have none
+    del values["own_spans"]  # earlier releases can read a cycle only without these fields
     if not record.market_ns:
         del values["market_ns"]
     if record.cpu_ms is None and record.run_queue_ms is None:
@@ -306,18 +314,18 @@ def cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
 
 
 def report_message(report: NodeReport | GatewayReport) -> Application:
-    """The push of a status: read straight from the records, up to ten times a second for each monitor."""
+    """Build a status push. It is encoded directly from the records, as each monitor gets up to ten per second."""
     kind = Telemetry.STATUS if isinstance(report, NodeReport) else Telemetry.GATEWAY
     return Application(Channel.TELEMETRY, kind, 0, 0, 0, b"", _REPORTS.encode(report))
 
 
 def node_report(body: bytes) -> NodeReport:
-    """The body of a node's `report_message`; raises ValueError on anything else."""
+    """Decode the body of a node's `report_message`. Raises ValueError if it is malformed."""
     return _report(_NODE_REPORT, body)
 
 
 def gateway_report(body: bytes) -> GatewayReport:
-    """The body of the gateway's `report_message`; raises ValueError on anything else."""
+    """Decode the body of a gateway's `report_message`. Raises ValueError if it is malformed."""
     return _report(_GATEWAY_REPORT, body)
 
 
@@ -332,7 +340,7 @@ def _report(decoder: msgspec.msgpack.Decoder[_Report], body: bytes) -> _Report:
 
 
 def plain_number(value: object) -> float | int:
-    """A NumPy scalar as a number of Python's: for encoders that know only these."""
+    """Convert a NumPy scalar to a Python number, for encoders that do not support NumPy."""
     if isinstance(value, np.generic):
         number: float | int = value.item()
         return number
@@ -350,7 +358,7 @@ LABEL_CHARACTERS_MAX: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """An operator takes control, or gives it up (`held` False). `label` says who that is, in its own words."""
+    """An operator's request to take control, or to give it up (`held` False). `label` is the operator's chosen name."""
 
     claimed_ns: int
     held: bool

@@ -21,7 +21,7 @@ LATE_VETO_REASONS: Final = {
 LATE_VETOES: Final = {reason: code for code, reason in LATE_VETO_REASONS.items()}
 
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
-"""How the reason begins for a paper order that the real exchange would have rejected."""
+"""Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
@@ -45,7 +45,7 @@ _ABOUT_RULES: Final = re.compile(
 
 
 def may_follow_rule_change(reason: str) -> bool:
-    """Return whether a change of the venue's status, tick size, lot size or minimums would explain a refusal."""
+    """Return whether a change of the venue's status, tick size, lot size or minimums could explain this refusal."""
     return _ABOUT_RULES.search(reason) is not None
 
 

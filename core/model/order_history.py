@@ -15,14 +15,14 @@ from core.model.records import OrderState
 
 @dataclass(frozen=True, slots=True)
 class PeerOpinion:
-    """What one node signed about a proposal."""
+    """One node's signed opinion on a proposal."""
 
     node: int
     side: str
-    """What its own agents would do: `buy`, `sell` or `hold`."""
+    """The action that the node's own agents would take: `buy`, `sell` or `hold`."""
     confidence: float
     veto: str
-    """Why it refused the proposal; empty where it did not."""
+    """Why the node vetoed the proposal; empty if it did not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,16 +31,16 @@ class Decision:
 
     proposer: int
     agent: str
-    """The agent, or the rule, that had the largest say."""
+    """The agent or rule that contributed most to the proposal."""
     confidence: float
     target: float
-    """What the strategy wants to hold afterwards; below 0 is short."""
+    """The position that the strategy wants after the order; negative means short."""
     opinions: tuple[PeerOpinion, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class DeniedDecision:
-    """A proposal that the swarm refused: no order came of it."""
+    """A proposal that the swarm denied, so that no order was sent."""
 
     step: int
     instrument: str
@@ -48,16 +48,16 @@ class DeniedDecision:
     quantity: float
     limit_price: float
     veto: str
-    """Why."""
+    """The reason for the denial."""
     decision: Decision
 
 
 @dataclass(frozen=True, slots=True)
 class OrderChange:
-    """A change of state, with what was traded by it."""
+    """A change of an order's state, with the fill that caused it, if any."""
 
     time_ns: int
-    """Unix time, by the clock of whoever told it: the venue, or the gateway."""
+    """Unix time, by the clock of the change's source: the venue or the gateway."""
     state: OrderState
     quantity: float
     price: float
@@ -67,7 +67,7 @@ class OrderChange:
 
 @dataclass(frozen=True, slots=True)
 class OrderHistory:
-    """Times are Unix times on the gateway's clock, and 0 where the gateway no longer knows them."""
+    """The history of one order. Times are Unix times on the gateway's clock, or 0 if it has not kept them."""
 
     epoch: int
     index: int
@@ -80,22 +80,22 @@ class OrderHistory:
     sent_ns: int
     answered_ns: int
     changes: tuple[OrderChange, ...]
-    """Oldest first."""
+    """The order's state changes, oldest first."""
     decision: Decision | None = None
     decision_note: str = ""
-    """Why there is none."""
+    """Why `decision` is None."""
 
     def to_dict(self) -> dict[str, Any]:
         return asdict(self)
 
     @classmethod
     def from_dict(cls, values: object) -> OrderHistory:
-        """Raises ValueError for what is none."""
+        """Undo `to_dict`. Raises ValueError for invalid values."""
         return _converted(values, cls)
 
 
 def denied_decisions(values: object) -> list[DeniedDecision]:
-    """A list of them back from plain values. Raises ValueError for anything else."""
+    """Convert plain values to a list of denied decisions. Raises ValueError for invalid values."""
     return _converted(values, list[DeniedDecision])
 
 

@@ -19,7 +19,7 @@ STATUS_CHARACTERS_MAX: Final = 100
 _EXPONENT_MAX: Final = 40
 _DIGITS_MAX: Final = 100
 _COUNT_MAX: Final = 1 << 62
-"""No order reaches this many ticks, lots or quanta, so a larger step or minimum means the same."""
+"""Cap for steps and minimums. No order reaches this many ticks, lots or quanta, so capping changes nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +30,12 @@ class InstrumentRules:
     lot_size: Decimal
     quantity_min: Decimal
     value_min: Decimal
-    """Quote currency."""
+    """Minimum order value in the quote currency."""
     status: str = ""
-    """Why the venue takes no orders, in its own words; empty while it does."""
+    """The venue's reason for taking no orders; empty while it takes them."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a number that is negative, or so long that arithmetic on it would block a node."""
+        """Raise ValueError for a number that is negative, or so long that arithmetic on it would block a node."""
         for number in (self.tick_size, self.lot_size, self.quantity_min, self.value_min):
             is_short = len(number.as_tuple().digits) <= _DIGITS_MAX and abs(number.adjusted()) <= _EXPONENT_MAX
             if not (number.is_finite() and is_short and number >= 0):
@@ -48,9 +48,9 @@ class OrderGrid(NamedTuple):
     """The orders that the venue accepts for one instrument, in the session's units."""
 
     order_lots: int
-    """A quantity is a multiple of this."""
+    """An order's quantity must be a multiple of this."""
     price_ticks: int = 1
-    """A limit price is a multiple of this."""
+    """A limit price must be a multiple of this."""
     lots_min: int = 0
     value_min_quanta: int = 0
     is_stopped: bool = False

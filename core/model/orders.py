@@ -1,4 +1,4 @@
-"""Orders: the request, the present state, and the venue's reports. All immutable."""
+"""Immutable types for orders (request, current state, execution reports), their life cycle and their ids."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ class TimeInForce(StrEnum):
     GTC = "GTC"
     """Rests in the book until it is filled or cancelled."""
     IOC = "IOC"
-    """Takes what it can at once; the rest expires."""
+    """Immediate or cancel: fills what it can at once; the rest expires."""
     FOK = "FOK"
-    """All of it at once, or nothing."""
+    """Fill or kill: fills completely at once, or not at all."""
     POST_ONLY = "POST_ONLY"
-    """Rests, or is refused if it would take."""
+    """Rests in the book; rejected if it would take liquidity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,20 +53,20 @@ class OrderRequest:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """How one order stands. `core.model.orders` makes the next value from this one."""
+    """The current state of one order. `move` and `fill` return its next state."""
 
     request: OrderRequest
     state: OrderState
     cumulative_quantity: int = 0
     """Lots filled so far."""
     value_quanta: int = 0
-    """Sum of lots times ticks over its fills: exact, in cash quanta."""
+    """Exact value of the fills in cash quanta: the sum of lots times ticks."""
     fee_quanta: int = 0
     trade_ids: frozenset[int] = frozenset()
     venue_order_id: int = 0
-    """0 until the venue has named it."""
+    """The venue's id for the order; 0 until the venue has assigned one."""
     reason: str = ""
-    """Why it was refused, expired or is unknown; empty where there is nothing to say."""
+    """Why the order was refused, has expired or is in an unknown state; otherwise empty."""
 
     @property
     def leaves_quantity(self) -> int:
@@ -91,7 +91,7 @@ class ExecutionReport:
     cumulative_quantity: int
     reason: str
     ts_ns: int
-    """Venue's time of the change, Unix."""
+    """Unix time of the change, by the venue's clock."""
     sequence: int
     instrument: int
     side: int
@@ -100,44 +100,41 @@ class ExecutionReport:
     position: int
 
 
-# The life cycle of an order: one table of transitions, and the functions that apply it.
-#
-# A fill is a fact, whatever state we had assumed. So it is accepted in every state in which the order may have been at
-# the venue, even after a cancel or an expiry, whose reports may have crossed it. Any other transition that is not in
-# the table is refused.
+# The life cycle of an order. A fill is accepted in every state in which the order may have been at the venue, even
+# after a cancel or an expiry, whose reports can overtake it. Any transition that is not in the table is refused.
 
 _AT_VENUE: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.FILLED, S.CANCELLED, S.EXPIRED})
 
 TRANSITIONS: Final[dict[S, frozenset[S]]] = {
     S.INITIALISED: frozenset({S.SUBMITTED, S.DENIED}),
-    # An answer may be lost, so that the first we hear is any later state.
+    # A response may be lost, so the first report can show any later state.
     S.SUBMITTED: _AT_VENUE | {S.REJECTED, S.UNKNOWN, S.PENDING_CANCEL},
     S.ACCEPTED: frozenset({S.PARTIALLY_FILLED, S.FILLED, S.PENDING_CANCEL, S.CANCELLED, S.EXPIRED, S.UNKNOWN}),
     S.PARTIALLY_FILLED: frozenset({S.PARTIALLY_FILLED, S.FILLED, S.PENDING_CANCEL, S.CANCELLED, S.EXPIRED, S.UNKNOWN}),
-    # ACCEPTED and PARTIALLY_FILLED again: the venue refused the cancel, or a fill came first.
+    # Back to ACCEPTED or PARTIALLY_FILLED if the venue refused the cancel, or a fill came first.
     S.PENDING_CANCEL: _AT_VENUE | {S.PENDING_CANCEL, S.REJECTED, S.UNKNOWN},
     S.UNKNOWN: _AT_VENUE | {S.REJECTED, S.PENDING_CANCEL},
-    # Late fills: the order stays cancelled or expired with more filled, or turns out filled.
+    # After a late fill the order stays cancelled or expired, unless the fill completes it.
     S.CANCELLED: frozenset({S.CANCELLED, S.FILLED}),
     S.EXPIRED: frozenset({S.EXPIRED, S.FILLED}),
     S.FILLED: frozenset(),
     S.REJECTED: frozenset(),
     S.DENIED: frozenset(),
 }
-"""From each state, the states that may follow."""
+"""The states that may follow each state."""
 
 FINAL: Final = frozenset({S.FILLED, S.CANCELLED, S.REJECTED, S.EXPIRED, S.DENIED})
-"""Nothing more is expected; only a late fill may still come, after CANCELLED or EXPIRED."""
+"""States in which an order has ended. A late fill may still follow CANCELLED or EXPIRED."""
 
 OPEN: Final = frozenset({S.SUBMITTED, S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL, S.UNKNOWN})
-"""The venue may hold it."""
+"""States in which the venue may hold the order."""
 
 NUMBER_MAX: Final = 2**63 - 1
-"""The journal holds no larger number."""
+"""The largest integer that the journal can store."""
 
 
 class RefusedTransition(ValueError):
-    """A state jump that the life cycle does not hold; the order is unchanged."""
+    """The life cycle does not allow this change of state; the order is unchanged."""
 
     def __init__(self, client_order_id: str, old: S, new: S, detail: str = "") -> None:
         super().__init__(f"order {client_order_id}: {old} -> {new} is refused{': ' if detail else ''}{detail}")
@@ -147,7 +144,7 @@ class RefusedTransition(ValueError):
 
 
 class InvalidOrder(ValueError):
-    """An order's terms make no sense; the text names the field."""
+    """An order has an invalid field, which the message names."""
 
 
 _COUNTS: Final = ("quantity_lots", "limit_ticks", "step", "epoch", "index", "position")
@@ -173,10 +170,10 @@ def initialise(request: OrderRequest) -> Order:
 
 
 def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Order:
-    """The order in its next state, for changes that carry no fill. Raises RefusedTransition.
+    """Return the order in state `new`, for a change without a fill. Raises RefusedTransition.
 
-    FILLED and PARTIALLY_FILLED are reached by `fill` alone, except back from UNKNOWN or PENDING_CANCEL to
-    PARTIALLY_FILLED with what is already filled.
+    Only `fill` leads to FILLED. `move` leads to PARTIALLY_FILLED only if the order already has fills, as on a return
+    from UNKNOWN or PENDING_CANCEL.
     """
     old = order.state
     if new not in TRANSITIONS[old]:
@@ -209,9 +206,9 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
 def fill(
     order: Order, trade_id: int, quantity: int, price_ticks: int, fee_quanta: int, venue_order_id: int = 0
 ) -> Order | None:
-    """The order after one fill, or None where this trade id was counted already.
+    """Return the order after one fill, or None if this trade id was already counted.
 
-    Raises RefusedTransition where the order cannot have traded, or the fill is larger than what is left.
+    Raises RefusedTransition if the order cannot have traded, or the fill exceeds the unfilled quantity.
     """
     if trade_id in order.trade_ids:
         return None
@@ -236,31 +233,31 @@ def fill(
 
 
 def _state_after_part(old: S) -> S:
-    # A cancel that is on its way, and an end that was reported already, both outlast a partial fill.
+    # A partial fill does not undo a pending cancel, or an end that was already reported.
     return old if old in (S.PENDING_CANCEL, S.CANCELLED, S.EXPIRED) else S.PARTIALLY_FILLED
 
 
 # The client order id is a hash of the committed decision, so every sender uses the same one.
 
 CLIENT_ORDER_ID: Final = re.compile(r"[.A-Z:/a-z0-9_-]{1,36}")
-"""What Binance Spot accepts as newClientOrderId."""
+"""The ids that Binance Spot accepts as newClientOrderId."""
 
 _PLACE = struct.Struct("<QQI")
 _URL_SAFE: Final = bytes.maketrans(b"+/", b"-_")
 
 PREFIX: Final = "tt-"
-"""Marks an order as ours among those of the account."""
+"""Prefix of a client order id that distinguishes our orders from the account's others."""
 
 
 TRANSFER: Final = "transfer"
-"""In a report, instead of the id of an order: the account holds more or less by no order of ours. `last_price_ticks` is
-by how many lots, `fee_quanta` how much cash went."""
+"""Replaces the client order id in a report of a balance change that none of our orders caused. In such a report,
+`last_price_ticks` is the change in lots and `fee_quanta` is the decrease in cash."""
 
 
 def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str:
-    """35 characters of Binance's alphabet: 192 bits of SHA-256 over the decision's place in the log and its digest.
+    """Return a decision's client order id: `PREFIX` and 192 bits of SHA-256, 35 characters that Binance accepts.
 
-    `epoch` and `index` name the log entry, `position` the row within it, `digest` what was decided.
+    `epoch` and `index` identify the log entry, `position` the row within it, and `digest` the decision's content.
     Raises ValueError for a negative or oversized number.
     """
     try:
@@ -274,5 +271,5 @@ def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str
 
 
 def is_client_order_id(text: object) -> bool:
-    """Whether the venue would take `text` as a client order id."""
+    """Return whether the venue would accept `text` as a client order id."""
     return isinstance(text, str) and CLIENT_ORDER_ID.fullmatch(text) is not None

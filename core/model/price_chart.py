@@ -15,7 +15,7 @@ _ARRAYS: Final[dict[str, Any]] = {"steps": np.int64, "times_ns": np.int64, "clos
 
 @dataclass(frozen=True, slots=True)
 class ChartFill:
-    """What one order traded; price and quantity in units, not ticks and lots."""
+    """The fills of one order; price and quantity are in units, not ticks and lots."""
 
     step: int
     bought: bool
@@ -25,21 +25,21 @@ class ChartFill:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PriceChart:
-    """Arrays [k], oldest first."""
+    """The price and equity history of one instrument. All arrays have shape [k], oldest first."""
 
     instrument: str
     steps: NDArray[np.int64]
-    """Ascending; negative for what a lap has of the time before its first step."""
+    """Market steps, ascending; negative for the history before a lap's first step."""
     times_ns: NDArray[np.int64]
     """Unix time at which each step was complete, in the recording or at the exchange."""
     closes: NDArray[np.float64]
-    """Quote currency."""
+    """Closing prices in the quote currency."""
     equity: NDArray[np.float64]
-    """Quote currency, behind what was decided at the step; NaN where that is not known."""
+    """Equity in the quote currency after each step's decisions; NaN where it is unknown."""
     fills: tuple[ChartFill, ...] = ()
 
     def until(self, step: int) -> PriceChart:
-        """The part up to a step of the same lap. Raises ValueError where it is too long ago."""
+        """Return the chart up to `step` of the same lap. Raises ValueError if that step is older than the chart."""
         count = int(np.searchsorted(self.steps, step, side="right"))
         if not count or self.steps[count - 1] < min(step, 0):
             raise ValueError("cannot draw the chart: prices that old are no longer available")
@@ -56,13 +56,13 @@ class PriceChart:
         return replace(self, **arrays)
 
     def to_dict(self) -> dict[str, object]:
-        """All but the fills, for MessagePack."""
+        """Return plain values for MessagePack, without the fills."""
         arrays = {name: getattr(self, name).astype(kind).tobytes() for name, kind in _ARRAYS.items()}
         return {"instrument": self.instrument, **arrays}
 
     @classmethod
     def from_dict(cls, values: dict[str, Any], fills: Iterable[ChartFill] = ()) -> PriceChart:
-        """Raises KeyError, TypeError or ValueError for what is none."""
+        """Undo `to_dict`. Raises KeyError, TypeError or ValueError for invalid values."""
         arrays = {name: np.frombuffer(values[name], kind) for name, kind in _ARRAYS.items()}
         if len({len(array) for array in arrays.values()}) != 1 or not arrays["steps"].size:
             raise ValueError("a chart's arrays must be non-empty and of equal length")

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 POINTS_MAX: Final = 128
-"""An even number. Beyond it, every second point is dropped."""
+"""Maximum number of points; must be even. Beyond it, every second point is dropped."""
 _POINT: Final = np.dtype(("<f2", 3))
 """Profit, buy-and-hold and drawdown as fractions; NaN if unknown. Three significant digits are enough to draw them."""
 
@@ -23,7 +23,7 @@ class ProfitHistory:
     stride: int
     """Market steps between two points."""
     packed: bytes
-    """Point i is of step i * stride, except the last, which is of the latest step."""
+    """The encoded points. Point i belongs to step i * stride; the last point belongs to the latest step."""
     buy_and_hold: float | None
     """The benchmark's latest return; None if the node missed the first prices of a live market."""
     first_ns: int
@@ -48,7 +48,7 @@ class ProfitSampler(msgspec.Struct):
     """Deepest drawdown since the last point."""
 
     def see(self, equity: float) -> None:
-        """Take the equity of the next step."""
+        """Update the high and the drawdown with the equity of the next step."""
         self.high = max(self.high, equity)
         self.drawdown = max(self.drawdown, 1.0 - equity / self.high if self.high > 0.0 else 0.0)
 

@@ -23,13 +23,13 @@ class Side(IntEnum):
 
 
 class Reason(IntEnum):
-    """Which agent, or which rule, had the largest say in a proposal."""
+    """The agent or rule that contributed most to a proposal."""
 
     NONE = 0
     OWN = 64
-    """The user's own strategy. Numbers below are for agents that are added to the built-in ones."""
+    """The user's own strategy. Lower numbers are reserved for built-in agents."""
     STOP_LOSS = 65
-    """This and the next two: a stop of the user's strategy closes the position, or keeps the instrument flat."""
+    """Like TAKE_PROFIT and TRAILING_STOP: a stop of the user's strategy closes the position or keeps it flat."""
     TAKE_PROFIT = 66
     TRAILING_STOP = 67
     PATTERN = 1
@@ -44,7 +44,7 @@ class Reason(IntEnum):
 
 
 class Veto(IntEnum):
-    """Why a peer refuses a proposal; 0 is no veto."""
+    """The reason for denying a proposal; 0 means no veto."""
 
     NONE = 0
     PRICE_BAND = 1
@@ -55,27 +55,27 @@ class Veto(IntEnum):
     STALE_DATA = 5
     """The peer's own feed has not reached the proposal's step."""
     MEMORY = 6
-    """The peer remembers that this went wrong."""
+    """The peer's trade memory shows that similar trades lost money."""
     DUPLICATE = 7
-    """A proposal of this step and instrument was already committed."""
+    """A proposal for this step and instrument was already committed."""
     STALE_STATE = 8
-    """The limits were judged on a state too far back in the log, or on one that does not come before the entry."""
+    """The limits were checked against a state that is too old, or that does not precede the entry."""
     HALTED = 9
-    """The kill switch: nothing is ordered."""
+    """The kill switch is on: no orders are allowed."""
     REDUCING = 10
-    """Only what brings a position closer to zero is ordered."""
+    """Only orders that bring a position closer to zero are allowed."""
     ORDER_RATE = 11
-    """More orders a second than the peer lets pass."""
+    """The order would exceed the peer's limit on orders per second, or the limit on open orders."""
     VAR_BUDGET = 12
-    """The value at risk, with this order, is beyond its budget by the peer's own feed."""
+    """With this order, the value at risk would exceed its budget, according to the peer's own feed."""
     DAILY_LOSS = 13
-    """The loss of the day is beyond its limit by the peer's own marks."""
+    """The day's loss exceeds its limit at the peer's own mark prices."""
     CLOCK_SKEW = 14
     """The proposer's clock and the peer's are too far apart."""
     SHORT_SALE = 15
-    """It would sell more than is held, which the account cannot."""
+    """The order would sell short more than the limits allow."""
     BAR_DIFFERS = 16
-    """Live markets: the peer's exchange told it other prices of that step."""
+    """Live markets only: the peer received different prices for that step from the exchange."""
     REPLACED_GATEWAY = 30
     """The decision names a gateway generation that is not the appointed one."""
     IN_DOUBT = 31
@@ -83,7 +83,7 @@ class Veto(IntEnum):
 
 
 _VETO_MAX: Final = max(int(veto) for veto in Veto if veto < Veto.REPLACED_GATEWAY)
-"""The highest code that counts in a peer's opinion. Only the state machine gives the later ones."""
+"""The highest code that counts in a peer's opinion. Only the state machine assigns higher codes."""
 
 STOP_REASONS: Final = frozenset(map(int, (Reason.STOP_LOSS, Reason.TAKE_PROFIT, Reason.TRAILING_STOP)))
 
@@ -128,12 +128,12 @@ BAR_DTYPE: Final = np.dtype(
         ("instrument", "<u2"),
     ]
 )
-"""What one instrument did within one step of a live market (50 bytes)."""
+"""One instrument's OHLCV bar for one market step (50 bytes)."""
 BAR_VALUES: Final = ("open", "high", "low", "close", "volume")
 
 
 def bar_rows(steps: NDArray[np.int64], instruments: NDArray[Any], bars: NDArray[np.int64]) -> NDArray[np.void]:
-    """BAR_DTYPE[k] of `steps` int64[k], `instruments` [k] and `bars` int64 [k, 5] in the order of `BAR_VALUES`."""
+    """Build BAR_DTYPE[k] from `steps` int64[k], `instruments` [k] and `bars` int64[k, 5] in `BAR_VALUES` order."""
     rows: NDArray[np.void] = np.zeros(len(bars), BAR_DTYPE)
     rows["step"], rows["instrument"] = steps, instruments
     for at, name in enumerate(BAR_VALUES):
@@ -155,9 +155,9 @@ def is_absent(bars: NDArray[np.void]) -> NDArray[np.bool_]:
 
 
 def veto_quorum(node_count: int) -> int:
-    """Vetoes of distinct peers that deny a proposal: f + 1, f = (n - 1) // 3.
+    """Return how many peers must veto a proposal to deny it: f + 1, where f = (n - 1) // 3.
 
-    So at least one honest peer said no, and f traitors alone cannot stop trading.
+    At least one of them is then honest, so f Byzantine nodes alone cannot stop trading.
     """
     if node_count < 1:
         raise ValueError(f"cannot use {node_count} nodes; must be 1 or more")
@@ -167,11 +167,11 @@ def veto_quorum(node_count: int) -> int:
 def tally(
     proposals: NDArray[Any], opinions_by_peer: Mapping[int, NDArray[Any]], node_count: int, silent: int = 0
 ) -> NDArray[np.uint8]:
-    """Veto codes uint8[rows]: 0 lets a proposal pass, otherwise the code named most often (the lower one on a tie).
+    """Return a veto code per proposal, uint8[rows]: 0 if it passes, else the most frequent code (the lower on a tie).
 
-    A proposal is denied when `veto_quorum(node_count)` peers, each counted once, veto it. An opinion counts for the
-    row whose step and instrument it names; others, and codes that are no `Veto`, count for nothing. The result does
-    not depend on the order of peers or of opinions. `silent` peers, who gave no opinion, count as joining any veto.
+    A proposal is denied if `veto_quorum(node_count)` distinct peers veto it. An opinion counts for the row with its
+    step and instrument; other opinions and unknown codes are ignored. The result does not depend on the order of peers
+    or opinions. `silent` is the number of peers that gave no opinion and count as joining any veto.
     """
     rows, needed = len(proposals), max(1, veto_quorum(node_count) - silent)
     if sum([any(each["veto"].tolist()) for each in opinions_by_peer.values()]) < needed:
@@ -201,7 +201,7 @@ def tally(
 
 
 def _aligned(proposals: NDArray[Any], opinions: NDArray[Any]) -> bool:
-    """Whether they name the same step and instrument row by row."""
+    """Return whether proposals and opinions have the same step and instrument in every row."""
     return bool(
         (proposals["step"] == opinions["step"]).all() and (proposals["instrument"] == opinions["instrument"]).all()
     )

@@ -23,7 +23,7 @@ from net.messages import Mode
 
 @dataclass(frozen=True, slots=True)
 class OwnSpan:
-    """Time of the user's own strategy in one cycle; a part of it is named `STRATEGY/PART`."""
+    """The time spent in the user's strategy in one cycle. A part of a strategy is named `STRATEGY/PART`."""
 
     name: str
     count: int
@@ -40,7 +40,7 @@ class CycleRecord:
     """
 
     cycle: int
-    """Counts up from 1 over the whole session, whichever node leads."""
+    """The cycle's number. It counts up from 1 over the whole session, whichever node leads."""
     step: int
     lap: int
     leader: int
@@ -69,11 +69,11 @@ class CycleRecord:
     orders_filled: int
     orders_rejected: int
     numpy_kernels: int = 0
-    """Kernels that were not compiled yet and ran in numpy; such a cycle enters no experiment."""
+    """Number of kernels that ran in numpy because they were not compiled yet. Experiments exclude such cycles."""
     own_spans: tuple[OwnSpan, ...] = ()
-    """Nested in `strategy_signal_generation`, whose times in the arrays include them."""
+    """The spans of the user's strategies. They are nested in `strategy_signal_generation`, whose times include them."""
     market_ns: int = 0
-    """Unix time of the step's bar; 0 under rules 1 and 2."""
+    """Unix time of the step's bar; 0 under log versions 1 and 2."""
     cpu_ms: float | None = None
     """Processor time that the cycle's process used during `wall_ms`; None if it was not measured."""
     run_queue_ms: float | None = None
@@ -166,7 +166,7 @@ class ResultsRow:
     """The drawdown as a fraction of the earlier high."""
     closed_trades: int
     winning_trades: int
-    """After fees."""
+    """Number of closed trades with a profit after fees."""
     is_drawdown_exact: bool = False
     """False if the node missed market steps, or ran an earlier release, which valued positions at limit prices."""
     step: int = -1
@@ -174,42 +174,42 @@ class ResultsRow:
     orders_open: int = 0
     """Orders whose end is not in the log yet."""
     changes: tuple[ChangeCount, ...] = ()
-    """Changed trades by reason. A node reports those in the log; a snapshot has the gateway's as well."""
+    """Changed trades by reason. A node reports the counts from the log; a `SwarmSnapshot` adds the gateway's."""
     are_changes_complete: bool = False
-    """False if the node missed log entries, or the log does not hold the cuts (rules 1 and 2)."""
+    """False if the node missed log entries, or the log does not hold the cuts (log versions 1 and 2)."""
     history: ProfitHistory | None = None
-    """None before the first decision, and from earlier releases."""
+    """The profit curve; None before the first decision, and from earlier releases."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnParameter:
-    """A parameter of the user's own strategy, as the last step had it."""
+    """A parameter of the user's strategy, with its value at the last step."""
 
     name: str
     value: int | float
-    """An integer where it can only be whole."""
+    """An int if the parameter allows only whole numbers."""
     low: float
     high: float
 
 
 @dataclass(frozen=True, slots=True)
 class StrategyStatus:
-    """The user's own strategy in one node."""
+    """The status of a user's strategy on one node."""
 
     name: str
     digest: str
-    """SHA-256 of its code in hexadecimal; empty where it could not be read."""
+    """SHA-256 of the strategy's code in hexadecimal; empty if the code could not be read."""
     steps: int
-    """At which it was asked, since the process started."""
+    """Number of steps at which the strategy was called since the process started."""
     silent: int
     """Number of steps at which the strategy failed and gave no signals."""
     fault: str
-    """What it did wrong last, with file and line; empty where it did nothing wrong."""
+    """The strategy's last failure, with file and line; empty if it has not failed."""
     printed_lines: int
     switches: tuple[OwnSwitch, ...] = ()
     parameters: tuple[OwnParameter, ...] = ()
     warnings: tuple[str, ...] = ()
-    """What the strategy's author should know although it did not fail, as sentences."""
+    """Warnings for the strategy's author about problems that are not failures."""
 
 
 class Severity(StrEnum):
@@ -245,20 +245,20 @@ class PeerLink:
     resumed: bool
     """The connection came back by 0-RTT resumption."""
     shed: int
-    """Messages dropped because the peer was too slow or unreachable."""
+    """Number of messages dropped because the peer was too slow or unreachable."""
     refused: str
     """Why the last handshake was refused, empty if it was not."""
 
 
 @dataclass(frozen=True, slots=True)
 class Accusation:
-    """What one node holds against another."""
+    """The misbehaviour of another node that one node has detected."""
 
     culprit: int
     reason: str
     """Reason given by the first proof, or by the first suspicion while there is no proof."""
     proven: bool
-    """Two signed statements that no honest node signs both; else it is what the accuser alone saw."""
+    """True if the culprit signed two contradictory statements; False if only the accuser observed the misbehaviour."""
     count: int
 
 
@@ -268,11 +268,11 @@ class InControl:
 
     operator: int
     name: str
-    """In the roster."""
+    """The operator's name in the roster."""
     label: str
-    """In its own words."""
+    """The name that the operator gave itself."""
     claimed_ns: int
-    """Unix time on the operator's clock; the latest claim counts."""
+    """Unix time of the claim on the operator's clock; the latest claim wins."""
 
     def __str__(self) -> str:
         return f"{self.name} ({self.label})" if self.label else self.name
@@ -280,11 +280,11 @@ class InControl:
 
 @dataclass(frozen=True, slots=True)
 class PeerNews:
-    """What a node last heard of another by gossip."""
+    """The latest gossip that a node has received about another node."""
 
     node: int
     age_s: float
-    """Since something new of it arrived."""
+    """Seconds since new gossip about that node arrived."""
     step: int
     applied_index: int
     lessons: int
@@ -293,7 +293,7 @@ class PeerNews:
 
 @dataclass(frozen=True, slots=True)
 class LogEnd:
-    """How far a node's log went at one moment."""
+    """A node's commit index and last log index at one moment."""
 
     commit_index: int
     last_index: int
@@ -305,18 +305,18 @@ def mode_name(mode: Mode) -> str:
 
 
 def done(cycles: int) -> str:
-    """The activity of a leader that has traded so many cycles, all that it was asked for, and rests."""
+    """Return the activity text of a leader that has traded all the requested cycles."""
     return f"done: {cycles} cycles"
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessUse:
-    """What a process holds and has used."""
+    """The memory and processor use of a process."""
 
     memory_mb: float
-    """Resident; 0 where its system does not tell."""
+    """Resident memory; 0 if the operating system does not report it."""
     processor_s: float
-    """Since it started, over all cores."""
+    """Processor time since the process started, summed over all cores."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -344,15 +344,15 @@ class MarketStatus:
 
     step_ms: int
     age_ms: float
-    """Since its exchange said anything."""
+    """Time since the node last received a message from the exchange."""
     steps_behind: int
-    """Bars that are over and not here."""
+    """Number of completed bars that the node has not received."""
     steps_differing: int
-    """At which its exchange had told it other prices than the swarm agreed on."""
+    """Number of steps at which the node's prices differed from those that the swarm agreed on."""
     steps_missed: int
-    """Since trading began, steps at which nothing was decided."""
+    """Number of steps without a decision since trading began."""
     problem: str = ""
-    """Why no prices come, or which are wrong; empty where all is well."""
+    """Why prices are missing or wrong; empty if there is no problem."""
     instruments: tuple[InstrumentStatus, ...] = ()
     """The instruments that, according to the log, are not trading."""
     is_all_out: bool = False
@@ -376,12 +376,12 @@ class RuleNotice:
     """The kind of the alert to raise; empty if another alert covers it."""
     text: str
     is_change: bool
-    """False for dust."""
+    """True for a change of the rules; False for a position that is too small to sell."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """One node process. An unreachable node keeps its last status with `reachable` False."""
+    """The status of one node. An unreachable node keeps its last status, with `reachable` False."""
 
     node: int
     pid: int
@@ -389,36 +389,36 @@ class NodeStatus:
     step: int
     lap: int
     activity: str
-    """What it does in words: `leading`, `following`, `paused: venue is down`, `catching up`, …"""
+    """The node's activity in words: `leading`, `following`, `paused: venue is down`, `catching up`, …"""
     replica: ReplicaStatus | None
     links: tuple[PeerLink, ...]
     durability: str
-    """`strict`, or `none` where votes are not synced to disk."""
+    """`strict`, or `none` if votes are not synced to disk."""
     accusations: tuple[Accusation, ...] = ()
     news: tuple[PeerNews, ...] = ()
-    """Peers heard of by gossip."""
+    """The latest gossip about each peer."""
     disagreements: tuple[tuple[int, int], ...] = ()
-    """(peer, index): the peer says that it holds another state behind this entry of the log than this node."""
+    """Pairs of (peer, log index) for which the peer reports a different state after that entry than this node has."""
     turned_away: tuple[tuple[str, int], ...] = ()
-    """(what, how often): strangers and malformed bytes that the node's socket met with; only what happened at all."""
+    """Pairs of (kind, count) for the unknown peers and malformed data that the node rejected; no count is 0."""
     leader_log: LogEnd | None = None
-    """The leader's as of when this node spoke, set by who hears both; None while nobody leads."""
+    """The end of the leader's log at the time of this status, set by the receiving client; None without a leader."""
     rules_known: int = 1
-    """The newest rules of the replicated state machine that this node knows (`core.model.rules`)."""
+    """The newest log version that this node supports (`core.model.rules`)."""
     strategies: tuple[StrategyStatus, ...] = ()
-    """The user's own; none where the built-in agents trade."""
+    """The status of each user strategy; empty if the built-in agents trade."""
     market: MarketStatus | None = None
-    """None where the market is recorded."""
+    """The status of the live market; None for recorded prices."""
     denied_cycles: str = ""
-    """A sentence while cycle after cycle is denied entirely; otherwise empty."""
+    """A warning while all decisions of consecutive cycles are denied; otherwise empty."""
     history_problem: str = ""
     """What the node's order history lacks, and why; empty if it is complete."""
     rule_notices: tuple[RuleNotice, ...] | None = None
-    """None unless the log carries the venue's rules."""
+    """Notices about the venue's order rules; None unless the log carries those rules."""
 
     @property
     def lag_entries(self) -> int | None:
-        """Entries that the leader had committed, and this node had not, when it spoke; None while nobody can tell."""
+        """Number of entries that the leader had committed and this node had not, at this status; None if unknown."""
         if self.replica is None or self.leader_log is None:
             return None
         return max(0, self.leader_log.commit_index - self.replica.commit_index)
@@ -444,18 +444,18 @@ def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
 
 
 NO_SIGNALS: Final = "no signals"
-"""How `strategy_faults` begins the message about a strategy that failed at some steps."""
+"""Prefix of the `strategy_faults` message about a strategy that failed at some steps."""
 
 
 def why_no_signals(leader: NodeStatus) -> str:
-    """Say why the leader proposes nothing, if all its strategies have failed at every step since it started."""
+    """Explain why the leader proposes nothing if all its strategies have failed at every step; otherwise return ""."""
     if leader.strategies and all(0 < each.steps == each.silent for each in leader.strategies):
         return f"the strategy fails at every step on node {leader.node}, which leads: {leader.strategies[0].fault}"
     return ""
 
 
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
-    """What is wrong with the user's own strategies, in sentences: where one says nothing, and who runs other code."""
+    """Return a message for each user strategy that failed at some steps, and for each node that runs different code."""
     found = []
     trading = [node for node in nodes if node.strategies]
     by_strategy = list(zip(*(node.strategies for node in trading), strict=False))
@@ -500,17 +500,17 @@ class CoordinationSample:
 
 @dataclass(frozen=True, slots=True)
 class SwarmSnapshot:
-    """Everything a screen needs, taken at one instant; immutable, so a frozen view costs nothing.
+    """Everything a screen needs, taken at one instant. It is immutable, so freezing the view needs no copy.
 
-    `cycles` holds at most the last 2,000 records, oldest first. `captions` are named settings that must stand beside
+    `cycles` holds at most the last 2,000 records, oldest first. `captions` name the settings that must be shown with
     every result: `modelled liquidity`, `venue latency 3 ms`, `durability none`, …
     """
 
     taken_ns: int
-    """Unix time of the last word from the swarm."""
+    """Unix time of the last message from the swarm."""
     session: str
     market: str
-    """For example `us-stocks: 20 instruments, 1 day a step`."""
+    """The market's description, such as `us-stocks: 20 instruments, 1 day a step`."""
     nodes: tuple[NodeStatus, ...]
     leader: int | None
     venue: VenueState
@@ -524,34 +524,35 @@ class SwarmSnapshot:
     orders_filled_total: int
     orders_rejected_total: int
     orders: tuple[OrderRow, ...]
-    """The latest first, at most 200."""
+    """The latest orders, newest first; at most 200."""
     positions: tuple[PositionRow, ...]
     cash: float
     equity: float
     events: tuple[EventRow, ...]
-    """Oldest first, at most 500."""
+    """The latest events, oldest first; at most 500."""
     captions: tuple[str, ...] = ()
     phase: str = ""
-    """The supervisor's word (`core.runtime.session.SupervisorStatus`); empty if unknown."""
+    """The phase that the supervisor reports (`core.runtime.session.SupervisorStatus`); empty if unknown."""
     trading: str = "active"
-    """`core.state.signed_changes.TradingState`: what the gateway lets through, or the log's state where it is away."""
+    """The `core.state.signed_changes.TradingState` that the gateway enforces, or the log's if no gateway is
+    reachable."""
     trading_reason: str = ""
     limits: dict[str, float] = field(default_factory=dict)
-    """By name, quote currency; the price band in basis points."""
+    """The limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
     instruments: tuple[str, ...] = ()
     settings: dict[str, object] = field(default_factory=dict)
     in_control: InControl | None = None
-    """None: nobody, or it is not known."""
+    """The operator in control; None if there is none, or it is unknown."""
     results: ResultsRow | None = None
-    """None before a node was heard, and in recordings of older builds."""
+    """The trading results; None before the first report from a node, and in recordings of older builds."""
     denials: tuple[tuple[str, int], ...] = ()
-    """Why decisions were denied and how often, since the node that tells of it started; the most frequent first."""
+    """Number of denied decisions by reason since the reporting node started, the most frequent first."""
     orders_in_doubt: int = 0
     """Orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
     """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
     coordination: tuple[CoordinationSample, ...] = ()
-    """Only in recordings: what the recorder has sampled since it started."""
+    """The coordination times that the recorder has sampled since it started; only in recordings."""
     recorded_ns: int = field(default=0, compare=False)
     """Only in a replay: when the nodes' state was recorded, which is up to a second before `taken_ns`."""
 
@@ -571,7 +572,7 @@ class SwarmSnapshot:
         return self.results is not None and self.results.are_changes_complete
 
     gateways: tuple[GatewayRow, ...] = ()
-    """Empty in recordings of earlier releases."""
+    """The session's gateways; empty in recordings of earlier releases."""
     hosts: dict[str, str] = field(default_factory=dict)
     """`host:port` of each member by its name, such as `node-1`; empty for a swarm on one machine."""
     program: ProgramStatus | None = None
@@ -579,7 +580,7 @@ class SwarmSnapshot:
 
     @property
     def loop(self) -> Loop:
-        """The description of whatever runs the cycles."""
+        """The description of the swarm or program that runs the cycles."""
         return swarm_loop(own_switches(self.nodes)) if self.program is None else self.program.loop
 
 
@@ -587,29 +588,29 @@ SLOW_MS: Final = 20.0
 
 
 class Fault(StrEnum):
-    """What a node does wrong on purpose, from one moment to the next, on an operator's word."""
+    """A fault that an operator injects into a running node."""
 
     NONE = "none"
     PAUSED = "paused"
-    """Stopped by a signal; never a state that the process itself is in."""
+    """The process is stopped by a signal, so it never reports this fault itself."""
     CUT = "cut off"
-    """Nothing reaches other nodes or comes from them; gateway and monitors still do."""
+    """The node exchanges no messages with other nodes, but still does with the gateway and monitors."""
     SLOW = "slow"
-    """Every message to another node leaves `SLOW_MS` late."""
+    """Every message to another node is delayed by `SLOW_MS`."""
     SILENT = "silent"
-    """Hears everything, tells other nodes nothing."""
+    """The node receives everything, but sends nothing to other nodes."""
     EQUIVOCATING = "equivocating"
-    """Signs two contradictory Byzantine votes once a second."""
+    """The node signs two contradictory Byzantine votes once per second."""
     LYING = "lying"
-    """Judges rightly and signs the opposite: vetoes what it would let pass, and lets pass what it would veto."""
+    """The node inverts its opinions: it vetoes what it would accept, and accepts what it would veto."""
     OVERLIMIT = "over the limits"
-    """While it leads, proposes an order beyond the limits in every decision, and votes for any."""
+    """As leader, the node proposes an order beyond the limits in every decision. It also votes for such orders."""
     NO_PRICES = "without prices"
-    """Live markets: nothing that its exchange says reaches it."""
+    """Live markets only: the node receives nothing from the exchange."""
     LATE_PRICES = "late prices"
-    """Live markets: every bar comes two steps late."""
+    """Live markets only: every bar arrives two steps late."""
     WRONG_PRICES = "wrong prices"
-    """Live markets: its exchange tells it prices that are 1 % too high."""
+    """Live markets only: the node receives prices that are 1 % too high."""
 
 
 CAPTIONS: Final[dict[Fault, str]] = {
@@ -624,4 +625,4 @@ CAPTIONS: Final[dict[Fault, str]] = {
     Fault.LATE_PRICES: "gets its prices late",
     Fault.WRONG_PRICES: "gets wrong prices",
 }
-"""How a caption names each: `fault: node 2 is cut off`."""
+"""The wording of each fault in a caption, as in `fault: node 2 is cut off`."""

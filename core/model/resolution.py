@@ -34,7 +34,8 @@ class Resolution:
     order: str
     signer: int
     filled: str = ""
-    """The quantity filled, by the operator's own check; empty: the venue has to say. Ignored if the venue does."""
+    """The filled quantity by the operator's own check; empty to rely on the venue. Ignored if the venue knows the
+    order."""
     price: str = ""
     """The average price of `filled`."""
     fee: str = ""
@@ -45,7 +46,7 @@ class Resolution:
         return replace(self, signature=sign(self._signed_bytes()))
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is one of `keys` (id to public key) and signed this."""
+        """Return whether the signer is in `keys` (roster id to public key) and signed this resolution."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, self._signed_bytes(), self.signature)
 

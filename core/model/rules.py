@@ -1,7 +1,7 @@
-"""Versions of the rules by which the replicated state machine applies the entries of the log.
+"""Log versions: the versions of the rules by which the replicated state machine applies log entries.
 
-Each epoch names its rules (`net.consensus.epoch`), so every node changes to new rules at the same entry, and an old log
-replays as it was decided. docs/consensus.md lists what each version contains and explains how to add one.
+Each epoch names its version (`net.consensus.epoch`), so every node switches at the same entry, and an old log replays
+as it was decided. docs/consensus.md lists what each version contains and explains how to add one.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ NEWEST_RULES: Final = 3
 
 
 class UnknownRulesError(ValueError):
-    """The rules began with a later release than this one."""
+    """The log version was introduced by a later release than this one."""
 
 
 def check_known(rules: int) -> None:
-    """Raises UnknownRulesError for rules that this release does not know."""
+    """Raise UnknownRulesError if this release does not support the log version `rules`."""
     if rules > NEWEST_RULES:
         raise UnknownRulesError(
             f"the session uses version {rules} of the log rules, which needs a newer release of tradetui; this release "

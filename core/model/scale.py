@@ -11,12 +11,13 @@ from core.market.spec import MarketSpec
 
 
 class DecimalScale:
-    """Counts of one decimal step, for example ticks of 0.01, as text and back."""
+    """Converts between counts of a decimal step, such as ticks of 0.01, and decimal text."""
 
     __slots__ = ("_format", "_multiple", "_places", "_unit", "step")
 
     def __init__(self, step: str | float | Decimal) -> None:
-        """`step` as text or the float that prints as it. Raises ValueError unless it is positive and finite."""
+        """Take `step` as text, or as the float that prints as it. Raises ValueError unless it is positive and
+        finite."""
         try:
             self.step = Decimal(str(step)).normalize()
         except InvalidOperation:
@@ -31,14 +32,14 @@ class DecimalScale:
         self._format = f"%d.%0{self._places}d"
 
     def text(self, count: int) -> str:
-        """`count` steps as plain decimal text, without an exponent."""
+        """Format `count` steps as plain decimal text, without an exponent."""
         value = count * self._multiple
         if not self._places:
             return str(value)
         return self._format % divmod(value, self._unit) if value >= 0 else f"-{self.text(-count)}"
 
     def count(self, text: str) -> int:
-        """How many steps `text` is. Raises ValueError where it is no plain decimal or no whole multiple."""
+        """Return the number of steps in `text`. Raises ValueError unless it is a plain decimal multiple of the step."""
         digits, _, decimals = text.partition(".")
         plain = digits + decimals
         if self._multiple == 1 and len(decimals) == self._places and digits and plain.isascii() and plain.isdigit():
@@ -56,25 +57,26 @@ class DecimalScale:
         return -count if text.startswith("-") else count
 
     def count_decimal(self, value: Decimal) -> int:
-        """How many steps a number is, however it is written. Raises ValueError where it is no whole multiple."""
+        """Return the number of steps in `value`. Raises ValueError unless it is a multiple of the step."""
         return self.count(f"{value.normalize():f}")
 
     def count_rounded(self, text: str) -> int:
-        """How many whole steps there are in `text`, towards zero: an account may hold dust. Raises ArithmeticError."""
+        """Return the whole steps in `text`, rounding towards zero, as accounts may hold dust. Raises
+        ArithmeticError."""
         return int(Decimal(text) / self.step)
 
     def count_nearest(self, value: Decimal) -> int:
-        """How many steps are nearest to a number, half to even: other people's venues are finer."""
+        """Return the nearest number of steps, rounding half to even: outside venues use finer units."""
         return int((value / self.step).to_integral_value(ROUND_HALF_EVEN))
 
 
 class _EachItsOwn(DecimalScale):
-    """Stands for the market's one tick or lot where its instruments have their own: whatever is asked of it raises."""
+    """Replaces a market's shared tick or lot size if its instruments differ. Any use raises AttributeError."""
 
     __slots__ = ()
 
     def __init__(self) -> None:
-        """Without a step."""
+        """Leave the step unset."""
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(
@@ -87,7 +89,7 @@ class _EachItsOwn(DecimalScale):
 class MarketScale:
     """The instruments of a market and the steps of their prices (ticks), quantities (lots) and cash (quanta).
 
-    A lot at one tick is worth one quantum, whatever the instrument: so money is lots times ticks everywhere.
+    One lot at one tick is worth one quantum for every instrument, so an amount of money is always lots times ticks.
     """
 
     instruments: tuple[str, ...]
@@ -98,10 +100,10 @@ class MarketScale:
     quote_asset: str = "USD"
     index: dict[str, int] = field(default_factory=dict)
     ticks: tuple[DecimalScale, ...] = ()
-    """By instrument; if not given, `tick` for each."""
+    """Tick size by instrument; defaults to `tick` for all."""
     lots: tuple[DecimalScale, ...] = ()
     order_lots: tuple[int, ...] = ()
-    """By instrument: the quantity of an order is a multiple of so many lots; if not given, of one."""
+    """By instrument, the number of lots that an order's quantity must be a multiple of; defaults to 1."""
 
     def __post_init__(self) -> None:
         count = len(self.instruments)
@@ -110,7 +112,7 @@ class MarketScale:
         object.__setattr__(self, "order_lots", self.order_lots or (1,) * count)
 
     def order_step(self, instrument: int) -> Decimal:
-        """What the quantity of an order is a multiple of."""
+        """Return the quantity step of the instrument's orders."""
         return self.lots[instrument].step * self.order_lots[instrument]
 
     @classmethod
@@ -122,9 +124,10 @@ class MarketScale:
         quote_asset: str = "USD",
         order_lots: Sequence[int] = (),
     ) -> MarketScale:
-        """The scale of a `MarketSpec`; a size may be one for all, or one for each instrument.
+        """Build a scale from tick and lot sizes, each given once for all instruments or once per instrument.
 
-        Raises ValueError for a size that is not positive, a name given twice, or ticks and lots whose products differ.
+        Raises ValueError for a size that is not positive, a repeated name, or if tick size times lot size differs
+        between instruments.
         """
         names = tuple(instruments)
         if len(set(names)) != len(names) or not names:
@@ -142,7 +145,6 @@ class MarketScale:
 
 
 def scale_of(spec: MarketSpec) -> MarketScale:
-    """The scale of a loaded market."""
     return MarketScale.of(spec.symbols, spec.tick_sizes, spec.lot_sizes, order_lots=spec.order_lots)
 
 

@@ -45,7 +45,7 @@ class DtwKernel(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Toggles:
-    """The keys b s m o x z p c d."""
+    """The setting of every toggle: the keys b s m o x z p c d, and the user's switches t to w."""
 
     batching: bool = False
     serialization: Serialization = Serialization.MSGPACK
@@ -58,13 +58,14 @@ class Toggles:
     dtw_kernel: DtwKernel = DtwKernel.BATCH
 
     switch_t: bool = False
-    """This and the next three: switches of the user's own strategy."""
+    """`switch_t` to `switch_w` are the switches of the user's own strategy."""
     switch_u: bool = False
     switch_v: bool = False
     switch_w: bool = False
 
     def as_dict(self) -> dict[str, bool | str]:
-        """JSON-ready: field name to bool or string. Switches of a strategy are there only while they are on."""
+        """Return the values by field name, ready for JSON. A strategy's switches are included only while they are
+        on."""
         return dict(_shown(self))
 
     def is_on(self, key: str) -> bool:
@@ -72,7 +73,7 @@ class Toggles:
         return bool(getattr(self, SWITCH_OF_KEY[key]))
 
     def label(self) -> str:
-        """Short and readable: `b s=capnp m=auto o- x z p c d=batch`, off ones with a minus."""
+        """Return a short label such as `b s=capnp m=auto o- x z p c d=batch`, in which a minus means off."""
         parts = []
         for key, name in FIELD_OF_KEY.items():
             value = getattr(self, name)
@@ -108,7 +109,7 @@ class OwnSwitch:
 
 
 def name_of(key: str, switches: Sequence[OwnSwitch] = ()) -> str:
-    """What a toggle is called: `dtw kernel`, or as the strategy calls its switch."""
+    """Return a toggle's display name, such as `dtw kernel`, or the strategy's name for its switch."""
     own = {switch.key: switch.name for switch in switches}
     return own.get(key, ANY_FIELD_OF_KEY[key].replace("_", " "))
 
@@ -168,21 +169,21 @@ def differences(toggles: Toggles, other: Toggles, switches: Sequence[OwnSwitch] 
 
 
 def in_words(toggles: Toggles, switches: Sequence[OwnSwitch] = ()) -> str:
-    """`all on`, `all off but batching on`: by the preset that they are closer to."""
+    """Describe `toggles` relative to the nearest preset: `all on`, `all off but batching on`."""
     off, on = (differences(toggles, preset, switches) for preset in (BASELINE, OPTIMISED))
     preset, found = ("all off", off) if len(off) <= len(on) else ("all on", on)
     return f"{preset} but {listed(found)}" if found else preset
 
 
 def listed(words: Sequence[str]) -> str:
-    """`a, b and c`."""
+    """Join words as `a, b and c`."""
     return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
 def pressed(toggles: Toggles, key: str) -> Toggles:
-    """The toggles after one key press: `0` and `9` are the presets, a letter flips or advances its toggle.
+    """Return the toggles after one key press: `0` and `9` select the presets, a letter flips or advances its toggle.
 
-    Raises KeyError for a key that is no toggle.
+    Raises KeyError for any other key.
     """
     if key == "0":
         return with_preset(toggles, BASELINE)
@@ -272,7 +273,7 @@ def _assign(toggles: Toggles, key: str, value: str, off: bool) -> Toggles:
 
 
 def from_dict(values: dict[str, bool | str]) -> Toggles:
-    """The inverse of `as_dict`. Raises ValueError or TypeError on an unknown field or value."""
+    """Undo `Toggles.as_dict`. Raises ValueError or TypeError for an unknown field or value."""
     kinds: dict[str, Any] = {field.name: type(getattr(BASELINE, field.name)) for field in fields(Toggles)}
     unknown = set(values) - set(kinds)
     if unknown:

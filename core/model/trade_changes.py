@@ -94,7 +94,7 @@ class ChangeCount:
 
     @property
     def setting(self) -> str:
-        """The settings that control it; empty if there are none."""
+        """The settings that control this reason; empty if there are none."""
         return self._explanation()[1]
 
     def _explanation(self) -> tuple[str, str]:
@@ -125,7 +125,7 @@ class TradeChanges:
         self._counts[kind, reason] += count
 
     def add_cuts(self, codes: Iterable[int], times: int = 1) -> None:
-        """Count each of the `Cut` codes so many times."""
+        """Count each of the `Cut` codes `times` times."""
         for code in codes:
             self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += times
 

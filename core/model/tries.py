@@ -23,7 +23,7 @@ class TryResult:
     old: str
     new: str
     key: str = ""
-    """The key, `t` to `w`, that lets the new function decide for real."""
+    """The key, `t` to `w`, that switches the program to the new function."""
     calls: int = 0
     """The number of calls whose results, exceptions and changed arguments were compared."""
     ratio: float | None = None
@@ -37,9 +37,9 @@ class TryResult:
     differing_calls: int = 0
     tolerance: float = 0.0
     timed_calls: int = 0
-    """The number of calls behind the ratio. A call in which either function raised is not timed."""
+    """The number of calls on which the ratio is based. A call in which either function raised is not timed."""
     old_ms: float | None = None
-    """The old function's mean time per call in the copy."""
+    """The old function's mean time per call in the forked copy."""
     new_ms: float | None = None
     share: float | None = None
     """The old function's share of the total time of the cycles, from 0 to 1."""
@@ -115,7 +115,7 @@ class TryResult:
         return "so few calls can miss a rare difference; run longer, or give --try-calls 500"
 
     def warning(self) -> str:
-        """Return what to warn of before the new function decides for real; empty if it has always been equal."""
+        """Return the warning to show before switching to the new function; empty if its results were always equal."""
         if self.error:
             return self.error
         if self.equal is None:
