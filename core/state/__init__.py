@@ -1,1 +1,1 @@
-"""What the log decides: portfolio, limits, signed changes."""
+"""The replicated state that every node derives from the log: portfolio, limits and signed changes."""

@@ -17,7 +17,7 @@ from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, BAR_VALUES, absent_bar, bar_rows
 
 BARS_KEPT: Final = 252
-"""Steps, the newest: as many as strategies look back on."""
+"""Number of recent steps whose bars are kept: as many as strategies look back."""
 _UNKNOWN: Final = -1
 
 
@@ -25,19 +25,19 @@ _UNKNOWN: Final = -1
 class _Step:
     number: int
     bars: NDArray[np.int64]
-    """int64 [n, 5]; `_UNKNOWN` where nothing of the instrument was decided."""
+    """int64[n, 5]; `_UNKNOWN` for an instrument without a decision at this step."""
 
 
 class AgreedBars:
-    """By step; the same on every node that applied the same entries."""
+    """The agreed bars of the latest steps. They are the same on all nodes that applied the same entries."""
 
     def __init__(self, instruments: int) -> None:
         self._instruments = instruments
         self._steps: deque[_Step] = deque(maxlen=BARS_KEPT)
         self.first_step = -1
-        """The first that anything was decided at; -1: none yet."""
+        """The first step with a decision; -1 until there is one."""
         self.steps_traded = 0
-        """At which anything was decided."""
+        """Number of steps with at least one decision."""
         self.causes = [Cause.NONE] * instruments
         """Why each instrument was not traded at its latest decision."""
         self.since_steps = [0] * instruments
@@ -49,11 +49,11 @@ class AgreedBars:
 
     @property
     def steps_missed(self) -> int:
-        """Between the first step and the newest, those at which nothing was decided."""
+        """Number of steps without a decision between the first step and the newest."""
         return self.newest_step - self.first_step + 1 - self.steps_traded if self._steps else 0
 
     def take(self, rows: NDArray[np.void]) -> None:
-        """BAR_DTYPE rows of one step; the first bar that was agreed on stands."""
+        """Record the BAR_DTYPE rows of one step. An instrument's first agreed bar for a step is never replaced."""
         if not len(rows):
             return
         number = int(rows["step"][0])
@@ -87,16 +87,16 @@ class AgreedBars:
         return np.concatenate([np.zeros(0, BAR_DTYPE), *found])
 
     def to_row(self) -> tuple[Any, ...]:
-        """Plain values for a snapshot, the same on every node."""
+        """Return plain values for a snapshot; they are the same on every node."""
         numbers = np.array([step.number for step in self._steps], "<i8").tobytes()
         tables = b"".join(step.bars.astype("<i8").tobytes() for step in self._steps)
         row = self.first_step, self.steps_traded, numbers, tables
-        # Left out while all instruments trade, so that state hashes under earlier rules stay the same.
+        # Omit the states while all instruments trade, so that state hashes of earlier log versions stay the same.
         return (*row, tuple(map(int, self.causes)), tuple(self.since_steps)) if any(self.causes) else row
 
     @classmethod
     def from_row(cls, row: Any, instruments: int) -> AgreedBars:
-        """The inverse of `to_row`. Raises ValueError or TypeError for other values."""
+        """Undo `to_row`. Raises ValueError or TypeError for invalid values."""
         made = cls(instruments)
         made.first_step, made.steps_traded, numbers, tables, *states = row
         if states:

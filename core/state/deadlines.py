@@ -18,7 +18,7 @@ INSTRUMENT_MS: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class Deadlines:
-    """All times are Unix milliseconds."""
+    """Sets and checks the deadlines of decisions. Deadlines and `now_ms` are Unix times in milliseconds."""
 
     lifetime_ms: int
     skew_ms: int

@@ -1,8 +1,8 @@
-"""What the replicated log carries: decisions with their signed opinions, execution reports, toggles, trading state,
-limits, parameters of a strategy.
+"""The payloads of the replicated log and their encoding: decisions with signed opinions, execution reports, and signed
+changes of the toggles, trading state, limits and strategy parameters.
 
-`net` moves these as opaque bytes. Records inside follow the serialization toggle of the node that wrote them and say so
-themselves, so a log holds all layouts side by side.
+`net` treats payloads as opaque bytes. The records inside use the serialization toggle of the node that wrote them and
+name their own codec, so one log can mix all codecs.
 """
 
 from __future__ import annotations
@@ -56,15 +56,15 @@ REPORT_STATES: Final[tuple[OrderState, ...]] = tuple(OrderState)
 REPORT_DTYPE: Final = np.dtype(
     [
         ("sequence", "<u8"),  # numbered by the gateway, without gaps
-        ("trade_id", "<u8"),  # venue's trade, 0 where nothing traded
+        ("trade_id", "<u8"),  # the venue's trade id; 0 without a fill
         ("quantity", "<i8"),  # lots traded by this report
-        ("price", "<i8"),  # ticks; of an order that was vetoed after its commit, the Veto code
+        ("price", "<i8"),  # ticks; the Veto code if the order was vetoed after its commit
         ("fee", "<i8"),  # cash quanta
         ("client_order_id", "S36"),
         ("state", "u1"),  # index into REPORT_STATES
     ]
 )
-"""One execution report of the gateway (85 bytes). In a TRANSFER (`core.model.orders`) the trade is the instrument."""
+"""One execution report of the gateway (85 bytes). In a TRANSFER (`core.model.orders`), `trade_id` is the instrument."""
 
 register_layout(PROPOSAL_LAYOUT, PROPOSAL_DTYPE)
 
@@ -75,7 +75,7 @@ register_layout(REPORT_LAYOUT, REPORT_DTYPE)
 register_layout(BAR_LAYOUT, BAR_DTYPE)
 
 CODEC_OF: Final = {each: CodecKind[each.name] for each in Serialization}
-"""A codec has the same name as a setting and as a number on the wire."""
+"""The codec for each value of the serialization toggle; both have the same name."""
 
 _SIGNATURE_BYTES: Final = 64
 
@@ -85,7 +85,7 @@ _OPINIONS: Final = struct.Struct("<BI")  # peer, bytes of records
 
 _REPORTS: Final = struct.Struct("<BI")  # kind, bytes of records
 
-_BARS: Final = struct.Struct("<BI")  # kind, bytes of records; decisions as of a recorded market follow
+_BARS: Final = struct.Struct("<BI")  # kind, bytes of records; a DECISIONS payload follows
 
 _FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a payload of decisions follows
 
@@ -97,7 +97,7 @@ _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal f
 
 
 DECODED_KEPT: Final = 64
-"""Payloads that need not be decoded again; a large one has some hundred kilobytes."""
+"""Number of decoded payloads to cache. A large payload takes a few hundred kilobytes."""
 
 
 class PayloadError(ValueError):
@@ -108,7 +108,7 @@ class PayloadKind(IntEnum):
     DECISIONS = 1
     REPORTS = 2
     UNSIGNED_TOGGLES = 3
-    """Written by older builds; now ignored."""
+    """Written by older builds; ignored."""
     TRADING = 4
     LIMITS = 5
     TOGGLES = 6
@@ -134,29 +134,27 @@ class SignedOpinions:
 
 @dataclass(frozen=True, slots=True)
 class DecisionBatch:
-    """Proposals of one step with the opinions gathered on them. `proposals`: PROPOSAL_DTYPE[k]."""
+    """The proposals of one step, PROPOSAL_DTYPE[k], with the peers' opinions on them."""
 
     step: int
     proposer: int
     proposals: NDArray[np.void]
     opinions: tuple[SignedOpinions, ...]
-    """Empty in single-round execution, where they follow as `LateOpinions`."""
+    """The peers' signed opinions; empty in single-round execution, where they follow as `LateOpinions`."""
     judged_index: int = 0
-    """The entry behind which the proposer held its proposals against the limits."""
+    """Log index of the state against which the proposer checked the limits."""
     limit_vetoes: bytes = b""
-    """What that gave: one `Veto` code by row (`core.state.limits.check`); empty where every row passed. Whoever knows
-    the state behind `judged_index` can tell whether it is true.
-    """
+    """The result of that limit check: one `Veto` code per row (`core.state.limits.check`), or empty if all passed. Any
+    node that has the state after `judged_index` can verify it."""
     bars: NDArray[np.void] | None = None
-    """BAR_DTYPE[k], each row's bar at `step`. A recorded market, the same for all, needs them only where a strategy
-    names limit prices, which would be taken for the market's.
-    """
+    """Each row's bar at `step`, BAR_DTYPE[k]. On a recorded market they are needed only if a strategy sets its own
+    limit prices, which would otherwise be taken as mark prices."""
     cuts: tuple[int, ...] = ()
     """One mask of `core.model.cuts.cut_masks` per row; empty if nothing was cut. Only counted, never acted on."""
     generation: int = 0
     """The only gateway generation that may send the orders (`core.state.generations`)."""
     deadline_ms: int = 0
-    """Unix time after which the venue must not accept them (`core.state.deadlines`); 0 only with generation 0."""
+    """Unix time after which the venue must not accept the orders (`core.state.deadlines`); 0 only with generation 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,10 +174,10 @@ class LateOpinions:
 
     index: int
     part: int
-    """Log index of the batch's entry, and which of its payloads the batch is."""
+    """Index of the batch among the payloads of log entry `index`."""
     opinions: tuple[SignedOpinions, ...]
     is_recalled: bool = False
-    """They were gathered a second time, after a change of leader or a fault."""
+    """True if the opinions were gathered a second time, after a change of leader or a fault."""
 
 
 Payload = (
@@ -202,7 +200,7 @@ def opinion_bytes(
     bars: NDArray[np.void] | None = None,
     deadline_ms: int = 0,
 ) -> bytes:
-    """What a peer signs: who it is, what it judged, and its judgement; in a live market with the bars it was shown."""
+    """Return the digest that a peer signs. It covers its id, the proposals, its opinions, and any bars and deadline."""
     digest = hashlib.sha256(b"tradetui deadline %d opinion" % deadline_ms if deadline_ms else b"tradetui opinion")
     digest.update(bytes([peer]))
     digest.update(proposals.tobytes())
@@ -213,13 +211,13 @@ def opinion_bytes(
 
 
 def report_bytes(reports: NDArray[np.void], generation: int = 0) -> bytes:
-    """What the gateway signs."""
+    """Return the digest that the gateway signs for a batch of reports."""
     purpose = b"tradetui generation %d reports" % generation if generation else b"tradetui reports"
     return hashlib.sha256(purpose + reports.tobytes()).digest()
 
 
 def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> bytes:
-    """Bytes of a batch of decisions, records in the layout that the toggle asks for."""
+    """Encode a batch of decisions, with its records in the codec that `serialization` selects."""
     codec = CODEC_OF[serialization]
     records = encode_records(batch.proposals, codec)
     parts = []
@@ -261,7 +259,6 @@ def encode_late_opinions(late: LateOpinions, serialization: Serialization) -> by
 
 
 def encode_reports(batch: ReportBatch, serialization: Serialization) -> bytes:
-    """Bytes of a batch of execution reports."""
     records = encode_records(batch.reports, CODEC_OF[serialization])
     payload = _REPORTS.pack(PayloadKind.REPORTS, len(records)) + records + batch.signature
     if not batch.generation:
@@ -301,7 +298,7 @@ HOLDS_DECISIONS: Final = frozenset(
 
 
 def payload_kind(payload: bytes) -> PayloadKind:
-    """The kind by its first byte. Raises PayloadError."""
+    """Return the kind that a payload's first byte names. Raises PayloadError if it is unknown."""
     try:
         return _KIND_OF[payload[0]]
     except (KeyError, IndexError):
@@ -310,9 +307,9 @@ def payload_kind(payload: bytes) -> PayloadKind:
 
 @functools.lru_cache(maxsize=DECODED_KEPT)
 def decode(payload: bytes) -> Payload:
-    """The payload back. Raises PayloadError for anything malformed.
+    """Decode a payload. Raises PayloadError if it is malformed.
 
-    A node reads each one several times: as it is routed, voted on and applied. All share the value: change nothing.
+    The result is cached, because a node decodes each payload to route it, vote on it and apply it. Do not modify it.
     """
     kind = payload_kind(payload)
     try:
@@ -346,8 +343,8 @@ def decode(payload: bytes) -> Payload:
         if kind is PayloadKind.PARAMETERS:
             return decode_parameters(payload[1:])
     except Exception as error:
-        # Any member's bytes come here, from the log of every node alike: whatever breaks in reading them, they are
-        # malformed, and no reason for a node to end.
+        # Any member can put bytes into the log, so any error in reading them means a malformed payload and must not
+        # crash the node.
         raise PayloadError(f"malformed {kind.name.lower()} payload: {error}") from error
     raise PayloadError("the log entry holds an unsigned toggle change from an older build")
 
@@ -406,9 +403,6 @@ def _slice(payload: bytes, offset: int, size: int) -> bytes:
     return part
 
 
-# What an entry of the log did when it was applied to the replicated state.
-
-
 @dataclass(frozen=True, slots=True)
 class OpenDecision:
     """An accepted decision whose order has not ended yet, with the proof that lets the gateway send it."""
@@ -416,7 +410,7 @@ class OpenDecision:
     client_order_id: str
     committed: Committed
     part: int
-    """Which of the entry's payloads (`net.consensus.payload_batch`); 0 where it holds one."""
+    """Index of the decision's payload within the entry (`net.consensus.payload_batch`); 0 if it has only one."""
     position: int
     step: int
     instrument: int
@@ -425,7 +419,7 @@ class OpenDecision:
     limit_price: int
     generation: int = 0
     deadline_ms: int = 0
-    """Both as in `DecisionBatch`."""
+    """See `DecisionBatch.deadline_ms`."""
 
     def batch(self) -> DecisionBatch:
         """Return the batch that holds this decision."""
@@ -436,7 +430,7 @@ class OpenDecision:
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """What one entry did."""
+    """The result of applying one log entry, or one of its payloads, to the replicated state."""
 
     payload: Payload | None = None
     accepted: tuple[OpenDecision, ...] = ()
@@ -446,13 +440,13 @@ class Applied:
     """Veto code by row of a decision batch."""
     closed_trades: tuple[ClosedTrade, ...] = ()
     strays: tuple[str, ...] = ()
-    """Client order ids of fills that no open decision answers for: the gateway's position has them, this one not."""
+    """Client order ids of fills without an open decision. The gateway has booked them; the replicated state has not."""
     problem: str = ""
-    """Why the entry changed nothing, where it is malformed or refused whole."""
+    """Why the entry changed nothing, if it was malformed or refused as a whole."""
     stale: bool = False
-    """It was refused as an operator's word for another epoch: signed anew it may count."""
+    """True if an operator's change was refused because it was signed for another epoch; signing it again may work."""
     parts: tuple[tuple[bytes, Applied], ...] = ()
-    """What each payload of the entry did, in order; the fields above are their sum."""
+    """Each payload of the entry with its result, in order. The fields above are summed over these results."""
     fills: tuple[Fill, ...] = ()
     """The fills that one payload booked; not summed over `parts`."""
     reports: tuple[tuple[Any, ...], ...] = ()
@@ -462,7 +456,7 @@ class Applied:
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:
-    """What the payloads of one entry did together."""
+    """Combine the results of an entry's payloads into the result of the entry."""
     accepted: list[OpenDecision] = []
     vetoes: list[int] = []
     closed: list[ClosedTrade] = []

@@ -1,8 +1,8 @@
 """Gateway generations in the replicated state: which gateway process may send orders, and which orders are in doubt.
 
 Every start of a gateway is a generation, appointed by a log entry, much as Kafka raises a producer's epoch. Each
-decision names the one generation that may send it. A successor only asks the venue about a predecessor's decisions, so
-no order is sent twice, whatever happens to disks and clocks. Generation 0 is the gateway of rules 1 and 2, which no
+decision names the one generation that may send it. A successor only looks up a predecessor's orders at the venue, so no
+order is sent twice, whatever happens to disks and clocks. Generation 0 is the gateway of log versions 1 and 2, which no
 entry appoints.
 """
 
@@ -21,7 +21,7 @@ NONCE_BYTES: Final = 16
 _CANDIDACY: Final = struct.Struct(f"<H{NONCE_BYTES}sQ")  # gateway, nonce, succeeds
 
 CountedFills = dict[int, tuple[int, int]]
-"""Lots and price in ticks by trade id, in the order of the log."""
+"""An order's booked fills in log order: (lots, price in ticks) by trade id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Generation:
     gateway: int = GATEWAY_ID
     """Roster id of the gateway."""
     nonce: bytes = b""
-    """Random bytes that only the memory of the appointed process holds; they tell it from others with the same key."""
+    """Random bytes, kept only in the appointed process's memory, that distinguish it from others with the same key."""
     index: int = 0
     """Log index of the appointment."""
 

@@ -1,4 +1,4 @@
-"""The checkpoint that a gateway generation starts from: what the log says just after its appointment.
+"""The checkpoint that a gateway generation starts from: the replicated state just after its appointment.
 
 Every node derives the same bytes and signs them. The gateway trusts them once f + 1 voters have, because one of those
 is honest. Their size depends on the instruments and the open orders, not on the length of the session.
@@ -37,7 +37,7 @@ class Handover:
     generation: Generation
     predecessor: Generation
     last_report: int
-    """The generation numbers its reports from here on."""
+    """Sequence number of the last report in the log; the new generation continues from it."""
     trading_change: bytes
     """The operator's or gateway's last applied change of the trading state, encoded; empty if there was none."""
     limits_change: bytes
@@ -47,7 +47,7 @@ class Handover:
     rules: int
     membership: bytes
     cash_quanta: str
-    """Text, because it may outgrow 64 bits."""
+    """The cash as decimal text, because it may exceed 64 bits."""
     positions: tuple[int, ...]
     marks: tuple[int, ...]
     decided_steps: tuple[int, ...]
@@ -56,7 +56,7 @@ class Handover:
     orders: tuple[InheritedOrder, ...]
     orders_filled: int
     orders_unfilled: int
-    """Orders that were sent and ended without being filled completely."""
+    """Number of orders that were sent and ended without being filled completely."""
 
     def books(self) -> Portfolio:
         """Return the positions, the cash, and the reservations for the unfilled part of every inherited order."""
@@ -73,7 +73,7 @@ class Handover:
 
 
 def encode_handover(state: SwarmState, epoch: int) -> bytes:
-    """Return the handover of the current generation. `state` must stand at its appointment, an entry of `epoch`."""
+    """Encode the current generation's handover. `state` must be just after its appointment, an entry of `epoch`."""
     generations, portfolio = state.generations, state.portfolio
     inherited = [each for each in state.open_decisions.values() if each.generation < generations.current.number]
     filled = state.orders_closed.get(OrderState.FILLED, 0)

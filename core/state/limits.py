@@ -1,8 +1,8 @@
 """The swarm's trading limits, the veto check, and the routing of critical decisions.
 
-Whoever proposes, judges, votes, applies a decision or sends an order calls `check` with the marks that it has. At the
-vote it must give the same answer on every honest node. It is integer arithmetic over the replicated portfolio and the
-given marks only. A proposal comes from a leader that may lie, so every field is checked before it is multiplied.
+The limits are checked when a decision is proposed, judged, voted on, applied and sent, each time with the caller's mark
+prices. All honest voters must get the same result, so the check uses only integer arithmetic on the replicated
+portfolio and the given marks. The leader may be Byzantine, so every field is validated before it is multiplied.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from numpy.typing import NDArray
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Veto
 
 _VALUE_MAX: Final = 1 << 52
-"""Notional beyond this is refused, so that sums of it stay within int64."""
+"""A larger notional is refused, so that sums of notionals stay within int64."""
 _NONE, _DUPLICATE, _PRICE_BAND, _SHORT_SALE, _NOTIONAL_LIMIT, _POSITION_LIMIT, _EXPOSURE_LIMIT = (
     *map(int, (Veto.NONE, Veto.DUPLICATE, Veto.PRICE_BAND, Veto.SHORT_SALE)),
     *map(int, (Veto.NOTIONAL_LIMIT, Veto.POSITION_LIMIT, Veto.EXPOSURE_LIMIT)),
 )
 _EXPOSURE_MAX: Final = 1 << 62
-"""What more is worth counts as this: a price may rise a millionfold while a position is held."""
+"""Cap on one position's value, against overflow: a price may rise a millionfold while the position is held."""
 
 
 class Holdings(Protocol):
-    """What is held and in flight, int64[n] in lots: a `core.state.portfolio.Portfolio`, or what it was at an index."""
+    """Lots held and in flight, each int64[n]: a `core.state.portfolio.Portfolio`, or a copy from an earlier index."""
 
     @property
     def instruments(self) -> int: ...
@@ -44,7 +44,7 @@ class Holdings(Protocol):
 
 
 class MarkedHoldings(Protocol):
-    """Holdings and their marks in Python's integers, which never overflow and cost less than calls of numpy."""
+    """Holdings and their marks as Python integers, which never overflow and are faster here than numpy calls."""
 
     @property
     def instruments(self) -> int: ...
@@ -72,26 +72,26 @@ class MarkedArrays:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Money in quanta (see `core.state.portfolio`)."""
+    """The swarm's trading limits. Amounts of money are in quanta (see `core.state.portfolio`)."""
 
     order_notional_max: int
     """Largest single order at its limit price. Orders that only reduce a position are exempt."""
     position_notional_max: int
-    """Largest position of one instrument, orders in flight counted at their worst."""
+    """Largest position in one instrument, assuming the worst case for orders in flight."""
     gross_exposure_max: int
-    """Largest sum of absolute positions, orders in flight counted at their worst."""
+    """Largest sum of absolute positions, assuming the worst case for orders in flight."""
     gross_exposure_soft: int
-    """Beyond it, an order that adds exposure is critical."""
+    """Above this gross exposure, an order that adds exposure is critical: it needs a Byzantine vote in auto mode."""
     critical_notional: int
-    """An order above it is critical."""
+    """An order with a larger notional is critical: it needs a Byzantine vote in auto mode."""
     price_band_bps: int = 100
     """How far a limit price may be from the mark; at least two ticks."""
     short_max_bps: int = 10_000
-    """Largest short position of one instrument, as a part of `position_notional_max`; 0: nothing is sold that is not
-    held, as on a spot account."""
+    """Largest short position in one instrument, in basis points of `position_notional_max`; 0 forbids short sales, as
+    on a spot account."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a limit that is not positive or a soft limit above the hard one."""
+        """Raise ValueError for a limit that is out of range, or a soft limit above the hard one."""
         for name in ("order_notional_max", "position_notional_max", "gross_exposure_max", "critical_notional"):
             value = getattr(self, name)
             if not 0 < value < _VALUE_MAX:
@@ -110,13 +110,13 @@ class Limits:
 
 
 LIMITS_OF_RELEASE_0_1: Final = 6
-"""The first so many fields of `Limits`; later ones have defaults that limit nothing."""
+"""Number of `Limits` fields in release 0.1. Later fields have defaults that limit nothing."""
 
 
 def limit_values(limits: Limits) -> tuple[int, ...]:
-    """The limits as they are hashed, signed and stored, in the order of their fields.
+    """Return the limits in field order, as they are hashed, signed and stored.
 
-    Later limits at the end are left out while they have their defaults, so old logs keep their hashes.
+    Trailing fields added after release 0.1 are omitted while they have their defaults, so old logs keep their hashes.
     """
     values, defaults = astuple(limits), [field.default for field in fields(limits)]
     length = len(values)
@@ -135,9 +135,9 @@ def limits_for_equity(
     critical_fraction: float = 0.10,
     price_band_bps: int = 100,
 ) -> Limits:
-    """Limits as fractions of `equity` (quanta), for example the starting cash.
+    """Return limits that are fractions of `equity` in quanta, such as the starting cash.
 
-    Fix them once and replicate them: limits that float with equity would differ between nodes.
+    Compute them once and replicate them: limits that followed the current equity would differ between nodes.
     """
     return Limits(
         order_notional_max=int(equity * order_fraction),
@@ -150,37 +150,37 @@ def limits_for_equity(
 
 
 def worst_exposure(portfolio: Holdings, marks: NDArray[np.int64]) -> NDArray[np.int64]:
-    """int64[n] quanta: each instrument's absolute position at `marks`, if orders in flight filled at their worst."""
+    """Return each absolute position's value at `marks`, int64[n] quanta, in the worst case for orders in flight."""
     held = portfolio.positions
     lots: NDArray[np.int64] = np.maximum(held + portfolio.reserved_buy, portfolio.reserved_sell - held)
     return _value(lots, marks)
 
 
 def _value(lots: NDArray[np.int64], marks: NDArray[np.int64]) -> NDArray[np.int64]:
-    """`lots` (0 or more) at `marks` in quanta, within int64."""
+    """Return the value of non-negative `lots` at `marks` in quanta, capped to fit int64."""
     worth: NDArray[np.int64] = np.minimum(lots, _EXPOSURE_MAX // np.maximum(marks, 1)) * marks
     return worth
 
 
 def total(values: NDArray[np.int64]) -> int:
-    """The exact sum of amounts of 0 or more, whatever it comes to."""
+    """Return the exact sum of `values`, even if it exceeds int64."""
     exact: int = sum(values.tolist())
     return exact
 
 
 def price_band(marks: NDArray[np.int64], limits: Limits) -> NDArray[np.int64]:
-    """int64[n] ticks: how far a limit price may be from its mark. Two ticks, enough to cross a spread, always are."""
-    # Divided, not multiplied: a huge mark must not overflow.
+    """Return how far a limit price may be from each mark, int64[n] ticks; at least two, enough to cross a spread."""
+    # Divide before multiplying, so that a huge mark cannot overflow.
     bps = limits.price_band_bps
     band: NDArray[np.int64] = np.maximum(marks // 10_000 * bps + marks % 10_000 * bps // 10_000, 2)
     return band
 
 
 def check(proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits) -> NDArray[np.uint8]:
-    """Veto codes uint8[rows] (`core.model.proposals.Veto`) of PROPOSAL_DTYPE rows; 0 lets the row pass.
+    """Check PROPOSAL_DTYPE rows against the limits. Return their `Veto` codes, uint8[rows]; 0 means the row passes.
 
-    `marks` int64[n] ticks. Rows are taken in order, each counted on top of those before it that passed. HOLD passes
-    when its quantity is 0. Raises TypeError when `proposals` has another dtype.
+    `marks` is int64[n] in ticks. Rows are checked in order, each on top of the earlier rows that passed. A HOLD passes
+    if its quantity is 0. Raises TypeError if `proposals` has another dtype.
     """
     return assess(proposals, portfolio, marks, limits)[0]
 
@@ -188,10 +188,10 @@ def check(proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64]
 def is_critical(
     proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
 ) -> NDArray[np.bool_]:
-    """bool[rows]: which proposals need the Byzantine vote in AUTO. The router's pure function.
+    """Return which proposals need the Byzantine vote in auto mode, bool[rows].
 
-    Critical is an order above `critical_notional`, or one that adds exposure while gross exposure, with all rows
-    before it, is beyond the soft limit; also any row that `check` could not read. HOLD never is.
+    An order is critical if it exceeds `critical_notional`, or if it adds exposure and the gross exposure, including all
+    earlier rows, then exceeds the soft limit. A malformed row is critical too; a well-formed HOLD never is.
     """
     return assess(proposals, portfolio, marks, limits)[1]
 
@@ -199,7 +199,7 @@ def is_critical(
 def assess(
     proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
 ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-    """`check` and `is_critical` in one pass."""
+    """Return the results of `check` and `is_critical`, computed in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
     vetoes, critical = assess_rows(proposals.tolist(), MarkedArrays(portfolio, marks), limits)
@@ -222,7 +222,7 @@ def assess_rows(rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: L
             marks, positions, purchases, sales, gross = holdings.holdings()
             asked = gross
         if instrument >= instruments:
-            instrument = 0  # as stored logs were judged: a later order of instrument 0 is a duplicate
+            instrument = 0  # kept so that stored logs replay: a later order for instrument 0 is a duplicate
         mark, held, buying, selling = marks[instrument], positions[instrument], purchases[instrument], sales[instrument]
         is_repeated = instrument in named
         named.add(instrument)
@@ -236,7 +236,7 @@ def assess_rows(rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: L
         ):
             vetoes[row], critical[row] = _NOTIONAL_LIMIT, True
             continue
-        # What only closes frees exposure once filled; until then it is counted at its worst, which is unfilled.
+        # A closing order frees exposure only once it is filled; until then the worst case is that it stays unfilled.
         longest, shortest = held + buying, selling - held
         before, after = longest if longest > shortest else shortest, quantity + (longest if side > 0 else shortest)
         notional, added = quantity * price, (after - before) * mark if after > before else 0
@@ -266,9 +266,9 @@ def is_reduction(side: int, quantity: int, held: int, buying: int, selling: int)
 
 
 def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.bool_]:
-    """bool[rows]: which orders can only bring a position closer to zero, orders in flight counted.
+    """Return which orders can only bring a position closer to zero, counting orders in flight, bool[rows].
 
-    `proposals` PROPOSAL_DTYPE rows of known instruments, at most one an instrument.
+    `proposals` are PROPOSAL_DTYPE rows of known instruments, at most one per instrument.
     """
     held, buying, selling = portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
     instruments, sides = proposals["instrument"], proposals["side"]

@@ -80,15 +80,15 @@ CLOSED_STATES: Final = frozenset(
     {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
 )
 OPEN_DECISIONS_MAX: Final = ORDERS_IN_FLIGHT_MAX
-"""Decisions whose orders have not ended; an order on top of them is denied."""
+"""Maximum number of decisions whose orders have not ended; further orders are denied."""
 STEP_MAX: Final = 1 << 62
-"""A step is an int64 here and unsigned on the wire."""
+"""Largest valid market step. Steps are unsigned on the wire, but must fit an int64 here."""
 PRICE_MAX: Final = 1 << 40
-"""Ticks: nothing that a bar may name is at this price or above."""
+"""Exclusive upper bound on a bar's prices, in ticks."""
 ORDER_TERMS: Final = ("step", "instrument", "side", "quantity", "limit_price")
 """Columns of a proposal, in the order of the fields of `OpenDecision`."""
 JUDGED_INDICES_MAX: Final = 64
-"""Entries between the state that a proposal was judged on and the proposal itself; one beyond is denied."""
+"""How many entries a proposal may lie after the state that it was judged on. A later one is denied."""
 _ABSENT_BARS: Final = frozenset(absent_bar(cause) for cause in Cause if cause)
 _DUPLICATE: Final = Veto.DUPLICATE.value
 _CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
@@ -102,11 +102,11 @@ _CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
 )
 @dataclass(slots=True)
 class SwarmState:
-    """Everything that the log decides. One per node; the gateway holds one too."""
+    """The replicated state: everything that follows from the log. Each node holds one, and so does the gateway."""
 
     spec: MarketSpec
     membership: Membership
-    """Who votes, and by which keys; MEMBERSHIP entries change it."""
+    """The members and their keys; MEMBERSHIP entries change them."""
     limits: Limits
     portfolio: Portfolio
     toggles: Toggles
@@ -114,26 +114,27 @@ class SwarmState:
     gateway_key: bytes
     """The gateway's 32-byte Ed25519 public key; it signs execution reports."""
     trading_keys: dict[int, bytes] = field(default_factory=dict)
-    """Who may change the trading state and (not the gateway) limits and toggles: public key by roster id of the
-    operators and the gateway."""
+    """Public keys, by roster id, of the operators and the gateway. All may sign a change of the trading state; only
+    operators may change limits and toggles."""
     trading: TradingState = TradingState.ACTIVE
     trading_pressed_ns: int = 0
-    """When the last change of the trading state was signed; an older one changes nothing."""
+    """Timestamp of the last applied change of the trading state; older changes are ignored."""
     trading_reason: str = ""
     trading_change: TradingChange | None = None
-    """The last that was obeyed, whole: with its signature it can be shown to who reads no log."""
+    """The last applied change, with its signature, as proof for processes that do not read the log."""
     limits_signed_ns: int = 0
-    """When the last change of the limits was signed; an older one changes nothing."""
+    """Timestamp of the last applied change of the limits; older changes are ignored."""
     limits_change: LimitsChange | None = None
     """The last applied change of the limits, with its signature, as proof for processes that do not read the log."""
     toggles_signed_ns: int = 0
-    """When the last change of the toggles was signed; an older one changes nothing."""
+    """Timestamp of the last applied change of the toggles; older changes are ignored."""
     parameters: dict[str, float] = field(default_factory=dict)
-    """Parameters of the user's strategy by name, from the settings and then operators. Others have their defaults."""
+    """The parameters of the user's strategy that the settings or an operator have set. The others keep their
+    defaults."""
     parameters_signed_ns: int = 0
-    """When the last change of the parameters was signed; an older one changes nothing."""
+    """Timestamp of the last applied change of the parameters; older changes are ignored."""
     switch_order: SwitchOrder | None = None
-    """The operator's order to switch that waits to be carried out; it ends with the epoch that it is signed for."""
+    """An operator's pending request to switch the consensus mode. It expires with the epoch that it was signed for."""
     decisions_committed: int = 0
     decisions_denied: int = 0
     orders_closed: dict[OrderState, int] = field(default_factory=dict)
@@ -142,30 +143,30 @@ class SwarmState:
     applied_index: int = 0
     open_decisions: OrderedDict[str, OpenDecision] = field(default_factory=OrderedDict)
     memberships_before: tuple[tuple[int, Membership], ...] = ()
-    """Who decided up to each of these epochs, the oldest first, as far as decisions of then may still be open."""
+    """Earlier memberships, each with its last epoch, oldest first. They are kept while their decisions may be open."""
     decided_step: NDArray[np.int64] = field(init=False)
     """int64[n]: last step decided for each instrument, -1 for none."""
     marks: NDArray[np.int64] = field(init=False)
-    """int64[n]: ticks, the price of the last decision for each instrument."""
+    """int64[n]: each instrument's mark price in ticks, taken from its last decision."""
     live_bars: AgreedBars | None = field(init=False)
-    """None where the market is recorded."""
+    """The agreed bars of a live market; None for a recorded market."""
     cycles_decided: int = 0
     """Number of live market steps at which every instrument was decided."""
     recent: RecentExposure = field(init=False)
-    """What the limits were checked against behind each of the last entries."""
+    """The exposure and the limits after each of the latest entries."""
     chain: bytes = b"\0" * 32
-    """SHA-256 chain of everything applied."""
+    """SHA-256 hash chain over all applied entries."""
     rules: int = FIRST_RULES
-    """The rules by which entries are applied (`core.model.rules`); MEMBERSHIP entries begin later ones."""
+    """The log version by which entries are applied (`core.model.rules`); a MEMBERSHIP entry can raise it."""
     units: bytes = field(init=False)
-    """SHA-256 of the instruments with their ticks and lots, without which no price or quantity of the log means
-    anything."""
+    """SHA-256 of the instruments with their tick and lot sizes, on which every price and quantity in the log
+    depends."""
     assessed: deque[tuple[tuple[object, ...], tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
-    """Results of `_assess` since the last change of the state, by its inputs: a leader asks several times."""
+    """Cached results of `_assess` with their inputs, cleared after each payload. A leader needs each several times."""
     tracks: PositionTracks = field(init=False)
-    """Targets, stops and the course of each position, from the decisions that bring their closing prices."""
+    """The target, stop and price extremes of each position, from the decisions that carry closing prices."""
     generations: Generations = field(init=False)
     """The gateways, the one that is appointed, and the orders in doubt."""
     venue_rules: VenueRules = field(init=False, compare=False)
@@ -185,24 +186,25 @@ class SwarmState:
 
     @property
     def signed_ns(self) -> int:
-        """The latest date of an operator's change; one that is signed with a later date is not overtaken."""
+        """The newest timestamp of any applied signed change. A new change must have a later one to be sure to apply."""
         dates = self.trading_pressed_ns, self.limits_signed_ns, self.toggles_signed_ns, self.parameters_signed_ns
         return max(dates)
 
     @property
     def cycles_done(self) -> int:
-        """Cycles whose every instrument is decided. A live market misses steps, a recorded one does not."""
+        """Number of cycles in which every instrument was decided. A live market can skip steps; a recorded one
+        cannot."""
         return int(self.decided_step.min()) + 1 if self.live_bars is None else self.cycles_decided
 
     def is_decided(self, step: int) -> bool:
-        """Whether nothing of a step is left to decide."""
+        """Return whether every instrument is decided up to `step`."""
         return int(self.decided_step.min()) >= step
 
     def state_hash(self) -> bytes:
-        """32 bytes that two nodes share exactly when they applied the same entries, with the same effect.
+        """Return a 32-byte hash that two nodes share only if they applied the same entries with the same effect.
 
-        The operators' keys are of it: they come from each node's own roster, and rosters that differ let one node obey
-        what another refuses.
+        The hash covers the operators' keys. They come from each node's own roster, and with different rosters one node
+        would apply a change that another refuses.
         """
         operators = sorted((signer, key) for signer, key in self.trading_keys.items())
         words = (
@@ -235,12 +237,12 @@ class SwarmState:
         return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
 
     def apply(self, committed: Committed, denied: bool = False) -> Applied:
-        """Take the next entry of the log; one that is `denied` changes nothing but what is decided.
+        """Apply the next log entry. If it is `denied`, its decisions count as decided and denied, and it has no other
+        effect.
 
-        So does, in auto mode, what is critical behind the entry before it and comes without its Byzantine proof.
-
-        Raises ValueError when entries come out of order (a fault of the caller, never of the data), and
-        UnknownRulesError for an entry that begins rules of a later release.
+        In auto mode, a payload that is critical in the current state and lacks its Byzantine certificate is denied too.
+        Raises ValueError if entries come out of order (a bug of the caller, never bad data), and UnknownRulesError for
+        an entry that starts an unsupported log version.
         """
         entry = committed.entry
         if entry.index <= self.applied_index:
@@ -322,7 +324,7 @@ class SwarmState:
     def _apply_venue_rules(self, update: RulesUpdate) -> Applied:
         if not self.is_valid_rules_update(update):
             return Applied(update, problem="the venue's rules are not signed by a gateway, or name other instruments")
-        # Two leaders in a row may commit the same update, which is no problem.
+        # Two successive leaders may commit the same update; that is not an error.
         if self.venue_rules.is_news(update, self.generations.current):
             self.venue_rules.apply(update, self.marks, self.limits.price_band_bps)
         return Applied(update)
@@ -339,7 +341,7 @@ class SwarmState:
         return Applied(change)
 
     def limits_in_money(self) -> dict[str, float]:
-        """The limits by name, quote currency; the price band in basis points."""
+        """Return the limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
         quantum = self.spec.quantum
         values = asdict(self.limits)
         return {name: value if name.endswith("_bps") else value * quantum for name, value in values.items()}
@@ -387,26 +389,26 @@ class SwarmState:
 
     @property
     def operator_keys(self) -> dict[int, bytes]:
-        """Public key by roster id."""
+        """The operators' public keys by roster id."""
         return {signer: key for signer, key in self.trading_keys.items() if key != self.gateway_key}
 
     @property
     def trading_signers(self) -> dict[int, bytes]:
-        """Return the public key by roster id of everyone who may sign a change of the trading state."""
+        """The public key, by roster id, of everyone who may sign a change of the trading state."""
         return self.generations.keys | self.trading_keys
 
     def may_change(self, change: LimitsChange | ToggleChange | ParametersChange) -> bool:
-        """Operators may; the gateway, which also signs words on the trading state, may not."""
+        """Return whether an operator signed the change. A gateway's signature is not enough."""
         return change.is_signed(self.operator_keys)
 
     def _may_change_trading(self, change: TradingChange) -> bool:
-        """Operators may do all; the gateway, which hears the venue go, may only halt."""
+        """Return whether the change is authorised: operators may set any trading state, a gateway may only halt."""
         signers = self.trading_signers
         by_gateway = signers.get(change.signer) in self.generations.keys.values()
         return change.is_signed(signers) and not (by_gateway and change.state is not TradingState.HALTED)
 
     def _end_epoch(self, committed: Committed) -> Applied:
-        """Another epoch begins, with another mode, other members or later rules."""
+        """Apply an entry that starts a new epoch with another consensus mode, membership or log version."""
         entry = committed.entry
         try:
             if entry.kind is EntryKind.SWITCH:
@@ -430,26 +432,27 @@ class SwarmState:
             self.trading_keys, self.generations.keys = dict(roster.operators), dict(roster.gateways)
 
     def memberships_still_needed(self) -> tuple[tuple[int, Membership], ...]:
-        """`memberships_before` as far as an open decision was decided by them: the same behind the same entries."""
+        """Return the `memberships_before` that open decisions may need. The result is the same on every node."""
         oldest = min((each.committed.epoch for each in self.open_decisions.values()), default=None)
         if oldest is None:
             return ()
         return tuple((until, members) for until, members in self.memberships_before if until >= oldest)
 
     def members_of(self, epoch: int) -> Membership:
-        """Who decided in `epoch`, one that a decision is open of or the running one."""
+        """Return the membership of `epoch`, which must be the current epoch or that of an open decision."""
         return next((members for until, members in self.memberships_before if epoch <= until), self.membership)
 
     def judge_limits(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> tuple[int, bytes]:
-        """What a proposer states of its proposals: the index it judges them behind, and the limits' verdict there,
-        one `Veto` code by row; empty where all pass. `bars`: see `DecisionBatch`.
-        """
+        """Check proposals against the limits, and return the `judged_index` and `limit_vetoes` of their
+        `DecisionBatch`."""
         vetoes = self._assess(proposals, bars)[0].tobytes()
         return self.applied_index, vetoes if any(vetoes) else b""
 
     def content_is_valid(self, payload: bytes, *, signatures: bool) -> bool:
-        """The stateless check: well formed, known instruments, and (Byzantine mode) opinions of a quorum of distinct
-        nodes with right signatures, reports signed by the gateway.
+        """Return whether a payload is well formed, names known instruments and has the opinions of a quorum.
+
+        With `signatures` (Byzantine mode), the signatures of opinions and reports are verified too. Limits are not
+        checked.
         """
         try:
             value = decode(payload)
@@ -458,7 +461,7 @@ class SwarmState:
         return self.value_is_valid(value, self.membership, signatures)
 
     def value_is_valid(self, value: Payload, members: Membership, signatures: bool) -> bool:
-        """`content_is_valid` of a payload that was read; `members` are those whose opinions count."""
+        """Return `content_is_valid` for a decoded payload. `members` are the nodes whose opinions count."""
         if not self._has_rules_for(value):
             return False
         if isinstance(value, DecisionBatch):
@@ -475,10 +478,10 @@ class SwarmState:
         return self._may_change_trading(value) if isinstance(value, TradingChange) else True
 
     def payload_is_critical(self, payload: bytes) -> bool:
-        """The router: a function of the payload and of the state as it stands.
+        """Return whether a payload needs Byzantine consensus in auto mode, given the current state.
 
-        What an operator signed is critical; decisions are when one of them is by
-        `core.state.limits.is_critical`; execution reports and late opinions never are.
+        Decisions do if any of them is critical (`core.state.limits.is_critical`). Execution reports and late opinions
+        never do. Every other kind, such as an operator's change, always does.
         """
         try:
             return self._is_critical(decode(payload))
@@ -496,7 +499,8 @@ class SwarmState:
     def _assess(
         self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
     ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-        """Return `core.state.limits.assess` of proposals at their own marks. The arrays are shared: change nothing."""
+        """Return `core.state.limits.assess` of proposals at their own marks. The arrays are cached: do not modify
+        them."""
         portfolio = self.portfolio
         arrays = proposals, self.marks, portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
         inputs = *map(np.ndarray.tobytes, arrays), None if bars is None else bars.tobytes(), self.limits
@@ -508,7 +512,7 @@ class SwarmState:
         return found
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
-        """bool[k]: what the router sends to Byzantine consensus in auto mode. `bars`: see `DecisionBatch`."""
+        """Return which proposals need Byzantine consensus in auto mode, bool[k]. For `bars`, see `DecisionBatch`."""
         return self._assess(proposals, bars)[1].copy()
 
     def _decisions_are_valid(self, batch: DecisionBatch, members: Membership, signatures: bool) -> bool:
@@ -523,7 +527,7 @@ class SwarmState:
         if batch.cuts and self.rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
             return False
         if batch.generation and not batch.opinions and self.rules >= RULES_OF_SINGLE_ROUND and not signatures:
-            return True  # single-round execution, for which no Byzantine voter votes
+            return True  # single-round execution, which is never put to a Byzantine vote
         peers = {signed.peer for signed in batch.opinions}
         if (
             len(peers) != len(batch.opinions)
@@ -543,8 +547,10 @@ class SwarmState:
         return True
 
     def _bars_are_valid(self, batch: DecisionBatch) -> bool:
-        """Decisions of a live market bring a possible bar each; those of a recorded one may, where release 0.1 need not
-        read them. An instrument that is not traded at the step has an absent bar, and no order.
+        """Return whether the batch has one plausible bar per row, or may omit its bars.
+
+        A live market requires bars. A recorded market allows them from log version 2, as release 0.1 cannot read them.
+        An instrument that is not traded at the step must have an absent bar and no order.
         """
         bars, rows = batch.bars, batch.proposals
         if bars is None:
@@ -573,7 +579,7 @@ class SwarmState:
 
     @property
     def opinion_quorum(self) -> int:
-        """Opinions a proposal needs, the proposer's own included."""
+        """Number of opinions that a proposal needs, including the proposer's own."""
         return byzantine_quorum(len(self.membership.voters))
 
     def _apply_decisions(
@@ -590,7 +596,7 @@ class SwarmState:
         if batch.bars is None:
             self.marks = marked(self.marks, rows)
         else:
-            # What the peers contradict, or what was decided before, sets no price.
+            # A duplicate, or a bar that the peers dispute, does not set a mark price.
             agreed = (np.array(vetoes) != _DUPLICATE) & (denied_by_peers != Veto.BAR_DIFFERS.value)
             priced = agreed if self.live_bars is None else agreed & ~is_absent(batch.bars)
             self.marks[instruments[priced]] = batch.bars["close"][priced]
@@ -599,7 +605,7 @@ class SwarmState:
                 self.tracks.decided(rows[priced].tolist(), closes, self.portfolio.positions.tolist())
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
-                # A starting holding that has had no price yet must count towards equity and limits all the same.
+                # A starting holding without a mark price yet must still count towards equity and limits.
                 for at in instruments[agreed & ~priced].tolist():
                     self.marks[at] = self.marks.item(at) or round(self.portfolio.average_price(at))
         cycle_before = None if self.live_bars is None else int(self.decided_step.min())
@@ -640,7 +646,7 @@ class SwarmState:
     def _open(
         self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, vetoes: list[int]
     ) -> tuple[OpenDecision, ...]:
-        """Open the orders that have no veto. Those beyond `OPEN_DECISIONS_MAX` get one in `vetoes` instead."""
+        """Open the orders that have no veto. Orders beyond `OPEN_DECISIONS_MAX` get a veto in `vetoes` instead."""
         rows, opened = batch.proposals.tolist(), []
         epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
         for at in compress(range(len(rows)), batch.proposals["side"].tolist()):
@@ -691,7 +697,7 @@ class SwarmState:
             if decision is None:
                 strays += [name] if quantity > 0 else []
                 continue
-            # Earlier rules kept no list of an open order's fills, so a successor may report a booked one again.
+            # Earlier log versions did not list an open order's fills, so a successor may repeat a booked fill.
             predates_generations = current.number > 0 and decision.generation == 0
             if predates_generations and portfolio.has_booked(decision.instrument, trade_id):
                 quantity, rows[at] = 0, (sequence, trade_id, 0, price, 0, order, code)
@@ -738,7 +744,7 @@ def _for_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] |
 def marked(
     marks: NDArray[np.int64], proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
 ) -> NDArray[np.int64]:
-    """Marks with the closes of `bars`; where there are none, with the prices that proposals name."""
+    """Return a copy of `marks`, updated with the closes of `bars`, or without bars with the proposals' limit prices."""
     marked = marks.copy()
     if bars is not None:
         if min(bars["volume"].tolist(), default=0) < 0:

@@ -1,9 +1,8 @@
-"""The replicated portfolio: integer positions and cash, built from fills and from nothing else.
+"""The replicated portfolio: integer positions and cash, built from fills.
 
-Every amount of money is an integer number of quanta (`MarketSpec.quantum` of the quote currency), so that a fill of q
-lots at p ticks moves exactly q * p quanta, of any instrument, and nothing is ever rounded. Open quantity is
-kept as lots in the order they were bought and closed first in, first out: that gives each closed trade its own entry
-step, which the memory needs, and leaves no fraction to round.
+Every amount of money is an integer number of quanta (`MarketSpec.quantum` of the quote currency). A fill of q lots at p
+ticks moves exactly q * p quanta for any instrument, so nothing is rounded. Open positions are kept as FIFO lots. That
+gives each closed trade its own entry step, which the trade memory needs, and leaves no fraction to round.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ OPEN_LOTS_MAX: Final = 256
 """Open lots kept per instrument; beyond it the two oldest are merged into one."""
 
 TRADE_IDS_MAX: Final = 512
-"""Trade ids remembered per instrument; when full, the lower half is replaced by a floor."""
+"""Trade ids remembered per instrument. When there are more, the lower half is replaced by a floor."""
 
 ORDERS_IN_FLIGHT_MAX: Final = 10_000
 
 _INT64_SUM_MAX: Final = 2.0**62
-"""Amounts that come to more, signs apart, are summed in Python's integers."""
+"""If the absolute position values add up to more than this, they are summed as Python integers, not as int64."""
 _FEW_INSTRUMENTS: Final = 100
-"""Up to this number, Python sums faster than numpy checks for overflow."""
+"""Up to this many instruments, summing in Python is faster than numpy's overflow check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,19 +43,19 @@ class Fill:
 
     client_order_id: str
     trade_id: int
-    """The venue's id, which rises within an instrument (as on Binance Spot and in our venue; where it is no number, the
-    connector numbers trades by their time). One below the floor of those remembered counts as seen."""
+    """The venue's trade id, which must increase within an instrument; a connector numbers trades by time if the venue's
+    ids are not numbers. An id at or below the floor of the remembered ids counts as a duplicate."""
     instrument: int
     side: int
     """core.model.proposals.Side: +1 bought, -1 sold."""
     quantity: int
-    """Lots, positive."""
+    """Quantity in lots; positive."""
     price: int
-    """Ticks, positive."""
+    """Price in ticks; positive."""
     fee: int
-    """Quanta; negative is a rebate."""
+    """Fee in quanta; negative for a rebate."""
     step: int
-    """Market step of the decision behind the order."""
+    """Market step of the order's decision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +73,7 @@ class ClosedTrade:
     fees: int
     """Entry and exit fees together."""
     profit: int
-    """Realised, after fees."""
+    """Realised profit after fees."""
     opening_order: str
     closing_order: str
     closing_trade_id: int
@@ -83,7 +82,7 @@ class ClosedTrade:
 class _Lot(msgspec.Struct, gc=False):
     order: str
     step: int
-    quantity: int  # positive; the position's sign is kept apart
+    quantity: int  # positive; the position's sign is stored separately
     value: int  # quantity times price, summed over fills
     fee: int
 
@@ -96,14 +95,15 @@ class _Reservation(msgspec.Struct, gc=False):
 
 
 class Portfolio:
-    """Positions, cash and orders in flight of `instruments` instruments.
+    """The positions, cash and orders in flight of one account.
 
-    All methods are deterministic: two portfolios that were given the same calls in the same order have the same bytes
-    and hash. `positions`, `reserved_buy`, `reserved_sell` are int64[n] in lots and live: read them, do not write.
+    All methods are deterministic: the same calls in the same order give the same bytes and hash. `positions`,
+    `reserved_buy` and `reserved_sell` are int64[n] in lots. They change in place, and callers must not write to them.
     """
 
     def __init__(self, instruments: int, starting_cash: int) -> None:
-        """`starting_cash` in quanta (see `cash_quanta`). Raises ValueError for no instrument or negative cash."""
+        """Start with `starting_cash` quanta (see `cash_quanta`). Raises ValueError for no instruments or negative
+        cash."""
         if instruments < 1 or starting_cash < 0:
             raise ValueError(
                 f"portfolio: expected at least 1 instrument and non-negative cash, got {instruments}"
@@ -115,12 +115,12 @@ class Portfolio:
         self.reserved_buy: NDArray[np.int64] = np.zeros(instruments, np.int64)
         self.reserved_sell: NDArray[np.int64] = np.zeros(instruments, np.int64)
         self.realised: list[int] = [0] * instruments
-        """Profit of closed quantity after the fees of both ends, quanta."""
+        """Realised profit by instrument in quanta, after entry and exit fees."""
         self.fees_paid = 0
         self.fills_applied = 0
         self.duplicates_ignored = 0
         self._lots: list[deque[_Lot]] = [deque() for _ in range(instruments)]
-        # Sums over the open lots of each instrument: every status of a node asks for all of them.
+        # Running sums over each instrument's open lots, because every status report of a node reads them all.
         self._open_value = [0] * instruments
         self._open_fees = [0] * instruments
         self._seen: list[set[int]] = [set() for _ in range(instruments)]
@@ -133,9 +133,9 @@ class Portfolio:
         return len(self._lots)
 
     def reserve(self, client_order_id: str, instrument: int, side: int, quantity: int, price: int) -> None:
-        """Count an order as in flight until it is filled or released. Price in ticks, quantity in lots.
+        """Count an order as in flight until it is filled or unreserved. `price` is in ticks, `quantity` in lots.
 
-        Raises ValueError for an order already reserved or a bad quantity, OverflowError beyond
+        Raises ValueError for invalid terms or an order that is already reserved, and OverflowError beyond
         `ORDERS_IN_FLIGHT_MAX`.
         """
         if not (0 <= instrument < len(self._lots) and side in (-1, 1) and quantity > 0 and price > 0):
@@ -150,7 +150,7 @@ class Portfolio:
         (self.reserved_buy if side > 0 else self.reserved_sell)[instrument] += quantity
 
     def release(self, client_order_id: str) -> int:
-        """Forget what is left of an order in flight (rejected, cancelled, done). Returns the lots released."""
+        """Unreserve the unfilled part of an order that has ended, and return that part in lots."""
         reservation = self._reservations.pop(client_order_id, None)
         if reservation is None:
             return 0
@@ -159,14 +159,14 @@ class Portfolio:
         return reservation.quantity
 
     def in_flight(self) -> tuple[str, ...]:
-        """Client order ids that are reserved, oldest first."""
+        """Return the client order ids of the reserved orders, oldest first."""
         return tuple(self._reservations)
 
     def apply(self, fills: Iterable[Fill]) -> list[ClosedTrade]:
-        """Take fills in order; a trade id seen before changes nothing. Returns what was closed.
+        """Book fills in order, ignoring trade ids that were seen before. Return the trades that they closed.
 
-        Raises ValueError, before anything changes, when a fill names no instrument of ours or a non-positive
-        quantity or price.
+        Raises ValueError, before booking anything, if a fill has an unknown instrument or a non-positive quantity or
+        price.
         """
         batch = list(fills)
         for fill in batch:
@@ -177,7 +177,7 @@ class Portfolio:
         return closed
 
     def book(self, fill: Fill, closed: list[ClosedTrade]) -> None:
-        """Take one fill that `apply` would accept, without checking it, and append the trades it closes to `closed`."""
+        """Book one fill without validating it, and append the trades that it closes to `closed`."""
         seen = self._seen[fill.instrument]
         if fill.trade_id in seen or fill.trade_id <= self._floor[fill.instrument]:
             self.duplicates_ignored += 1
@@ -248,7 +248,7 @@ class Portfolio:
         while quantity:
             lot = lots[0]
             part = min(quantity, lot.quantity)
-            # A merged lot has no single price: the part takes its floor share, the rest stays, nothing is lost.
+            # A merged lot has no single price. The part takes its share rounded down; the lot keeps the remainder.
             value, entry_fee = lot.value * part // lot.quantity, lot.fee * part // lot.quantity
             exit_fee = fee * part // quantity
             profit = side * (part * fill.price - value) - entry_fee - exit_fee
@@ -268,9 +268,9 @@ class Portfolio:
                 lots.popleft()
 
     def transfer(self, instrument: int, lots: int, cash: int, price: int) -> int:
-        """The account holds so many lots and quanta more by no order: that is no profit, and no loss.
+        """Book a deposit or withdrawal of `lots` and `cash` quanta, which counts as neither profit nor loss.
 
-        Returns what it is worth at `price` ticks. Raises ValueError for an instrument that is none.
+        Return its value in quanta at `price` ticks. Raises ValueError for an unknown instrument.
         """
         self._refuse_bad(instrument, 1, 1, price)
         worth = cash + lots * price
@@ -286,7 +286,7 @@ class Portfolio:
         return max(self._seen[instrument], default=0)
 
     def average_price(self, instrument: int) -> float:
-        """Average entry price in ticks of what is open, fees apart; 0.0 when flat."""
+        """Return the open position's average entry price in ticks, excluding fees; 0.0 when flat."""
         held: int = self.positions.item(instrument)
         return self._open_value[instrument] / abs(held) if held else 0.0
 
@@ -296,7 +296,8 @@ class Portfolio:
         return [value / abs(held) if held else 0.0 for value, held in each]
 
     def unrealised(self, instrument: int, mark: int) -> int:
-        """Quanta that closing at `mark` ticks would realise, entry fees included, exit fees not."""
+        """Return the profit in quanta of closing the position at `mark` ticks, after entry fees but before exit
+        fees."""
         held: int = self.positions.item(instrument)
         side = 1 if held > 0 else -1
         return held * mark - side * self._open_value[instrument] - self._open_fees[instrument]
@@ -307,7 +308,7 @@ class Portfolio:
         return [held * mark - (value if held > 0 else -value) - fees for held, mark, value, fees in each]
 
     def equity(self, marks: NDArray[np.int64]) -> int:
-        """Cash plus positions at `marks` int64[n] ticks, in quanta, exact."""
+        """Return cash plus the value of all positions at `marks` (int64[n] ticks), exactly, in quanta."""
         if len(marks) > _FEW_INSTRUMENTS and float(np.abs(self.positions) @ marks.astype(np.float64)) < _INT64_SUM_MAX:
             return self.cash + int(self.positions @ marks)
         if len(marks) != len(self._lots):
@@ -316,7 +317,7 @@ class Portfolio:
         return self.cash + value
 
     def state_hash(self) -> bytes:
-        """32 bytes over cash, positions, orders in flight and the chain of every fill applied."""
+        """Return a 32-byte hash of the cash, the positions, the orders in flight and all booked fills."""
         in_flight = "|".join(
             f"{name},{r.instrument},{r.side},{r.quantity},{r.price}" for name, r in self._reservations.items()
         )
@@ -324,7 +325,7 @@ class Portfolio:
         return hashlib.sha256(self._chain + text.encode()).digest()
 
     def to_bytes(self) -> bytes:
-        """A checkpoint; `from_bytes` gives a portfolio that behaves and hashes the same."""
+        """Encode a checkpoint, from which `from_bytes` restores a portfolio with the same behaviour and hash."""
         state = {
             "format": FORMAT,
             "cash": str(self.cash),
@@ -344,7 +345,7 @@ class Portfolio:
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Portfolio:
-        """The inverse of `to_bytes`. Raises ValueError when the bytes are not a checkpoint of this format."""
+        """Undo `to_bytes`. Raises ValueError if the bytes are not a checkpoint of this format."""
         try:
             state: dict[str, Any] = msgpack.unpackb(data)
             if state["format"] != FORMAT:
@@ -379,35 +380,34 @@ class Portfolio:
 
 
 def cash_quanta(amount: float, tick_size: float, lot_size: float) -> int:
-    """`amount` of quote currency as quanta, rounded to the nearest. Raises ValueError unless both sizes are > 0."""
+    """Convert `amount` of quote currency to the nearest number of quanta. Raises ValueError unless both sizes are >
+    0."""
     if not (tick_size > 0 and lot_size > 0):
         raise ValueError(f"tick size {tick_size} and lot size {lot_size} must be positive")
     return round(amount / (tick_size * lot_size))
 
 
-# What trading has come to so far, part of the replicated state: every node counts the same, also after a restart.
-
-
 @dataclass(slots=True)
 class TradingResults:
-    """Money in quanta. Equity is taken behind each entry that changed it, at the prices of the last decisions.
+    """The trading results so far, in quanta. They are replicated, so all nodes agree on them, also after a restart.
 
-    That drawdown depends on when fills arrive. Checkpoints keep it, but monitors show that of `core.node.results`.
+    Equity is sampled after each entry that changes it, at the prices of the last decisions, so this drawdown depends on
+    when fills arrive. Checkpoints keep it, but monitors show the drawdown from `core.node.results`.
     """
 
     equity_high: int = 0
     drawdown: int = 0
     """Largest fall of equity from an earlier high."""
     drawdown_from: int = 0
-    """That high."""
+    """The equity high from which `drawdown` is measured."""
     turnover: int = 0
-    """Traded value, both sides."""
+    """Total value of all purchases and sales."""
     closed_trades: int = 0
     winning_trades: int = 0
-    """Closed trades with a profit after fees."""
+    """Number of closed trades with a profit after fees."""
 
     def marked(self, equity: int) -> None:
-        """Equity stands here now."""
+        """Update the high and the drawdown with the current equity."""
         self.equity_high = max(self.equity_high, equity)
         if self.equity_high - equity > self.drawdown:
             self.drawdown, self.drawdown_from = self.equity_high - equity, self.equity_high
@@ -420,11 +420,11 @@ class TradingResults:
             self.winning_trades += trade.profit > 0
 
     def transferred(self, worth: int) -> None:
-        """So much came to the account, or left it: no gain, and no fall."""
+        """Shift the equity high by a deposit or withdrawal, so that it counts as neither gain nor drawdown."""
         self.equity_high += worth
 
     def to_row(self) -> tuple[int | str, ...]:
-        """For snapshots; money as text, since it may outgrow 64 bits."""
+        """Return plain values for a snapshot. Amounts are text, because they may exceed 64 bits."""
         money = (self.equity_high, self.drawdown, self.drawdown_from, self.turnover)
         return (*map(str, money), self.closed_trades, self.winning_trades)
 

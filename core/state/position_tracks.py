@@ -1,4 +1,4 @@
-"""What a user's strategy needs between steps: its last signal, its target, its stop, and the course of each position.
+"""What a user's strategy needs between steps: each position's last signal, target, stop and price extremes.
 
 All of it follows from committed proposals and their closing prices, so every node has the same values and a new leader
 continues where the previous one stopped.
@@ -13,12 +13,12 @@ from core.model.proposals import STOP_REASONS, ProposalRow
 
 
 class Tracks(NamedTuple):
-    """The instruments after their last decisions, in ticks and lots. The lists are shared: never write to one."""
+    """Each instrument's state after its last decision, in ticks and lots. The lists are shared: do not modify them."""
 
     steps: list[int]
     """Step of the last decision; -1 before the first."""
     closes: list[int]
-    """Closing price at that step."""
+    """Closing price at the last decision."""
     signals: list[int]
     """Sign of the last target; after a stop, the side of the position that was stopped."""
     targets: list[int]
@@ -27,9 +27,9 @@ class Tracks(NamedTuple):
     sides: list[int]
     """Sign of the position that was held when the decision was made."""
     entry_steps: list[int]
-    """Step whose order opened that position."""
+    """Step whose order opened the position."""
     highs: list[int]
-    """Highest close since that step; 0 without a position."""
+    """Highest close since the position was opened; 0 without a position."""
     lows: list[int]
 
     @classmethod
@@ -40,7 +40,7 @@ class Tracks(NamedTuple):
     def at_close(
         self, steps: list[int], closes: list[int], held: Sequence[int]
     ) -> tuple[list[int], list[int], list[int], list[int]]:
-        """Return sides, entry steps, highs and lows at later steps, at which `held` lots are held."""
+        """Return the sides, entry steps, highs and lows, updated with later `closes` and the lots `held` at them."""
         sides, entry_steps = self.sides, self.entry_steps
         highs, lows = self.highs.copy(), self.lows.copy()
         for at, close in enumerate(closes):
@@ -79,7 +79,7 @@ class Tracks(NamedTuple):
                 if reason in STOP_REASONS:
                     signals[at] = self.signals[at] if self.stops[at] else -order_sides[at] or course[0][at]
                     stops[at] = reason
-        # In half the time of `Tracks(...)`.
+        # Twice as fast as `Tracks(...)`.
         return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
 
     def of(self, instruments: Sequence[int]) -> Tracks:
@@ -96,7 +96,7 @@ class Tracks(NamedTuple):
 
 
 class PositionTracks:
-    """The track of every instrument."""
+    """The replicated `Tracks` of all instruments, after their latest decisions and one decision earlier."""
 
     def __init__(self, instruments: int) -> None:
         self._latest = Tracks.undecided(instruments)

@@ -1,7 +1,7 @@
 """The limits and the exposure they are checked against, after each of the most recent log entries.
 
-At a Byzantine vote a replica must judge a proposal on the very state that its leader judged it on, or honest replicas
-would split. So the leader names the index of that state, and every node keeps the few arrays that the check reads.
+In a Byzantine vote, every replica must check a proposal against the same state as its leader did, or honest replicas
+would disagree. So the leader names the index of that state, and every node keeps the few arrays that the check reads.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from core.state.portfolio import Portfolio
 from net.frozen import dataclass
 
 KEPT_INDICES: Final = 96
-"""Entries back from the newest for which the exposure is known."""
+"""Number of recent log entries for which the exposure is kept."""
 
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """Copies, int64[n] each: lots held and in flight, marks in ticks; and the limits of that time."""
+    """A copy of the inputs of the limit check: lots held and in flight, marks in ticks (int64[n] each), and limits."""
 
     positions: NDArray[np.int64]
     reserved_buy: NDArray[np.int64]
@@ -41,7 +41,7 @@ class Exposure:
 
 
 def exposure_of(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limits) -> Exposure:
-    """The exposure as it stands, copied."""
+    """Return a copy of the current exposure."""
     return Exposure(
         portfolio.positions.copy(), portfolio.reserved_buy.copy(), portfolio.reserved_sell.copy(), marks.copy(), limits
     )
@@ -51,12 +51,12 @@ class RecentExposure:
     """Exposure by log index, for the last `KEPT_INDICES` entries."""
 
     def __init__(self, first: Exposure) -> None:
-        """`first` holds before any entry, at index 0."""
+        """Start with `first`, the exposure at index 0, before any entry."""
         self._changes: deque[tuple[int, Exposure]] = deque([(0, first)])
         self._newest = 0
 
     def applied(self, index: int, changed: Exposure | None) -> None:
-        """Entry `index` was applied; `changed` is the exposure behind it, None where it is as before."""
+        """Record that entry `index` was applied. `changed` is the exposure after it, or None if it did not change."""
         self._newest = index
         if changed is not None:
             self._changes.append((index, changed))
@@ -64,7 +64,7 @@ class RecentExposure:
             self._changes.popleft()
 
     def at(self, index: int) -> Exposure | None:
-        """The exposure behind entry `index`; None where it is too old, or not applied yet."""
+        """Return the exposure after entry `index`; None if that entry is too old or not applied yet."""
         if index > self._newest or index < self._newest - KEPT_INDICES:
             return None
         for changed_at, exposure in reversed(self._changes):
@@ -73,12 +73,12 @@ class RecentExposure:
         return None
 
     def to_rows(self) -> list[tuple[int, bytes]]:
-        """Plain values for a snapshot, the same on every node."""
+        """Return plain values for a snapshot; they are the same on every node."""
         return [(index, exposure.to_bytes()) for index, exposure in self._changes]
 
     @classmethod
     def from_rows(cls, rows: list[Any], newest: int, instruments: int) -> RecentExposure:
-        """The inverse of `to_rows`. Raises ValueError for rows that do not ascend to `newest`, or of a wrong size."""
+        """Undo `to_rows`. Raises ValueError if a row is truncated, out of order or newer than index `newest`."""
         changes: deque[tuple[int, Exposure]] = deque()
         for index, data in rows:
             values = np.frombuffer(data, "<i8").astype(np.int64)

@@ -33,10 +33,9 @@ _TOGGLES_OF_RELEASE_0_1: Final = 9
 
 
 def toggle_values(toggles: Toggles) -> dict[str, bool | str]:
-    """The toggles by name, as they are hashed, signed and stored.
+    """Return the toggles by name, as they are hashed, signed and stored.
 
-    Later toggles, which follow the first ones, are left out while they have their defaults, so old logs keep their
-    hashes.
+    Toggles added after release 0.1 are omitted while they have their defaults, so old logs keep their hashes.
     """
     defaults = type(toggles)().as_dict()
     return {
@@ -48,19 +47,20 @@ def toggle_values(toggles: Toggles) -> dict[str, bool | str]:
 
 @dataclass(frozen=True, slots=True)
 class ToggleChange:
-    """All toggles as they are to be from now on."""
+    """An operator's signed change of the toggles. It holds the new value of every toggle."""
 
     toggles: Toggles
     switch: SwitchOrder | None
     """Order to switch to the mode in `toggles`; None if that mode was already running at signing."""
     signed_ns: int
-    """Unix time, or later: behind every change that the signer knew of; a later change wins."""
+    """Unix time of signing, raised if necessary above that of every change known to the signer. The newest change
+    wins."""
     signer: int
     """Roster id of an operator."""
     signature: bytes
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Whether the signer is one of `keys` (id to public key) and signed this."""
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, _signed_toggles(self), self.signature)
 
@@ -68,9 +68,9 @@ class ToggleChange:
 def sign_toggles(
     toggles: Toggles, epoch: Epoch, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
 ) -> ToggleChange:
-    """A change with its signature, and with the order to switch where `epoch`, the running one, is of another mode.
+    """Return a signed change. It includes a switch order if `toggles` select another mode than the current `epoch` has.
 
-    Raises `SwitchError` where that epoch cannot become of the mode that `toggles` name.
+    Raises `SwitchError` if the epoch cannot switch to that mode.
     """
     mode = MODE_OF[toggles.consensus]
     switch = None if mode is epoch.mode else sign_switch(epoch, mode, signer, sign)
@@ -83,7 +83,7 @@ def encode_toggles(change: ToggleChange) -> bytes:
 
 
 def decode_toggles(data: bytes) -> ToggleChange:
-    """The inverse of `encode_toggles`; no signature is checked. Raises ValueError for other bytes."""
+    """Undo `encode_toggles` without checking signatures. Raises ValueError for invalid bytes."""
     try:
         toggles, switch, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if type(signed_ns) is not int or type(signer) is not int:
@@ -107,7 +107,7 @@ def switch_fields(order: SwitchOrder) -> tuple[int, int, bytes]:
 
 
 def switch_of(fields: tuple[int, int, bytes]) -> SwitchOrder:
-    """The inverse of `switch_fields`. Raises ValueError or TypeError for other values."""
+    """Undo `switch_fields`. Raises ValueError or TypeError for invalid values."""
     mode, author, signature = fields
     if type(author) is not int or type(signature) is not bytes or len(signature) != SIGNATURE_BYTES:
         raise TypeError("invalid switch order: expected a consensus mode, an author and a signature")
@@ -123,15 +123,12 @@ def _toggles_fields(change: ToggleChange) -> bytes:
     return bytes(msgpack.packb((toggle_values(change.toggles), switch, change.signed_ns, change.signer)))
 
 
-# An operator's signed word that changes the limits of a running swarm; the log makes it everybody's.
-#
-# Dated as changes of the toggles are. The gateway obeys it with the certificate of its entry, or by the word of f + 1
-# voters that they applied it.
-
-
 @dataclass(frozen=True, slots=True)
 class LimitsChange:
-    """All limits as they are from now on."""
+    """An operator's signed change of the limits. It holds the new value of every limit.
+
+    The gateway applies it when it has the entry's certificate, or when f + 1 voters report that they applied it.
+    """
 
     limits: Limits
     signed_ns: int
@@ -141,13 +138,12 @@ class LimitsChange:
     signature: bytes
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Whether the signer is one of `keys` (id to public key) and signed this."""
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, _signed_limits(self), self.signature)
 
 
 def sign_limits(limits: Limits, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]) -> LimitsChange:
-    """A change with its signature."""
     bare = LimitsChange(limits, signed_ns, signer, b"")
     return LimitsChange(limits, signed_ns, signer, sign(_signed_limits(bare)))
 
@@ -157,7 +153,7 @@ def encode_limits(change: LimitsChange) -> bytes:
 
 
 def decode_limits(data: bytes) -> LimitsChange:
-    """The inverse of `encode_limits`; the signature is not checked. Raises ValueError for other bytes."""
+    """Undo `encode_limits` without checking the signature. Raises ValueError for invalid bytes."""
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(type(value) is int for value in (*values, signed_ns, signer)):
@@ -178,20 +174,16 @@ def _limits_fields(change: LimitsChange) -> bytes:
     return bytes(msgpack.packb((limit_values(change.limits), change.signed_ns, change.signer)))
 
 
-# An operator's signed word that changes parameters of the user's own strategy; the log makes it everybody's.
-#
-# Dated as changes of the toggles are.
-
 PARAMETERS_MAX: Final = 100
-"""In one change."""
+"""Maximum number of parameters in one change."""
 
 
 @dataclass(frozen=True, slots=True)
 class ParametersChange:
-    """Some parameters as they are from now on; the others stay."""
+    """An operator's signed change of some parameters of the user's strategy; the others keep their values."""
 
     values: tuple[tuple[str, float], ...]
-    """By name, in its order. Which names and values mean anything, the strategy says."""
+    """Pairs of name and value, sorted by name. The strategy decides which names and values are valid."""
     signed_ns: int
     """Timestamp of the signature; see `ToggleChange.signed_ns`."""
     signer: int
@@ -199,7 +191,7 @@ class ParametersChange:
     signature: bytes
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Whether the signer is one of `keys` (id to public key) and signed this."""
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, _signed_parameters(self), self.signature)
 
@@ -207,7 +199,6 @@ class ParametersChange:
 def sign_parameters(
     values: Mapping[str, float], signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
 ) -> ParametersChange:
-    """A change with its signature."""
     each = tuple(sorted((name, float(value)) for name, value in values.items()))
     bare = ParametersChange(each, signed_ns, signer, b"")
     return replace(bare, signature=sign(_signed_parameters(bare)))
@@ -218,7 +209,7 @@ def encode_parameters(change: ParametersChange) -> bytes:
 
 
 def decode_parameters(data: bytes) -> ParametersChange:
-    """The inverse of `encode_parameters`; the signature is not checked. Raises ValueError for other bytes."""
+    """Undo `encode_parameters` without checking the signature. Raises ValueError for invalid bytes."""
     try:
         values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
         if not all(is_parameter(name) and type(value) is float and isfinite(value) for name, value in values):
@@ -244,21 +235,15 @@ def _parameters_fields(change: ParametersChange) -> bytes:
     return bytes(msgpack.packb((change.values, change.signed_ns, change.signer)))
 
 
-# ACTIVE, REDUCING, HALTED: what the swarm may order at all, and the signed word that changes it.
-#
-# An operator's signature makes the change, wherever it is heard: the gateway obeys a stricter state the moment it hears
-# it, the log makes it everybody's. Back to a looser state leads only the log: the gateway wants its certificate, or the
-# word of f + 1 voters. Changes are dated as those of the toggles, so a repeated or overtaken one changes nothing.
-
 REASON_BYTES_MAX: Final = 200
 
 
 class TradingState(StrEnum):
     ACTIVE = "active"
     REDUCING = "reducing"
-    """Only orders that bring a position closer to zero."""
+    """Only orders that bring a position closer to zero are allowed."""
     HALTED = "halted"
-    """No order; open ones are cancelled."""
+    """No orders are allowed, and open orders are cancelled."""
 
 
 STRICTNESS: Final = {TradingState.ACTIVE: 0, TradingState.REDUCING: 1, TradingState.HALTED: 2}
@@ -266,7 +251,11 @@ STRICTNESS: Final = {TradingState.ACTIVE: 0, TradingState.REDUCING: 1, TradingSt
 
 @dataclass(frozen=True, slots=True)
 class TradingChange:
-    """A signed change of the trading state."""
+    """A signed change of the trading state.
+
+    The gateway applies a stricter state as soon as it receives the change. A less strict state must go through the log:
+    the gateway needs the entry's certificate, or reports from f + 1 voters that they applied it.
+    """
 
     state: TradingState
     pressed_ns: int
@@ -277,7 +266,7 @@ class TradingChange:
     signature: bytes
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Whether the signer is one of `keys` (id to public key) and signed this."""
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, _signed_trading(self), self.signature)
 
@@ -285,7 +274,7 @@ class TradingChange:
 def sign_trading(
     state: TradingState, pressed_ns: int, signer: int, reason: str, sign: Callable[[bytes], bytes]
 ) -> TradingChange:
-    """A change with its signature; a long reason is cut."""
+    """Return a signed change, with `reason` truncated to `REASON_BYTES_MAX` bytes."""
     cut = reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
     bare = TradingChange(state, pressed_ns, signer, cut, b"")
     return TradingChange(state, pressed_ns, signer, cut, sign(_signed_trading(bare)))
@@ -296,7 +285,7 @@ def encode_trading(change: TradingChange) -> bytes:
 
 
 def decode_trading(data: bytes) -> TradingChange:
-    """The inverse of `encode_trading`; the signature is not checked. Raises ValueError for other bytes."""
+    """Undo `encode_trading` without checking the signature. Raises ValueError for invalid bytes."""
     try:
         state, pressed_ns, signer, reason = msgpack.unpackb(data[:-SIGNATURE_BYTES])
         if (type(pressed_ns), type(signer), type(reason)) != (int, int, str):

@@ -1,11 +1,12 @@
-"""The replicated state as bytes, and back: what a checkpoint of the log carries.
+"""Builds the initial replicated state, and serialises the state for checkpoints of the log.
 
-The bytes are a function of the entries applied, so that the nodes' signatures over them agree. What differs between
-nodes that applied the same entries is left out: whose signatures a certificate happened to collect, by votes of which
-phase (the fast path decides by FAST ones, or by FINALIZE ones), the term in which a follower learnt of a Raft commit.
-An open decision therefore comes back with a certificate that states and proves
-nothing. A Raft leader gives its own word for it; the quorum's signatures of a Byzantine one are kept beside the
-checkpoint by the node that saw them (`proofs_of`), or asked of a peer, and put back by `adopt_proofs`.
+The bytes depend only on the applied entries, so that all nodes sign the same checkpoint. Anything that can differ
+between nodes is omitted: which signatures a certificate collected, their phase (FAST or FINALIZE), and the term in
+which a follower learnt of a Raft commit.
+
+A restored open decision therefore has a certificate without signatures. In Raft mode the leader vouches for it. In
+Byzantine mode, `adopt_proofs` restores the signatures from `proofs_of`, which the node stored next to the checkpoint or
+requests from a peer.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ LIMIT_MAX: Final = (1 << 52) - 1
 
 
 def take_snapshot(state: SwarmState) -> bytes:
-    """The whole state, the same bytes on every node that applied the same entries."""
+    """Serialise the whole state. All nodes that applied the same entries get the same bytes."""
     entries: dict[int, Committed] = {}
     for decision in state.open_decisions.values():
         entries.setdefault(decision.committed.entry.index, decision.committed)
@@ -111,10 +112,9 @@ def take_snapshot(state: SwarmState) -> bytes:
 
 
 def restore_snapshot(state: SwarmState, data: bytes) -> None:
-    """Make `state` what `take_snapshot` saw; proofs that it holds already stay with their decisions.
+    """Restore `state` from the bytes of `take_snapshot`, keeping the proofs that it already holds for open decisions.
 
-    Raises ValueError, and changes nothing, when the bytes are no snapshot of this market, or need rules of a later
-    release.
+    Raises ValueError, and changes nothing, if the bytes are not a snapshot of this market or need a newer log version.
     """
     try:
         values: dict[str, Any] = msgpack.unpackb(data, use_list=False)
@@ -188,12 +188,12 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
 
 
 def is_proven(committed: Committed) -> bool:
-    """Whether the gateway can be convinced of this entry: by signatures held, or in Raft by this node's own word."""
+    """Return whether this node can prove the entry to the gateway. Only a Byzantine certificate needs signatures."""
     return committed.certificate.mode is not Mode.BFT or bool(committed.certificate.signers)
 
 
 def proofs_of(state: SwarmState) -> bytes:
-    """The Byzantine entries behind open decisions with all their signatures; for this node's own use and its peers'."""
+    """Encode the signed Byzantine entries of all open decisions, for `adopt_proofs` on this node or a peer."""
     found = {
         d.committed.entry.index: d.committed for d in state.open_decisions.values() if d.committed.certificate.signers
     }
@@ -201,11 +201,10 @@ def proofs_of(state: SwarmState) -> bytes:
 
 
 def adopt_proofs(state: SwarmState, data: bytes) -> int:
-    """Put back what `proofs_of` gave, here or at a peer, where a decision lacks it; every signature is checked.
+    """Restore missing proofs of open decisions from the output of `proofs_of`; return how many entries still lack one.
 
-    By the keys of who voted in the epoch of the decision: they may vote no longer.
-
-    Returns how many entries of open decisions still lack their proof. Raises ValueError for other bytes.
+    Each signature is verified with the keys of the decision's epoch, because the voters may have changed since. Raises
+    ValueError for invalid bytes.
     """
     try:
         message = decode(data)
@@ -301,11 +300,8 @@ def _decision(fields: Any, entries: dict[int, Committed]) -> OpenDecision:
     return OpenDecision(name, entries[index], *terms)
 
 
-# The replicated state before the first entry of the log; the same on every node and on the gateway.
-
-
 def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> SwarmState:
-    """The starting portfolio, limits relative to its worth, the toggles that the settings name."""
+    """Return the state before the first log entry, which is the same on every node and on the gateway."""
     gateway = roster.get(GATEWAY_ID)
     assert gateway is not None, "a session's roster must include a gateway"
     portfolio = starting_portfolio(settings, spec)
@@ -327,7 +323,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
 def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:
     """Return the limits that the settings name; the others are fractions of `equity`, in quanta."""
     amounts = {
-        # No amount in the log can be larger, so a limit above it never binds either.
+        # No amount in the log can exceed LIMIT_MAX, so the cap changes nothing.
         name: max(1, round(min(amount / spec.quantum, LIMIT_MAX)))
         for name in ("order_notional_max", "position_notional_max", "gross_exposure_max")
         if (amount := getattr(settings, name))
@@ -339,7 +335,7 @@ def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits
 
 
 def starting_portfolio(settings: Settings, spec: MarketSpec) -> Portfolio:
-    """Cash, and what the account holds at the start, as if it had just been bought."""
+    """Return a portfolio with the starting cash and the starting holdings, booked as if they had just been bought."""
     held = [
         Fill("at the start", 0, at, 1, lots, max(1, round(price / spec.tick_sizes[at])), 0, 0)
         for at, lots, price in starting_holdings(settings, spec.symbols, spec.lot_sizes)
@@ -351,6 +347,6 @@ def starting_portfolio(settings: Settings, spec: MarketSpec) -> Portfolio:
 
 
 def first_membership(settings: Settings, roster: Roster) -> Membership:
-    """Who votes in the first epoch: nodes 0 to `settings.nodes` - 1. Others of the roster join later, by the log."""
+    """Return the voters of the first epoch: nodes 0 to `settings.nodes` - 1. Other nodes join later through the log."""
     nodes = (entry for entry in roster.of_role("node") if entry.id < settings.nodes)
     return all_voters({entry.id: entry.public_key for entry in nodes})

@@ -26,7 +26,7 @@ from core.state.portfolio import Portfolio
 from net.identity import SIGNATURE_BYTES, verify_signature
 
 NOTES_KEPT: Final = 64
-"""In addition to one per instrument, because a venue may change all its rules at once."""
+"""Number of notes kept in addition to one per instrument; a venue may change the rules of all instruments at once."""
 ROUNDED_TICKS_MIN: Final = 100
 """Below this price, rounding a live market's finer prices to the session's tick moves them by more than 0.5 %, and the
 instrument stops."""
@@ -76,14 +76,14 @@ class NoteKind(IntEnum):
     DUST = 2
     """The strategy wants to close a position for which the venue accepts no order."""
     REMAINDER = 3
-    """Dust after a change of the rules, whose own note has announced it."""
+    """The position became dust through a change of the rules, which a RULES note has already reported."""
 
 
 class TickStop(IntEnum):
     """Why the tick size of a live market keeps an instrument from trading.
 
-    Either depends on the price. It ends only at twice the price at which it began, so that a price near the limit does
-    not raise many alerts.
+    Both reasons depend on the price. A stop ends only at twice the price at which it began, so that a price near the
+    threshold does not raise many alerts.
     """
 
     NONE = 0
@@ -106,7 +106,7 @@ _REASONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class RuleNote:
-    """An event to report to the user. It holds no sentences: they would become a part of the state's hash."""
+    """An event to report to the user. It holds no message text, which would become part of the state hash."""
 
     number: int
     kind: NoteKind
@@ -139,7 +139,8 @@ class VenueRules:
         """Generation and sequence number of the last update."""
         self.instruments: tuple[InstrumentRules, ...] = ()
         self.grids: list[OrderGrid] = []
-        """By instrument. Replaced, never changed, so that a step can be planned in another thread."""
+        """The order grid of each instrument. The list is replaced, never modified, so another thread can plan with
+        it."""
         self.notes: deque[RuleNote] = deque(maxlen=NOTES_KEPT + len(spec.instruments))
         self._stops: dict[int, TickStop] = {}
         self._other_ticks: dict[int, tuple[bool, int]] = {}
@@ -181,7 +182,7 @@ class VenueRules:
                 self._note(NoteKind.RULES, at, update.time_ms, old, stops)
 
     def _assumed(self, at: int, first: InstrumentRules) -> InstrumentRules:
-        """Return what the session took for granted before the `first` rules, so that only a surprise is noted."""
+        """Return the rules that the session assumed before the `first` update, so that only deviations are noted."""
         tick_size, lot_size = session_steps(self._spec, at)
         fits = grid_of(first, self._spec, at).order_lots == self._spec.order_lots[at]
         # A recording's tick comes from its prices, and says nothing about the venue's.
@@ -231,7 +232,7 @@ class VenueRules:
     def _note(
         self, kind: NoteKind, at: int, time_ms: int, before: InstrumentRules, stops: dict[int, TickStop], lots: int = 0
     ) -> None:
-        """`before` and `stops` are the rules and the stops until now."""
+        """Append a note. `before` and `stops` are the rules and the stops before the event."""
         number, after = self.notes[-1].number + 1 if self.notes else 1, self.instruments[at]
         stop_before, stop_after = stops.get(at, TickStop.NONE), self._stops.get(at, TickStop.NONE)
         self.notes.append(RuleNote(number, kind, at, time_ms, before, after, stop_before, stop_after, lots))

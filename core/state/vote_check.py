@@ -17,13 +17,13 @@ from net.messages import EntryKind
 
 
 class ContentVerdict(Enum):
-    """What a replica makes of a payload that it is asked to vote for."""
+    """A replica's verdict on a payload that it is asked to vote for."""
 
     ACCEPT = "accept"
     REFUSE = "refuse"
-    """No honest leader proposes this."""
+    """No honest leader would propose this payload."""
     WAIT = "wait"
-    """The state that the payload was judged on is still to come here."""
+    """This replica has not yet reached the state that the payload was judged on."""
 
 
 def judge_entry(
@@ -36,10 +36,10 @@ def judge_entry(
     limits: bool = True,
     index: int | None = None,
 ) -> ContentVerdict:
-    """`judge_content` of every payload of an entry: one that is refused refuses all, one that waits holds all.
+    """Combine `judge_content` over an entry's payloads: REFUSE if any is refused, else WAIT if any must wait.
 
-    `members` are those of the epoch that it is proposed in. Without `limits` a pure function of the epoch and the
-    entry, whenever it is asked.
+    `members` is the membership of the entry's epoch. Without `limits`, the verdict depends only on the epoch and the
+    entry, not on when it is computed.
     """
     if kind is EntryKind.BATCH:
         try:
@@ -68,16 +68,18 @@ def judge_content(
     limits: bool = True,
     index: int | None = None,
 ) -> ContentVerdict:
-    """The check at a Byzantine vote: `SwarmState.content_is_valid`, and the proposer's word on the limits is true
-    behind the very entry that it names. So an order beyond the limits is refused, unless its proposer says itself that
-    it is denied.
+    """Check a payload before a Byzantine vote.
 
-    Honest replicas never refuse an honest leader. The check is a function of the payload and of the state behind
-    one index, the same on all; who has not reached that index waits; who has left it far behind lets the payload
-    pass, since it then commits as a denial (`SwarmState.apply`). `index` is the entry's own, where that is known:
-    no honest proposer has seen a state that does not come before it. `leads`: a leader, asked before it takes over
-    another node's payload, looks further back than any voter that is a window behind it. `members`: whose opinions
-    count, by default those whom this state knows; it may stand before the entry that changed them.
+    The payload must pass `SwarmState.content_is_valid`, and its `limit_vetoes` must be correct for the state after its
+    `judged_index`. So an order beyond the limits is refused unless its proposer marks it as denied.
+
+    Honest replicas never refuse an honest leader, because all check against the same state. A replica that has not
+    reached that state waits. One that is far past it accepts the payload, which then commits as a denial
+    (`SwarmState.apply`).
+
+    `index` is the entry's own index, if known; `judged_index` must be lower. `leads` is set for a leader that checks
+    another node's payload before proposing it: it looks further back than any voter that lags it by a window. `members`
+    are the nodes whose opinions count; the default, the state's own membership, may be outdated.
     """
     try:
         value = decode(payload)
@@ -104,10 +106,10 @@ def judge_content(
 
 
 def still_matters(state: SwarmState, payload: bytes) -> bool:
-    """Whether `payload` may change anything behind `state`: what is overtaken commits as a denial, if at all.
+    """Return whether `payload` can still change `state`. A superseded payload commits as a denial, if at all.
 
-    Of decisions that were judged too long ago a voter lets pass what a leader refuses (`judge_content`). Were they
-    waited for, a liar could have every honest leader deposed with them.
+    Voters accept decisions that were judged too long ago, while a leader may refuse them (`judge_content`). If replicas
+    waited for those, a Byzantine node could use them to depose every honest leader.
     """
     try:
         value = decode(payload)
