@@ -81,8 +81,7 @@ class Control(IntEnum):
     SESSION = 11
     """Request the session's {"name", "settings"}, for a monitor without the session directory. No body."""
     LADDER = 13
-    """Request the venue's order book (`core.model.book_ladder`) from the gateway. Body {"instrument": str, "levels":
-    int}."""
+    """To the gateway, body {"instrument": str, "levels": int}: request the order book (`core.model.book_ladder`)."""
     CLAIM = 12
     """Take or give up control (`core.model.messages.Claim`)."""
     TIMERS = 15
@@ -124,8 +123,7 @@ class Control(IntEnum):
     FILES = 52
     """Body {"part": str}: take a snapshot of that part of the member's records. Response {"files": {name: bytes}}."""
     READ = 53
-    """Body {"name", "page", "digests"}: request the first page of a snapshot's file, from `page` on, that the sender
-    lacks."""
+    """Body {"name", "page", "digests"}: request a snapshot file's first page from `page` on that the sender lacks."""
     RELAY = 54
     """To a node. Body {"to", "kind", "values"}: forward a MEMBER, STOP, FILES or READ request to a recorder. Body {}:
     register the sender as a recorder."""
@@ -138,8 +136,7 @@ class OrderKind(IntEnum):
     PREPARE = 1
     """Leader to gateway: build the orders of an uncommitted payload, but do not send them."""
     EXECUTE = 2
-    """Leader to gateway: send the orders at the given positions of a committed entry, which comes with its
-    certificate."""
+    """Leader to gateway: send the orders at the given positions of a committed entry, with its certificate."""
     JOURNALED = 3
     PLACED = 4
     """The venue acknowledged the order."""
@@ -194,8 +191,7 @@ class NodeReport:
     """The fault injected into this node (`core.model.records.Fault`)."""
     in_control: InControl | None = None
     limits: dict[str, float] = field(default_factory=dict)
-    """This node's `core.state.limits.Limits` by name: in basis points if the name ends in `_bps`, else quote
-    currency."""
+    """This node's `core.state.limits.Limits` by name, in the quote currency; `_bps` limits in basis points."""
     results: ResultsRow | None = None
     denials: tuple[tuple[str, int], ...] = ()
     """Number of denied decisions by reason since this process started, the most frequent first."""

@@ -534,8 +534,7 @@ class SwarmSnapshot:
     phase: str = ""
     """The phase that the supervisor reports (`core.runtime.session.SupervisorStatus`); empty if unknown."""
     trading: str = "active"
-    """The `core.state.signed_changes.TradingState` that the gateway enforces, or the log's if no gateway is
-    reachable."""
+    """The `core.state.signed_changes.TradingState` that the gateway enforces; the log's if it is unreachable."""
     trading_reason: str = ""
     limits: dict[str, float] = field(default_factory=dict)
     """The limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""

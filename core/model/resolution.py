@@ -34,8 +34,7 @@ class Resolution:
     order: str
     signer: int
     filled: str = ""
-    """The filled quantity by the operator's own check; empty to rely on the venue. Ignored if the venue knows the
-    order."""
+    """The filled quantity that the operator found; empty to rely on the venue, whose report always wins."""
     price: str = ""
     """The average price of `filled`."""
     fee: str = ""

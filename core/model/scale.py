@@ -16,8 +16,7 @@ class DecimalScale:
     __slots__ = ("_format", "_multiple", "_places", "_unit", "step")
 
     def __init__(self, step: str | float | Decimal) -> None:
-        """Take `step` as text, or as the float that prints as it. Raises ValueError unless it is positive and
-        finite."""
+        """`step` is text, or the float that prints as it. Raises ValueError unless it is positive and finite."""
         try:
             self.step = Decimal(str(step)).normalize()
         except InvalidOperation:

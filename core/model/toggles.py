@@ -64,8 +64,7 @@ class Toggles:
     switch_w: bool = False
 
     def as_dict(self) -> dict[str, bool | str]:
-        """Return the values by field name, ready for JSON. A strategy's switches are included only while they are
-        on."""
+        """Return the values by field name, for JSON. A strategy's switches are included only while they are on."""
         return dict(_shown(self))
 
     def is_on(self, key: str) -> bool:

@@ -129,8 +129,7 @@ class SwarmState:
     toggles_signed_ns: int = 0
     """Timestamp of the last applied change of the toggles; older changes are ignored."""
     parameters: dict[str, float] = field(default_factory=dict)
-    """The parameters of the user's strategy that the settings or an operator have set. The others keep their
-    defaults."""
+    """The strategy parameters that the settings or an operator have set. The others keep their defaults."""
     parameters_signed_ns: int = 0
     """Timestamp of the last applied change of the parameters; older changes are ignored."""
     switch_order: SwitchOrder | None = None
@@ -159,8 +158,7 @@ class SwarmState:
     rules: int = FIRST_RULES
     """The log version by which entries are applied (`core.model.rules`); a MEMBERSHIP entry can raise it."""
     units: bytes = field(init=False)
-    """SHA-256 of the instruments with their tick and lot sizes, on which every price and quantity in the log
-    depends."""
+    """SHA-256 of the instruments' tick and lot sizes, on which every price and quantity in the log depends."""
     assessed: deque[tuple[tuple[object, ...], tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
@@ -192,8 +190,7 @@ class SwarmState:
 
     @property
     def cycles_done(self) -> int:
-        """Number of cycles in which every instrument was decided. A live market can skip steps; a recorded one
-        cannot."""
+        """Number of cycles in which every instrument was decided. Only a live market can skip steps."""
         return int(self.decided_step.min()) + 1 if self.live_bars is None else self.cycles_decided
 
     def is_decided(self, step: int) -> bool:
@@ -499,8 +496,7 @@ class SwarmState:
     def _assess(
         self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
     ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-        """Return `core.state.limits.assess` of proposals at their own marks. The arrays are cached: do not modify
-        them."""
+        """Return `core.state.limits.assess` of proposals at their own marks. Do not modify the cached result."""
         portfolio = self.portfolio
         arrays = proposals, self.marks, portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
         inputs = *map(np.ndarray.tobytes, arrays), None if bars is None else bars.tobytes(), self.limits

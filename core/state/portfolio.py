@@ -102,8 +102,7 @@ class Portfolio:
     """
 
     def __init__(self, instruments: int, starting_cash: int) -> None:
-        """Start with `starting_cash` quanta (see `cash_quanta`). Raises ValueError for no instruments or negative
-        cash."""
+        """`starting_cash` is in quanta (see `cash_quanta`). Raises ValueError for no instruments or negative cash."""
         if instruments < 1 or starting_cash < 0:
             raise ValueError(
                 f"portfolio: expected at least 1 instrument and non-negative cash, got {instruments}"
@@ -296,8 +295,7 @@ class Portfolio:
         return [value / abs(held) if held else 0.0 for value, held in each]
 
     def unrealised(self, instrument: int, mark: int) -> int:
-        """Return the profit in quanta of closing the position at `mark` ticks, after entry fees but before exit
-        fees."""
+        """Return the profit in quanta of closing the position at `mark` ticks, net of entry fees only."""
         held: int = self.positions.item(instrument)
         side = 1 if held > 0 else -1
         return held * mark - side * self._open_value[instrument] - self._open_fees[instrument]
@@ -380,8 +378,7 @@ class Portfolio:
 
 
 def cash_quanta(amount: float, tick_size: float, lot_size: float) -> int:
-    """Convert `amount` of quote currency to the nearest number of quanta. Raises ValueError unless both sizes are >
-    0."""
+    """Convert `amount` of quote currency to the nearest quantum. Raises ValueError unless both sizes are > 0."""
     if not (tick_size > 0 and lot_size > 0):
         raise ValueError(f"tick size {tick_size} and lot size {lot_size} must be positive")
     return round(amount / (tick_size * lot_size))

@@ -53,8 +53,7 @@ class ToggleChange:
     switch: SwitchOrder | None
     """Order to switch to the mode in `toggles`; None if that mode was already running at signing."""
     signed_ns: int
-    """Unix time of signing, raised if necessary above that of every change known to the signer. The newest change
-    wins."""
+    """Unix time of signing, raised if necessary above that of every change the signer knows. The newest wins."""
     signer: int
     """Roster id of an operator."""
     signature: bytes

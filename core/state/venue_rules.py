@@ -139,8 +139,7 @@ class VenueRules:
         """Generation and sequence number of the last update."""
         self.instruments: tuple[InstrumentRules, ...] = ()
         self.grids: list[OrderGrid] = []
-        """The order grid of each instrument. The list is replaced, never modified, so another thread can plan with
-        it."""
+        """Each instrument's order grid. The list is replaced, never modified, so another thread can plan with it."""
         self.notes: deque[RuleNote] = deque(maxlen=NOTES_KEPT + len(spec.instruments))
         self._stops: dict[int, TickStop] = {}
         self._other_ticks: dict[int, tuple[bool, int]] = {}
