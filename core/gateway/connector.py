@@ -1,6 +1,4 @@
-"""The interface between the gateway and a venue, whatever protocol it speaks. All numbers are integer ticks, lots and
-quanta.
-"""
+"""The protocol-independent interface between the gateway and a venue, in integer ticks, lots and quanta."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ from net.transport.loopback import host_port, is_loopback
 from net.transport.proxy import connect_through, proxy_for
 
 SKEW_MS_MAX: Final = 500
-"""Largest clock skew to the venue; beyond it orders would fail at random (Binance allows 1,000 ms ahead)."""
+"""Largest accepted clock skew to the venue; beyond it orders would fail at random (Binance allows 1,000 ms ahead)."""
 PROCESSING_MS_MAX: Final = 10_000
 """How long an exchange may work on a request that it received in time; Binance documents this bound."""
 HISTORY_LAG_MS_MAX: Final = 5_000
@@ -43,25 +41,24 @@ _INCONCLUSIVE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """What a trade did to the account, to the last digit: an exchange counts finer than lots and quanta, and takes its
-    commission out of what was received, or out of a third asset.
-    """
+    """The exact effect of a trade on the account. An exchange counts in finer units than lots and quanta, and deducts
+    its commission from the asset received or from a third asset."""
 
     lots: Decimal
-    """By how much the holding changed: less than the quantity where the commission came out of it."""
+    """Signed change of the holding, net of any commission paid in the base asset."""
     quanta: Decimal
-    """By how much the cash changed."""
+    """Signed change of the cash."""
     fee_asset: str
     fee: Decimal
-    """In units of that asset."""
+    """The commission in units of `fee_asset`."""
     aside_quanta: int
-    """What a commission in a third asset was worth: no part of `quanta`."""
+    """Value of a commission paid in a third asset; not included in `quanta`."""
     is_maker: bool
 
 
 @dataclass(frozen=True, slots=True)
 class VenueTrade:
-    """One fill, as the venue tells it. `trade_id` is unique within an instrument, and rises there as trades happen."""
+    """One fill as the venue reports it. `trade_id` is unique and increasing within an instrument."""
 
     trade_id: int
     quantity_lots: int
@@ -69,12 +66,12 @@ class VenueTrade:
     fee_quanta: int
     ts_ns: int
     settlement: Settlement | None = None
-    """None where quantity, price and fee say it all."""
+    """The exact effect on the account; None if quantity, price and fee describe it completely."""
 
 
 @dataclass(frozen=True, slots=True)
 class VenueUpdate:
-    """The venue's word on one order, as an answer or unasked. May come late, twice, or overtaken by a later one."""
+    """The venue's report on one order, from a response or the stream. It may arrive late, twice or out of order."""
 
     client_order_id: str
     venue_order_id: int
@@ -87,7 +84,7 @@ class VenueUpdate:
     reason: str
     ts_ns: int
     value_quanta: int | None = None
-    """What all its fills are worth, of a venue that tells no single trades: what is missing counts as one fill."""
+    """Total value of the order's fills, if the venue reports no individual trades. An increase counts as one fill."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,13 +97,13 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class NoAnswer:
-    """The request may or may not have reached the venue: the link went, or the answer did not come in time."""
+    """The request may or may not have reached the venue: the connection was lost, or the response timed out."""
 
     reason: str
     link_lost: bool = False
-    """`lost` was told, or is about to be; asking on this link is of no use."""
+    """True if the connection is gone, so that further requests on it are useless. `LinkHandler.lost` reports that."""
     unsent: bool = False
-    """No byte of the order left this process, so it is not in doubt."""
+    """True if no byte of the order left this process, so that it is not in doubt."""
 
 
 Answer = VenueUpdate | Refusal | NoAnswer
@@ -124,17 +121,17 @@ class AccountTrade:
 
 @dataclass(frozen=True, slots=True)
 class Balances:
-    """What the account holds, open orders' share included: cash in quanta, lots per instrument."""
+    """The account's cash in quanta and its lots per instrument, including amounts locked by open orders."""
 
     cash_quanta: int
     base_lots: tuple[int, ...]
     rests: tuple[Decimal, ...] = field(default=(), compare=False)
-    """What there is beside: parts of a quantum of cash, then of a lot of each instrument; empty: nothing."""
+    """The fractional remainders: of a quantum of cash, then of a lot of each instrument. Empty if there are none."""
 
 
 @dataclass(frozen=True, slots=True)
 class EncodedOrder:
-    """An order ready for the wire: validated, signed, encoded. `signed_ms` on the gateway's clock, Unix."""
+    """A validated, signed and encoded order. `signed_ms` is the Unix time of signing on the gateway's clock."""
 
     request: OrderRequest
     signed_ms: int
@@ -142,17 +139,17 @@ class EncodedOrder:
 
 
 class ConnectorError(RuntimeError):
-    """Connecting or asking failed; the text says what to do."""
+    """A connection or request to the venue failed; the message says what to do."""
 
     def __init__(self, text: str, wait_s: float = 0.0) -> None:
-        """`wait_s`: the venue wants to hear nothing of us for so long."""
+        """`wait_s` is how long the venue asks us to send no requests."""
         super().__init__(text)
         self.wait_s = wait_s
 
 
 @contextlib.contextmanager
 def reading(method: str) -> Iterator[None]:
-    """What cannot be read ends the link with a reason, not the task that keeps it."""
+    """Convert errors in parsing a response to ConnectorError, so that the link reconnects instead of crashing."""
     try:
         yield
     except MALFORMED as error:
@@ -162,68 +159,70 @@ def reading(method: str) -> Iterator[None]:
 
 
 class LinkHandler(Protocol):
-    """What the owner of a connector is told."""
+    """The callbacks through which a connector reports to its owner."""
 
     def updated(self, update: VenueUpdate) -> None:
-        """An update that no request asked for."""
+        """Handle an order update that is not the response to a request."""
 
     def drained(self) -> None:
-        """Everything of one read was handed over: a good moment to commit."""
+        """Note that all messages of one socket read were delivered, which is a good moment to commit."""
 
     def lost(self, reason: str) -> None:
-        """The link is gone. Every pending request was answered with NoAnswer before."""
+        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
 
 
 class Connector(Protocol):
-    """One venue account over one link."""
+    """A connection to one account at a venue."""
 
     captions: tuple[str, ...]
     """Captions that the venue requires to be shown with its results."""
     replays: bool
-    """The venue plays a recording, whose clock we move."""
+    """Whether the venue replays recorded prices, on a clock that the gateway advances."""
 
     async def connect(self, handler: LinkHandler) -> None:
-        """Connect, check clock and market, subscribe. Raises ConnectorError or OSError; it is then closed."""
+        """Connect, check clock and market, and subscribe. On failure, close and raise ConnectorError or OSError."""
 
     async def close(self) -> None:
-        """Close the link; `lost` is not told."""
+        """Close the connection without calling `LinkHandler.lost`."""
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
-        """Sign and encode an order. Nothing leaves. Raises ConnectorError without credentials."""
+        """Sign and encode an order without sending it. Raises ConnectorError without credentials."""
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
-        """Send now, pipelined. `answered` is called exactly once, never from within this call unless there is no link.
+        """Send an order now, without waiting for earlier responses.
 
-        An order signed too long ago is signed again, but never to be valid beyond its deadline.
+        `answered` is called exactly once, and synchronously only if there is no connection. An order that was signed
+        too long ago is signed again, but is never valid beyond its deadline.
         """
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
-        """Ask for a cancel; as `place`."""
+        """Request the cancellation of an order. `answered` is called as for `place`."""
 
     def recall_unsent(self, reason: str) -> None:
-        """The kill switch: when this returns no order leaves any more, not even one that was placed before.
+        """Withdraw orders that were placed but not yet written, for the kill switch. No order leaves after this
+        returns.
 
-        Orders that are held back before the wire are answered with NoAnswer; those on it stay as they are. Nothing to
-        do where `place` writes at once.
+        Withdrawn orders receive NoAnswer; orders already sent are unaffected. If `place` writes at once, this does
+        nothing.
         """
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
-        """How an order stands, with all its trades; None where the venue knows no such order. Raises ConnectorError."""
+        """Return an order's state with all its trades, or None if the venue does not know it. Raises ConnectorError."""
 
     async def open_orders(self) -> Sequence[VenueUpdate]:
-        """Every open order of the account. Raises ConnectorError."""
+        """Return every open order of the account. Raises ConnectorError."""
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """The account's trades with a higher id, oldest first. Raises ConnectorError."""
+        """Return the account's trades with an id above `trade_id`, oldest first. Raises ConnectorError."""
 
     async def balances(self) -> Balances | None:
-        """None where the venue tells none: they are then what we traded. Raises ConnectorError."""
+        """Return the account's balances, or None if the venue does not report them. Raises ConnectorError."""
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """Returns once no request signed before `signed_until_ms` (gateway's clock) can still be taken by the venue."""
+        """Wait until the venue can no longer accept a request signed before `signed_until_ms` (gateway's clock)."""
 
     def advance(self, step: int) -> Future[int]:
-        """Move a replaying venue to a market step. The future holds the step that it is at."""
+        """Move a replaying venue to a market step. The future's result is the step that the venue has reached."""
 
 
 @runtime_checkable
@@ -231,19 +230,19 @@ class BookSource(Protocol):
     """A connector that can also show the venue's order book. Order entry by FIX cannot."""
 
     async def depth(self, instrument: int, levels: int) -> tuple[Sequence[Level], Sequence[Level]]:
-        """The best `levels` of bids and asks, the best first. Raises ConnectorError."""
+        """Return the top `levels` bids and asks, best first. Raises ConnectorError."""
 
 
 @runtime_checkable
 class VenueClock(Protocol):
-    """A connector that can say when an order's deadline has passed at the venue (`core.gateway.doubts`)."""
+    """A connector that can determine when an order's deadline has passed at the venue (`core.gateway.doubts`)."""
 
     @property
     def enforces_deadlines(self) -> bool:
         """Whether the venue refuses an order that arrives after `OrderRequest.deadline_ms`, whoever sent it."""
 
     async def venue_time_ms(self) -> int:
-        """Ask the venue for its Unix time. Raises ConnectorError."""
+        """Request the venue's Unix time. Raises ConnectorError."""
 
 
 @runtime_checkable
@@ -256,13 +255,13 @@ class RulesSource(Protocol):
 
     @property
     def rules_interval_factor(self) -> float:
-        """How many times longer than usual the interval between readings is, because a reading costs more."""
+        """Factor by which to lengthen the interval between readings, for sources that are expensive to read."""
 
     async def read_rules(self) -> None:
         """Read the rules again. Raises ConnectorError; the earlier ones then still apply."""
 
     def allow_unlisted(self) -> None:
-        """Take a symbol that the venue does not know as delisted, not as a sign of the wrong venue."""
+        """Treat a symbol that the venue does not know as delisted, not as a sign of the wrong venue."""
 
 
 @runtime_checkable
@@ -270,23 +269,23 @@ class NumbersMessages(Protocol):
     """A connector that stores sequence numbers for its session with the venue."""
 
     def distrust_numbers(self) -> None:
-        """Note that the numbers may be outdated: another gateway was active, or a backup was restored."""
+        """Mark the sequence numbers as possibly outdated: another gateway was active, or a backup was restored."""
 
 
 @runtime_checkable
 class RenamesOrders(Protocol):
-    """A connector whose venue cannot call our orders as we do."""
+    """A connector that must translate our client order ids into a form that its venue accepts."""
 
     def expect(self, names: Iterable[str]) -> None:
-        """The venue may tell of these orders, under its own names for them."""
+        """Register these client order ids, so that reports under their translated ids are recognised."""
 
 
 @runtime_checkable
 class AccountHistory(Protocol):
-    """A connector whose account may have traded before us."""
+    """A connector whose account may have trades from before this session."""
 
     async def newest_trade_id(self, instrument: int) -> int:
-        """That of the account's last trade of an instrument; 0 where it never traded. Raises ConnectorError."""
+        """Return the id of the account's last trade in an instrument; 0 if there is none. Raises ConnectorError."""
 
 
 def window_until_ms(deadline_ms: int, timestamp_ms: int, window_ms: int) -> int:
@@ -306,16 +305,16 @@ def not_traded(symbol: str) -> ConnectorError:
 
 
 def is_inconclusive(text: str) -> bool:
-    """Return whether a venue's error text speaks of a timeout, an internal failure or an order that it already has."""
+    """Return whether a venue's error text mentions a timeout, an internal failure or a duplicate order."""
     return _INCONCLUSIVE.search(text) is not None
 
 
 def fee_quanta(scale: MarketScale, cost: Decimal, asset: str | None, pair: tuple[str, str], price: Decimal) -> int:
-    """A fee in quanta of the quote currency, rounded half to even. `pair`: base and quote asset of the instrument.
+    """Convert a fee to quanta of the quote currency, rounding half to even. `pair` is (base asset, quote asset).
 
-    A fee in the base asset is converted at the trade's price, and one without an asset is in the quote currency. One in
-    a third asset counts as 0, as the balances that we compare do not show it either. Rounding differences appear in the
-    balances and are reconciled there.
+    A fee in the base asset is converted at the trade's price, and a fee without an asset is in the quote currency. A
+    fee in a third asset counts as 0, because the compared balances do not show it either. Rounding differences appear
+    in the balances and are reconciled there.
     """
     base, quote = pair
     if asset == base:
@@ -324,14 +323,13 @@ def fee_quanta(scale: MarketScale, cost: Decimal, asset: str | None, pair: tuple
 
 
 class Dialer:
-    """Opens the connection for connectors with a socket of their own. It looks up the address each time, as a venue may
-    come back on another one.
-    """
+    """Opens the connection for connectors that have their own socket. It looks up the address each time, because a
+    venue may restart on another one."""
 
     def __init__(
         self, endpoint: Callable[[], tuple[str, int]], timeout_ms: float, tls: bool, scheme: str = "tcp"
     ) -> None:
-        """What `endpoint` (host, port) raises as OSError or RuntimeError counts as "not there yet".
+        """`endpoint` returns (host, port), and raises OSError or RuntimeError if the venue is not available yet.
 
         The URL `scheme` of the protocol selects the proxy variables.
         """
@@ -350,7 +348,7 @@ class Dialer:
         greet: Callable[[], Awaitable[None]],
         close: Callable[[], Awaitable[None]],
     ) -> None:
-        """Connect and `greet`; where either fails or takes too long, `close` and raise ConnectorError or OSError."""
+        """Connect and call `greet`. If either fails or times out, call `close` and raise ConnectorError or OSError."""
         try:
             host, port = self._endpoint()
         except RuntimeError as error:
@@ -380,11 +378,10 @@ class Dialer:
 
 
 async def receive_window_over(venue_ms: Callable[[], Awaitable[int]], signed_until_ms: int, window_ms: int) -> None:
-    """Returns once the venue takes no request any more that was signed before `signed_until_ms` and is valid for
-    `window_ms` of its clock, which `venue_ms` asks for.
+    """Wait until the venue can no longer accept a request signed before `signed_until_ms` and valid for `window_ms`.
 
-    The request was sent before this call. So it is over as well once the window has passed here: the venue's clock may
-    have been set back, and would take hours to get there.
+    `venue_ms` reads the venue's clock. The request was sent before this call, so the wait also ends once the window has
+    passed on the local clock: the venue's clock may have been set back by hours.
     """
     over_s = time.monotonic() + (window_ms + 2 * SKEW_MS_MAX) / 1e3
     while (left_ms := signed_until_ms + window_ms - await venue_ms()) >= 0:
@@ -395,7 +392,7 @@ async def receive_window_over(venue_ms: Callable[[], Awaitable[int]], signed_unt
 
 
 def fail(future: Future[Any], error: BaseException) -> None:
-    """Fail a future that perhaps nobody waits for: that wants no warning."""
+    """Set the future's exception and mark it as retrieved, so that asyncio does not log it if nobody awaits it."""
     if not future.done():
         future.set_exception(error)
         future.exception()

@@ -22,7 +22,7 @@ SETTLE_MS: Final = PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
 FIRST_PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 30.0
 STOPPING_PAUSE_S_MAX: Final = 1.0
-"""The pause between two lookups of an order doubles up to this, because lookups count against rate limits."""
+"""Cap on the pause between lookups while the gateway stops. The pause doubles, as lookups count against rate limits."""
 LOOKUPS_AT_ONCE: Final = 64
 NO_DEADLINES: Final = (
     "this venue's protocol cannot limit how late an order may arrive: an order that gets no response and that the "
@@ -45,8 +45,9 @@ class DoubtWatch:
         on_end: Callable[[], None],
         on_error: Callable[[str], None],
     ) -> None:
-        """`look_up` books what the venue reports and returns whether it knows the order; it raises ConnectorError.
-        `is_own` says whether this process released an order. `on_end` is called when the last doubt has ended.
+        """`look_up` books the venue's report and returns whether the venue knows the order; it raises ConnectorError.
+
+        `is_own` returns whether this process sent an order. `on_end` is called when the last doubt has ended.
         """
         self._clock = connector if isinstance(connector, VenueClock) else None
         self._is_embedded = connector.replays
@@ -89,8 +90,10 @@ class DoubtWatch:
         return len(orders), sum(self.gives_up_at_ms(order.request) is None for order in orders)
 
     def adopt(self, order: Order) -> bool:
-        """Watch an unacknowledged order. Return False where `Connector.cannot_arrive` settles it instead: for this
-        process's own order at the embedded venue, or without a deadline at a venue with a receive window.
+        """Start watching an unacknowledged order, and return whether it is watched.
+
+        The result is False if `Connector.cannot_arrive` can settle the order instead: if it is this process's own order
+        at the embedded venue, or has no deadline at a venue with a receive window.
         """
         name = order.request.client_order_id
         if order.state not in (OrderState.SUBMITTED, OrderState.UNKNOWN):
@@ -116,7 +119,7 @@ class DoubtWatch:
         woken.set()
 
     def hurry(self) -> None:
-        """Look every order up now and at short intervals, because the usual pause can outlast a gateway that stops."""
+        """Look every order up now and then at short intervals, because the gateway is about to stop."""
         self._pause_max_s = STOPPING_PAUSE_S_MAX
         self.wake()
 

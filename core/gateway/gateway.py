@@ -1,4 +1,4 @@
-"""Sends orders: journals each one first, sends it once, and tracks what becomes of it.
+"""Sends orders: journals each one first, sends it once, and tracks its outcome.
 
 `prepare` builds orders in memory, `release` journals and sends them, `execute` does both. An order is identified only
 by its client order id: a second request for it, by the same leader or the next, returns the recorded outcome and sends
@@ -43,7 +43,7 @@ from core.runtime.process_care import essential
 REPORTS_PAGE: Final = 1_000
 
 IN_FLIGHT_ASKED_MAX: Final = 1_000
-"""More than anybody means."""
+"""Largest accepted value of `in_flight`."""
 
 
 def _print_error(text: str) -> None:
@@ -51,7 +51,7 @@ def _print_error(text: str) -> None:
 
 
 class Gateway(Generic[CertificateT]):
-    """One gateway over one venue account. All calls from one event loop."""
+    """Sends and tracks the orders of one venue account. All calls must come from one event loop."""
 
     def __init__(
         self,
@@ -68,13 +68,15 @@ class Gateway(Generic[CertificateT]):
         journal: OrderJournal | None = None,
         rules_source: RulesSource | None = None,
     ) -> None:
-        """Opens the journal, unless `journal` is given. Raises GatewayJournalError.
+        """Open the journal, unless `journal` is given. Raises GatewayJournalError.
 
-        `verify(certificate, payload)` raises where the certificate does not hold; that error goes to the caller of
-        `release`. The other callables hear reports (journalled, in sequence), the venue's state with its reason in
-        words, every difference between journal and venue, what went wrong inside, and (`on_answer`) the venue's answer
-        to each order with when that went out (perf_counter_ns). They must not raise. `rules_source` replaces the
-        connector as the source of order rules.
+        `verify(certificate, payload)` raises for an invalid certificate; the error reaches the caller of `release`.
+        `rules_source` replaces the connector as the source of order rules. The `on_` callbacks must not raise:
+        - `on_report` receives each journalled report, in sequence;
+        - `on_venue_state` receives the venue's state and the reason for it;
+        - `on_difference` receives each difference between journal and venue;
+        - `on_error` receives internal errors;
+        - `on_answer` receives each order with its send time (perf_counter_ns) and the venue's response.
         """
         self.settings = settings
         self._scale = scale
@@ -118,10 +120,10 @@ class Gateway(Generic[CertificateT]):
         self._is_stopping = False
         self._preparations = Preparations(settings.prepared_max)
 
-    # Life
+    # Life cycle
 
     async def start(self, wait: bool = True) -> None:
-        """Connect and reconcile, and from then on stay connected. `wait` False returns at once."""
+        """Connect, reconcile and stay connected. If `wait` is False, return without waiting for the connection."""
         self._link.start()
         if self.rules is not None:
             self._reading_rules = [essential(self.rules.run(lambda: self._link.is_connected))]
@@ -129,13 +131,13 @@ class Gateway(Generic[CertificateT]):
             await self.connected()
 
     async def connected(self) -> None:
-        """Returns once the venue is connected and reconciled. Raises what ended the link for good."""
+        """Wait until the venue is connected and reconciled. Raises any error that ends the link permanently."""
         await self._link.connected()
 
     async def drain(self, timeout_s: float) -> list[Order]:
-        """Before `stop`: nothing more leaves, and what is on the wire is waited for. Returns what is still in doubt.
+        """Stop sending, wait for the orders in flight, and return those still in doubt. Call this before `stop`.
 
-        What was released and not sent expires. Orders that rest at the venue stay there.
+        Queued orders expire. Orders that rest at the venue stay there.
         """
         self._is_stopping = True
         self._placement.expire_queued("the gateway stops")
@@ -147,7 +149,7 @@ class Gateway(Generic[CertificateT]):
         return self._placement.in_doubt()
 
     async def stop(self) -> None:
-        """Close link and journal. Orders on their way are asked after at the next start."""
+        """Close the connection and the journal. Orders in flight are looked up at the next start."""
         for task in self._reading_rules:
             task.cancel()
         await asyncio.gather(*self._reading_rules, return_exceptions=True)
@@ -167,26 +169,27 @@ class Gateway(Generic[CertificateT]):
 
     @property
     def state_reason(self) -> str:
-        """Why the venue's state is what it is, in words."""
+        """The reason for the venue's current state, in words."""
         return self._link.reason
 
     @property
     def orders_sent(self) -> int:
-        """Orders written to the wire since this process started."""
+        """Number of orders sent since this process started."""
         return self._placement.orders_sent
 
     @property
     def cancels_sent(self) -> int:
-        """Cancels written to the wire since this process started."""
+        """Number of cancel requests sent since this process started."""
         return self._placement.cancels_sent
 
-    # What a leader asks
+    # Requests from a leader
 
     def prepare(self, requests: Sequence[OrderRequest], sender: int = 0) -> list[Prepared]:
-        """Validate, sign and encode, for a release that may come. Nothing is journalled and nothing leaves the process.
+        """Validate, sign and encode orders ahead of `release`. Nothing is journalled or sent.
 
-        Each `sender` has room for `settings.prepared_max`; its newest push out its oldest. All or nothing: raises
-        InvalidOrder naming the bad field, OtherTerms for a known id with other terms, GatewayFull, VenueUnavailable.
+        Each `sender` may hold `settings.prepared_max` orders; its newest evict its oldest. Prepares nothing if it
+        raises: InvalidOrder for a bad field, OtherTerms for a known id with other terms, GatewayFull or
+        VenueUnavailable.
         """
         self._refuse_unavailable()
         if len(requests) > self.settings.prepared_max:
@@ -201,7 +204,7 @@ class Gateway(Generic[CertificateT]):
             is_new = order.state is OrderState.INITIALISED
             prepared.append(Prepared(order.request.client_order_id, order.state, before is not None or not is_new))
             if is_new:
-                # Kept for each sender that asks: one that was first could let it be pushed out.
+                # Keep it for every sender, because the first sender's newer orders could evict it.
                 encoded.append(before or self._connector.encode(order.request))
         self._preparations.keep(sender, encoded)
         return prepared
@@ -209,13 +212,14 @@ class Gateway(Generic[CertificateT]):
     def release(
         self, client_order_ids: Sequence[str], authority: Authority[CertificateT], in_flight: int = 1
     ) -> Release:
-        """Let prepared orders go: check certificate and fence, journal as submitted, then send.
+        """Send prepared orders: check the certificate and the fence, journal the orders as submitted, then send them.
 
-        When this returns, every order is in the journal and the first are on the wire. At most `in_flight` (and
-        `settings.in_flight_max`) wait for the venue's answer at once, one at a time for each instrument, in the order
-        given; 1 is strictly one after another. Await `Release.answered` for the outcomes. Where it raises, nothing was
-        journalled or sent: what `verify` raises, FencedError, UnknownOrder (never prepared), VenueUnavailable,
-        GatewayFull, ValueError (`in_flight`), sqlite3.Error (the journal cannot be written).
+        When this returns, every order is in the journal and the first ones have been sent. They go out in the given
+        order, with at most `in_flight` (and `settings.in_flight_max`) awaiting a response, and at most one per
+        instrument. Await `Release.answered` for the outcomes.
+
+        Nothing is journalled or sent if this raises: an error of `verify`, FencedError, UnknownOrder (never prepared),
+        VenueUnavailable, GatewayFull, ValueError (bad `in_flight`) or sqlite3.Error (the journal cannot be written).
         """
         self._refuse_release(authority, in_flight)
         fresh = self._release([self._known(name) for name in client_order_ids], authority, in_flight)
@@ -224,9 +228,9 @@ class Gateway(Generic[CertificateT]):
     async def execute(
         self, requests: Sequence[OrderRequest], authority: Authority[CertificateT], in_flight: int = 1
     ) -> tuple[Outcome, ...]:
-        """Prepare, release and wait for the venue's answers, with one commit before the first byte.
+        """Prepare and send orders, with one journal commit first, and wait for the venue's responses.
 
-        Raises as `prepare` and `release`.
+        Raises the errors of `prepare` and `release`.
         """
         return await self.submit(requests, authority, in_flight).answered()
 
@@ -237,11 +241,10 @@ class Gateway(Generic[CertificateT]):
         in_flight: int = 1,
         journalled: Callable[[], object] = lambda: None,
     ) -> Release:
-        """Prepare what is not, and release, with one commit before the first byte, without waiting for answers.
+        """Prepare and send orders, with one journal commit first, without waiting for the responses.
 
-        `journalled` is called between the two; it must not raise.
-
-        Raises as both, except that what others prepared leaves these no less room.
+        `journalled` is called between the commit and the first send; it must not raise. Raises the errors of `prepare`
+        and `release`, except that the limit on prepared orders does not apply.
         """
         fresh = self.send(requests, authority, in_flight, journalled)
         names = [request.client_order_id for request in requests]
@@ -260,20 +263,20 @@ class Gateway(Generic[CertificateT]):
 
     @staticmethod
     def refuse_in_flight(in_flight: int) -> None:
-        """Raises ValueError for a number that makes no sense: below one, no order would ever leave again."""
+        """Raise ValueError if `in_flight` is out of range. Below 1, no order would ever be sent."""
         if not 1 <= in_flight <= IN_FLIGHT_ASKED_MAX:
             raise ValueError(
                 f"in_flight = {in_flight}; must be 1 to {IN_FLIGHT_ASKED_MAX} orders awaiting the venue's response"
             )
 
     def inherit(self, orders: Sequence[Order]) -> None:
-        """Before `start`: take over orders that an earlier gateway may have sent; see `Placement.inherit`."""
+        """Take over orders that an earlier gateway may have sent (`Placement.inherit`). Call this before `start`."""
         self._placement.inherit(orders)
 
     def deny(self, requests: Sequence[OrderRequest], reason: str) -> None:
-        """Journal orders that must not be sent as DENIED; those that are known beyond INITIALISED stay as they are.
+        """Journal orders that must not be sent as DENIED. Orders already past INITIALISED are unchanged.
 
-        Raises InvalidOrder that names the bad field, OtherTerms; nothing is then journalled.
+        Raises InvalidOrder for a bad field, or OtherTerms; nothing is then journalled.
         """
         for order in self._orders(requests):
             if order.state is OrderState.INITIALISED:
@@ -282,9 +285,9 @@ class Gateway(Generic[CertificateT]):
         self._placement.commit()
 
     def cancel(self, client_order_ids: Sequence[str], authority: Authority[CertificateT]) -> None:
-        """Ask the venue to cancel orders that it holds; reports tell what came of it. Raises as `release`.
+        """Request the cancellation of orders that rest at the venue; orders in other states are unchanged.
 
-        Orders in other states stay as they are.
+        The results arrive as reports. Raises the errors of `release`.
         """
         self._refuse_unconnected()
         self._check_authority(authority)
@@ -303,11 +306,10 @@ class Gateway(Generic[CertificateT]):
         self._placement.cancel(open_orders)
 
     def halt(self, reason: str) -> None:
-        """The kill switch: when this returns no order leaves any more, and open ones were asked to be cancelled.
+        """Apply the kill switch: when this returns, no further order is sent, and cancels of open orders are requested.
 
-        What was released and not sent expires; an order that is on the wire is cancelled as soon as the venue has
-        acknowledged it; what was only prepared stays prepared, and cannot be released. Needs no certificate; holds
-        until `resume`, also over lost links.
+        Queued orders expire, and an order in flight is cancelled as soon as the venue acknowledges it. Prepared orders
+        are kept but cannot be sent. A halt needs no certificate, and lasts until `resume`, also across reconnects.
         """
         self._halted = self._placement.cancels_all_for = reason
         self._placement.expire_queued(reason)
@@ -317,20 +319,20 @@ class Gateway(Generic[CertificateT]):
         self._placement.commit()
 
     def resume(self) -> None:
-        """Orders may leave again."""
+        """End a halt, so that orders can be sent again."""
         self._halted = self._placement.cancels_all_for = ""
 
     def advance(self, step: int) -> asyncio.Future[int]:
-        """Move a replaying venue to a market step: orders released later are matched at it, and those released before
-        at the steps before it, however many still wait for their turn. No need to await.
+        """Move a replaying venue to a market step, after all orders queued so far and before any later ones.
 
-        The future fails with ConnectorError where the venue refuses or goes. Raises VenueUnavailable.
+        The future need not be awaited. It fails with ConnectorError if the venue refuses or disconnects. Raises
+        VenueUnavailable.
         """
         self._refuse_unconnected()
         return self._placement.advance(step)
 
     def order(self, client_order_id: str) -> Order | None:
-        """How an order stands, or None."""
+        """Return the order's current state, or None if it is unknown."""
         return self._ledger.get(client_order_id)
 
     def orders(self, client_order_ids: Sequence[str]) -> list[Order | None]:
@@ -338,23 +340,23 @@ class Gateway(Generic[CertificateT]):
         return self._ledger.get_all(client_order_ids)
 
     def open_orders(self) -> list[Order]:
-        """Every order that is not final, oldest first."""
+        """Return every order that is not final, oldest first."""
         return self._ledger.unfinished()
 
     def reports_since(self, sequence: int, limit: int = REPORTS_PAGE) -> list[ExecutionReport]:
-        """Reports numbered above `sequence`, in order, at most `limit`: what a new leader missed."""
+        """Return up to `limit` reports numbered above `sequence`, in order, such as those that a new leader missed."""
         return self._ledger.reports_since(sequence, limit)
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Instrument, log index and step of the newest order of each that a Byzantine quorum decided."""
+        """Return instrument, log index and step of each instrument's newest order that a Byzantine quorum decided."""
         return self._journal.decided_steps()
 
     @property
     def fence(self) -> tuple[int, int]:
-        """The highest (epoch, term) that a certificate proved; who asks for a lower one has lost its office."""
+        """The highest (epoch, term) that a certificate has proved. Requests with a lower one are refused."""
         return self._fence
 
-    # Inside
+    # Internals
 
     def _reported(self, report: ExecutionReport) -> None:
         assert self.rules is not None
@@ -389,11 +391,11 @@ class Gateway(Generic[CertificateT]):
         self._verify(authority.certificate, authority.payload)
 
     def _raised_fence(self, authority: Authority[CertificateT]) -> tuple[int, int] | None:
-        """What the certificate proves, where that is later: a bare claim would lock out every leader after it."""
+        """Return the certificate's (epoch, term) if it is above the fence. A mere claim could lock out leaders."""
         return authority.proven if authority.proven > self._fence else None
 
     def _raise_fence(self, authority: Authority[CertificateT]) -> None:
-        """A later leader has come, or says so: journal and venue are compared, as at every failover."""
+        """Raise the fence if the certificate allows it, and reconcile with the venue if the leader may have changed."""
         self._fence = self._raised_fence(authority) or self._fence
         asked = max((authority.epoch, authority.term), self._fence)
         if asked > self._latest_asked:
@@ -401,7 +403,7 @@ class Gateway(Generic[CertificateT]):
             self._link.reconcile_soon()
 
     def _orders(self, requests: Sequence[OrderRequest]) -> list[Order]:
-        """Each order as it stands, or as a new one; nothing is staged. Raises InvalidOrder, OtherTerms."""
+        """Return each request's existing or new order, without staging it. Raises InvalidOrder or OtherTerms."""
         found: dict[str, Order] = {}
         names = [request.client_order_id for request in requests]
         for name, request, stored in zip(names, requests, self._ledger.get_all(names), strict=True):
@@ -414,7 +416,7 @@ class Gateway(Generic[CertificateT]):
         return [found[name] for name in names]
 
     def _known(self, name: str) -> Order:
-        """The order as it stands, or as it was prepared. Raises UnknownOrder."""
+        """Return the order from the ledger, or else as it was prepared. Raises UnknownOrder."""
         order = self._ledger.get(name)
         prepared = self._preparations.find(name)
         return initialise(prepared[0].request) if order is None and prepared else self._placement.known(name)
@@ -444,7 +446,7 @@ class Gateway(Generic[CertificateT]):
         return fresh
 
     def _journal_submitted(self, fresh: Sequence[Order], authority: Authority[CertificateT]) -> list[ExecutionReport]:
-        """On disk when this returns; where it raises, no later commit writes them either."""
+        """Journal the orders as SUBMITTED. If that raises, unstage them, so that no later commit writes them."""
         for order in fresh:
             self._ledger.stage(move(order, OrderState.SUBMITTED))
         try:
@@ -469,7 +471,7 @@ class Preparations:
     """Orders that are built, signed and encoded before their decision is certified. They exist only in memory.
 
     A node needs no certificate to prepare orders, so it must not be able to affect those of others: each sender has its
-    own room, and its newest orders push out its oldest.
+    own quota, and its newest orders evict its oldest.
     """
 
     def __init__(self, each_max: int) -> None:
@@ -485,11 +487,11 @@ class Preparations:
             mine.popitem(last=False)
 
     def find(self, client_order_id: str) -> list[EncodedOrder]:
-        """What the senders prepared under this id; not all need have the same terms."""
+        """Return the order that each sender prepared under this id; their terms may differ."""
         return [mine[client_order_id] for mine in self._of.values() if client_order_id in mine]
 
     def encoded(self, request: OrderRequest) -> EncodedOrder | None:
-        """The order with exactly these terms, if somebody prepared it."""
+        """Return a prepared order with exactly these terms, or None."""
         for mine in self._of.values():
             order = mine.get(request.client_order_id)
             if order is not None and (order.request is request or order.request == request):
@@ -497,7 +499,7 @@ class Preparations:
         return None
 
     def drop(self, client_order_id: str, *more: str) -> None:
-        """Forget orders that were released or denied."""
+        """Forget orders that were sent or denied."""
         for mine in self._of.values():
             for name in (client_order_id, *more):
                 mine.pop(name, None)

@@ -35,35 +35,35 @@ from net.consensus.payload_batch import PAYLOADS_MAX, PayloadBatchError, payload
 from net.messages import Committed, Mode
 
 VERIFIED_MAX = 64
-"""Entries whose certificate need not be checked again."""
+"""Number of verified entries that are cached, so that their certificates are not checked again."""
 _DECODED_MAX = 8
 
 MEMBERS_GRACE_S = 5.0
-"""How long a decision of the epoch before a change of members may take to arrive."""
+"""How long after a change of members a decision from the previous epoch may still arrive."""
 
 
 class GuardError(ValueError):
-    """A decision that must not become an order; the text says why."""
+    """A decision must not become an order; the message says why."""
 
 
 class UnknownEpochError(GuardError):
-    """The entry is of an epoch that is not known yet; it may be in a moment."""
+    """The entry belongs to an epoch that the gateway does not know yet, but may learn of shortly."""
 
 
 @dataclass(frozen=True, slots=True)
 class Electorate:
-    """Who decides from `epoch` on: whose signatures make a quorum, and of how many a veto must be."""
+    """The voters from `epoch` on. They determine whose signatures form a quorum, and how many vetoes deny an order."""
 
     epoch: int
     verifier: Verifier
     voters: int
     until_s: float = math.inf
-    """Monotonic clock: after it their decisions are taken no more."""
+    """Monotonic time after which the decisions of these voters are no longer accepted."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Decisions:
-    """A payload of decisions, with what each check would otherwise work out again."""
+    """A decoded payload of decisions, with values that several checks need."""
 
     batch: DecisionBatch
     rows: list[ProposalRow]
@@ -83,8 +83,9 @@ class OrderGuard:
         portfolio: Portfolio,
         rules: Mapping[int, int] = MappingProxyType({}),
     ) -> None:
-        """`modes` and `rules` are by epoch; empty `rules` are the first in every epoch. `portfolio` starts flat;
-        `reported` brings it up to date, first of all from the journal.
+        """`modes` and `rules` give the consensus mode and log version by epoch; empty `rules` mean version 1.
+
+        `portfolio` is the starting portfolio. `reported` updates it, beginning with the journal's reports.
         """
         self._modes, self._rules = dict(modes), dict(rules)
         self._electorates = [Electorate(max(modes), Verifier(membership.voter_keys), len(membership.voters))]
@@ -108,10 +109,10 @@ class OrderGuard:
     def set_members(
         self, membership: Membership, modes: Mapping[int, Mode], rules: Mapping[int, int] = MappingProxyType({})
     ) -> None:
-        """Who decides from the newest epoch of `modes` on, the mode of each, and its rules.
+        """Adopt `membership` from the newest epoch in `modes` on, with the mode and log version of each epoch.
 
-        What was decided before it may still be on its way: for `MEMBERS_GRACE_S` the members before count for entries
-        of their own epochs, and no longer, as one of them may have left.
+        Earlier decisions may still be in transit, so the previous members count for their own epochs for
+        `MEMBERS_GRACE_S`. After that they do not, because one of them may have been removed.
         """
         self._modes, self._rules, epoch = dict(modes), dict(rules), max(modes)
         now_s = time.monotonic()
@@ -120,7 +121,7 @@ class OrderGuard:
         self._electorates.append(Electorate(epoch, Verifier(membership.voter_keys), len(membership.voters)))
 
     def _electorate(self, epoch: int) -> Electorate:
-        """Who decided in `epoch`; the members of now where those of then are forgotten."""
+        """Return the voters of `epoch`, or the current voters if those have expired."""
         now_s = time.monotonic()
         of_then = [each for each in self._electorates if each.epoch <= epoch and each.until_s > now_s]
         return of_then[-1] if of_then else self._electorates[-1]
@@ -130,7 +131,6 @@ class OrderGuard:
         return [self._electorate(epoch).verifier, self._electorates[-1].verifier]
 
     def set_limits(self, limits: Limits) -> None:
-        """What an order may be at most from now on."""
         self._limits = limits
 
     @property
@@ -138,13 +138,14 @@ class OrderGuard:
         return self._portfolio
 
     def requests(self, epoch: int, index: int, payload: bytes) -> list[OrderRequest]:
-        """The orders that a payload means when it commits at `index` of `epoch`, holds left out. Raises GuardError."""
+        """Return the orders that `payload` produces if it commits at `index` of `epoch`. Raises GuardError."""
         self._decisions(payload)
         return list(_requests(epoch, index, payload).values())
 
     def verify_certificate(self, committed: Committed) -> None:
-        """Check that an entry, whatever it holds, was decided. Raises GuardError, UnknownEpochError for one of an epoch
-        that too few nodes have told of yet.
+        """Check that an entry of any kind was committed.
+
+        Raises GuardError if it was not, or UnknownEpochError if too few nodes have reported its epoch so far.
         """
         self._refuse_another_mode(committed)
         try:
@@ -153,9 +154,10 @@ class OrderGuard:
             raise GuardError(f"certificate refused: {error}") from error
 
     def _refuse_another_mode(self, committed: Committed) -> None:
-        """Outside Byzantine mode a certificate is one node's word, so it counts only where f + 1 told of that mode.
+        """Raise GuardError unless the certificate has the consensus mode that f + 1 voters reported for its epoch.
 
-        Of an epoch that ended while the gateway was away nobody tells: what is left open of it is taken as it comes.
+        Outside Byzantine mode, a single node signs the certificate. No node reports an epoch that ended while the
+        gateway was down, so any mode is accepted for such an epoch.
         """
         epoch, mode = committed.epoch, committed.certificate.mode
         known = self._modes.get(epoch)
@@ -171,10 +173,10 @@ class OrderGuard:
             )
 
     def _refuse_unknown_rules(self, committed: Committed) -> None:
-        """Under rules that this release does not know, a decision may mean other orders than it reads here.
+        """Raise GuardError for an unsupported log version, under which this release might misread the decisions.
 
-        No certificate names the rules, so orders of a new epoch wait until f + 1 nodes have reported it, in Byzantine
-        mode too.
+        Certificates do not name the log version, so orders of a new epoch wait until f + 1 nodes have reported it, in
+        Byzantine mode too.
         """
         epoch, running = committed.epoch, max(self._modes)
         if epoch > running:
@@ -187,7 +189,7 @@ class OrderGuard:
             raise GuardError(f"entry {committed.entry.index}: {error}") from error
 
     def verify(self, committed: Committed) -> None:
-        """Check the certificate of a decided entry. Raises GuardError: then nothing of it may be sent."""
+        """Check the certificate of an entry of decisions. If this raises GuardError, none of its orders may be sent."""
         place = (committed.epoch, committed.entry.index)
         if (known := self._verified.get(place)) is committed or known == committed:
             return
@@ -203,7 +205,7 @@ class OrderGuard:
             del self._verified[next(iter(self._verified))]
 
     def payload(self, committed: Committed, part: int) -> bytes:
-        """The payload of a decided entry that its `part` names. Raises GuardError where it has none."""
+        """Return payload number `part` of a committed entry. Raises GuardError if there is none."""
         try:
             payloads = payloads_of(committed.entry)
         except PayloadBatchError as error:
@@ -219,7 +221,7 @@ class OrderGuard:
         return self._decisions(self.payload(committed, part)).batch
 
     def requests_at(self, committed: Committed, positions: list[int], part: int = 0) -> list[OrderRequest]:
-        """The orders of some rows of a decided entry. Raises GuardError for a row that is none."""
+        """Return the orders at rows `positions` of a committed entry. Raises GuardError if a row holds no order."""
         payload = self.payload(committed, part)
         self._decisions(payload)
         wanted = _requests(committed.epoch, committed.entry.index, payload)
@@ -230,9 +232,9 @@ class OrderGuard:
         return [wanted[position] for position in positions]
 
     def check(self, committed: Committed, requests: list[OrderRequest], part: int = 0) -> dict[str, str]:
-        """Orders that must not be sent, with the reason: vetoed by the peers, or outside the gateway's own limits.
+        """Return the reason by client order id for each order that vetoes, limits or the trading state forbid.
 
-        Raises GuardError where the state machine denied one: no honest leader brings it.
+        Raises GuardError if the state machine denied one of the orders, which no honest leader would request.
         """
         decisions = self._decisions(self.payload(committed, part))
         self._refuse_denied(committed.entry.index, part, decisions, requests)
@@ -269,12 +271,12 @@ class OrderGuard:
             self._portfolio.reserve(r.client_order_id, r.instrument, r.side, r.quantity_lots, r.limit_ticks)
 
     def release(self, requests: list[OrderRequest]) -> None:
-        """Orders that were not sent after all."""
+        """Unreserve orders that were not sent after all."""
         for request in requests:
             self._portfolio.release(request.client_order_id)
 
     def reported(self, report: ExecutionReport, step: int) -> None:
-        """Keep the gateway's own books: one execution report of its journal, in order."""
+        """Update the gateway's own books with the next execution report from its journal."""
         if report.client_order_id == TRANSFER:
             if self._rules.get(max(self._modes), FIRST_RULES) >= RULES_OF_OWN_UNITS:
                 mark = max(int(self._marks[report.instrument]), 1)
@@ -296,11 +298,11 @@ class OrderGuard:
             self._portfolio.release(report.client_order_id)
 
     def _refuse_denied(self, index: int, part: int, decisions: _Decisions, requests: list[OrderRequest]) -> None:
-        """Raise GuardError where the state machine denied one of `requests`, on grounds that proven entries show.
+        """Raise GuardError if verified entries show that the state machine denied one of `requests`.
 
-        Nobody counts the fills of such an order, and no honest leader brings it. So it is refused and not journalled:
-        a denial in the journal is the end of an order that the swarm waits for. Each rule is the state machine's own
-        (`SwarmState._apply_decisions`), never a stricter one: what is wrongly refused here stops the trading.
+        The swarm would not book the fills of such an order, and no honest leader requests it. It is refused without
+        being journalled, because a journalled denial would end an order that the swarm may be waiting for. These checks
+        must never be stricter than `SwarmState._apply_decisions`: a wrong refusal here stops trading.
         """
         batch = decisions.batch
         if not decisions.is_well_formed:
@@ -324,7 +326,7 @@ class OrderGuard:
                 raise GuardError(f"entry {index}: the swarm denied the proposal at index {request.position}: {text}")
 
     def _all_decisions(self, committed: Committed) -> list[tuple[int, DecisionBatch]]:
-        """The decisions of an entry, each with which payload it is; others may share it. Raises GuardError for none."""
+        """Return each batch of decisions in an entry with its payload index. Raises GuardError if there is none."""
         try:
             values = enumerate(map(decode, payloads_of(committed.entry)))
             found = [(part, value) for part, value in values if isinstance(value, DecisionBatch)]
@@ -341,7 +343,7 @@ class OrderGuard:
         return decisions
 
     def _refuse_unwitnessed(self, committed: Committed, rows: NDArray[np.void]) -> None:
-        """In auto mode a large order needs the Byzantine quorum beside the leader's word."""
+        """Raise GuardError for an auto-mode order above `critical_notional` without a Byzantine certificate."""
         if committed.certificate.mode is not Mode.AUTO or committed.witness is not None:
             return
         notional = rows["quantity"].astype(np.float64) * rows["limit_price"]
@@ -353,9 +355,10 @@ class OrderGuard:
 
 
 def is_by_quorum(committed: Committed) -> bool:
-    """Whether a Byzantine quorum signed what is decided and where: its honest ones vote for well-formed decisions only.
+    """Return whether a Byzantine quorum signed the entry, which proves that its decisions are well formed.
 
-    A single leader's word, of Raft and auto mode, must not make later orders of honest leaders look decided.
+    A Raft or auto-mode certificate is signed by one leader, who must not be able to make later orders of honest leaders
+    look like duplicates.
     """
     return committed.certificate.mode is Mode.BFT
 
@@ -394,29 +397,28 @@ def _veto_name(code: int) -> str:
         return f"code {code}"
 
 
-# Which market steps were already decided at a given place in the log.
-#
-# The state machine denies a second decision for the same instrument and step (`Veto.DUPLICATE`), and the gateway must
-# refuse what it denies. But the gateway gets entries in any order, repeated after a change of leader, and some never.
-# So it stores the place in the log with each step, and counts a step as decided only if a lower place decided it. An
-# entry that it has forgotten or never got makes it refuse less, never more.
-
 Place = tuple[int, int]
-"""Index of an entry, and which of its payloads."""
+"""A position in the log: the entry's index, and the index of the payload within it."""
 
 PLACES_KEPT: Final = 64
-"""Per instrument, the newest."""
+"""Number of recent log positions kept per instrument."""
 
 
 class DecidedSteps:
-    """Steps by instrument and place in the log."""
+    """Records which market steps were already decided at each position in the log.
+
+    The state machine denies a second decision for the same instrument and step (`Veto.DUPLICATE`), and the gateway must
+    refuse it too. But the gateway receives entries in any order, some repeatedly and some never. So a step counts as
+    decided only if an earlier position decided it. A forgotten or missing entry makes the gateway refuse less, never
+    more.
+    """
 
     def __init__(self) -> None:
         self._places: dict[int, list[tuple[Place, int]]] = {}
-        """Place and step by instrument, ascending in both: others say nothing more."""
+        """(position, step) pairs by instrument, ascending in both. Any other pair would be redundant."""
 
     def take(self, instrument: int, place: Place, step: int) -> None:
-        """What stands at `place` decided `step` of `instrument`, or found it decided; for proven entries only."""
+        """Record that `step` of `instrument` was decided at or before `place`. Call this only for verified entries."""
         places = self._places.setdefault(instrument, [])
         at = bisect_left(places, (place,))
         if at and places[at - 1][1] >= step:
@@ -428,7 +430,7 @@ class DecidedSteps:
         del places[:-PLACES_KEPT]
 
     def before(self, instrument: int, place: Place) -> int:
-        """The last step of `instrument` that is known to be decided below `place`; -1 for none."""
+        """Return the last step of `instrument` that is known to be decided before `place`; -1 if there is none."""
         places = self._places.get(instrument, [])
         at = bisect_left(places, (place,))
         return places[at - 1][1] if at else -1

@@ -22,12 +22,12 @@ _RESIDUE: Final = Decimal("1e-9")
 
 
 def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
-    """An amount in steps, with their parts."""
+    """Return `amount` as a fractional number of steps."""
     return round(amount / scale.step, _PLACES)
 
 
 def whole_lots(before: Decimal, quantity: Decimal, lot: DecimalScale) -> int:
-    """The lots that a trade completes of an order of which `before` was filled: it may be of parts of a lot."""
+    """Return how many whole lots a trade of `quantity` completes, if `before` of its order was already filled."""
     return int((before + quantity) / lot.step) - int(before / lot.step)
 
 
@@ -36,13 +36,13 @@ class EarlierBooks:
     """What a gateway with a new journal knows of the generations before it."""
 
     positions: Callable[[], Sequence[int]]
-    """Return the swarm's positions in lots, with every journalled fill."""
+    """Returns the swarm's positions in lots, including every journalled fill."""
     generations: int
-    """Each may have taken a fraction of a lot with it when its journal was lost."""
+    """Number of earlier generations. Each may have lost a fraction of a lot together with its journal."""
 
 
 class Holdings:
-    """The parts of an account that no report has told yet: of a quantum of cash, then of a lot of each instrument."""
+    """The unreported fractions of an account: of a quantum of cash, and of a lot of each instrument."""
 
     def __init__(self, rests: Iterable[Decimal | str] = ()) -> None:
         self._rests: dict[int, Decimal] = {}
@@ -59,22 +59,22 @@ class Holdings:
 
     @property
     def rests(self) -> tuple[str, ...]:
-        """Return the fractions as text for the journal, each instrument's with its waiting cash, if it has any."""
+        """The fractions as text for the journal. An instrument's fraction is followed by its waiting cash, if any."""
         waiting = {at + 1: f" {quanta}" for at, quanta in self._waiting_quanta.items()}
         return tuple(f"{self._rests.get(at, 0)}{waiting.get(at, '')}" for at in range(len(self)))
 
     @property
     def untold_quanta(self) -> int:
-        """Whole quanta of cash that wait for a report: those of a trade that came to less than a lot."""
+        """Whole quanta of cash that are not reported yet, because they come from trades of less than a lot."""
         return math.floor(self._rests.get(0, 0)) + self.waiting_quanta
 
     @property
     def waiting_quanta(self) -> int:
-        """The part of `untold_quanta` that outlasts `adopt`."""
+        """The part of `untold_quanta` that `adopt` keeps."""
         return sum(self._waiting_quanta.values())
 
     def adopt(self, rests: Sequence[Decimal]) -> None:
-        """Replace the fractions with the account's own. Cash that waits for a fill goes on waiting."""
+        """Replace the fractions with the account's own. Cash that waits for an instrument's next fill is kept."""
         self._rests = {at + 1: Decimal() for at in self._waiting_quanta} | dict(enumerate(rests))
 
     def lots_lost(self, account: Balances, earlier: EarlierBooks) -> dict[int, int]:
@@ -95,9 +95,9 @@ class Holdings:
         return lost
 
     def book(self, instrument: int, side: int, trade: VenueTrade) -> tuple[int, int]:
-        """Lots and fee of a trade as they are reported: the account holds so much more or less by it.
+        """Book a trade, and return the lots and the fee to report for it, which match its effect on the account.
 
-        0 lots say that nothing is told yet; the next trade of the instrument then brings it.
+        0 lots means that nothing is reported yet; the instrument's next trade then includes this one.
         """
         settled = trade.settlement
         if settled is None:
@@ -108,7 +108,7 @@ class Holdings:
         quanta = math.floor(cash) + self._waiting_quanta.pop(instrument, 0) - settled.aside_quanta
         self._rests |= {0: cash - math.floor(cash), instrument + 1: held if lots < 1 else held - math.floor(held)}
         if lots < 1:
-            # A commission in a third asset waits for the next report, too: the journal offsets its worth at once.
+            # A commission in a third asset is also deferred to the next report; the journal offsets its value at once.
             self._waiting_quanta[instrument] = quanta
             return 0, 0
         return lots, -quanta - side * lots * trade.price_ticks

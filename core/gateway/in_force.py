@@ -1,7 +1,7 @@
-"""The trading state and limits that the gateway applies; both survive a restart.
+"""The trading state, limits and membership that the gateway enforces; all survive a restart.
 
-A stricter trading state applies as soon as the gateway gets the signed change. A looser one needs the certificate of
-its log entry, or f + 1 voters that applied it, and must have been signed after every change that was obeyed before.
+A stricter trading state applies as soon as the gateway receives the signed change. A less strict one needs the
+certificate of its log entry, or f + 1 voters that applied it, and must be newer than every change applied before.
 """
 
 from __future__ import annotations
@@ -37,30 +37,30 @@ from net.storage.records import RecordError, WarrantRecord, decode_record
 
 
 class TradingGate:
-    """The trading state as the gateway obeys it."""
+    """The trading state that the gateway enforces, kept in a file across restarts."""
 
     def __init__(self, keys: Mapping[int, bytes], gateway_id: int, file: Path) -> None:
-        """`keys`: who may change it. `file` keeps the last change obeyed; a damaged one means HALTED."""
+        """`keys` are the authorised signers. `file` stores the last applied change; a damaged file means HALTED."""
         self._keys = keys
         self._gateway_id = gateway_id
         self._file = file
         self.state = TradingState.ACTIVE
         self.reason = ""
         self.pressed_ns = 0
-        """The date of the latest change that was obeyed."""
+        """Timestamp of the newest applied change."""
         self.uncommitted: TradingChange | None = None
-        """What was obeyed at once, until the swarm has committed it or a later change."""
+        """A change that was applied before its commit; None once the swarm has committed it or a later change."""
         self._before_own_halt: TradingChange | None = None
         """The state that this gateway's own uncommitted halt replaced, as an unsigned change."""
         self._uncommitted_before: TradingChange | None = None
         self._read()
 
     def hear(self, change: TradingChange) -> bool:
-        """A signed change, not committed yet: obeyed where it is stricter. Returns whether the state changed.
+        """Apply a signed, uncommitted change if it is stricter. Return whether the state changed.
 
-        To be called only with what its signer itself brought, over its own link: it counts whatever its clock says, as
-        the machine that presses may be behind, and so an old one counts again. Raises ValueError where the signer may
-        not, OSError where it cannot be kept (it is obeyed all the same).
+        Call this only for a change that came over its signer's own connection. The timestamp is ignored, because the
+        signer's clock may be slow, so a replayed change would apply again. Raises ValueError if the signer is not
+        authorised, and OSError if the change cannot be stored (it still applies).
         """
         if not change.is_signed(self._keys):
             raise ValueError(f"refused a change of the trading state by {change.signer}, who may not make such changes")
@@ -89,16 +89,16 @@ class TradingGate:
         return True
 
     def _renew(self, change: TradingChange) -> None:
-        """Keep a repeated halt, or a resume that was signed before it and arrives after it would end it."""
+        """Record a repeated halt, so that a resume that was signed earlier but arrives later cannot end it."""
         if change.pressed_ns > self.pressed_ns:
             self.uncommitted = change
             self._obey(change)
             self._keep(change)
 
     def withdraw_own_halt(self) -> bool:
-        """Undo an uncommitted halt by this gateway, because it was replaced and the swarm ignores that halt.
+        """Undo this gateway's own uncommitted halt, which the swarm ignores because the gateway was replaced.
 
-        Returns whether the state changed. Raises OSError as `hear`.
+        Return whether the state changed. Raises OSError if the state cannot be stored.
         """
         before, self._before_own_halt = self._before_own_halt, None
         if before is None:
@@ -109,10 +109,10 @@ class TradingGate:
         return True
 
     def committed(self, committed: Committed) -> bool:
-        """A change whose certificate was checked: obeyed where it is the latest. Returns whether the state changed.
+        """Apply the changes in a verified entry, unless newer ones were applied. Return whether the state changed.
 
-        Raises ValueError where the entry holds none, or where a signer may not (the others are obeyed all the same);
-        OSError as `hear`.
+        Raises ValueError if the entry holds no change, or if a signer is not authorised (the other changes still
+        apply). Raises OSError if the state cannot be stored.
         """
         try:
             values = [decode(payload) for payload in payloads_of(committed.entry)]
@@ -127,7 +127,7 @@ class TradingGate:
         return self._decided(changes)
 
     def agreed(self, change: TradingChange) -> bool:
-        """A change that f + 1 voters have applied: obeyed, and raises, as one with its certificate."""
+        """Apply a change that f + 1 voters have applied. The result and errors are those of `committed`."""
         return self._decided([change])
 
     def _decided(self, changes: Sequence[TradingChange]) -> bool:
@@ -155,7 +155,7 @@ class TradingGate:
 
     def _obey(self, change: TradingChange) -> None:
         self.state, self.reason = change.state, change.reason
-        # Never back: else what was committed before the latest change would count again.
+        # The timestamp never decreases; otherwise older committed changes would apply again.
         self.pressed_ns = max(change.pressed_ns, self.pressed_ns)
 
     def _keep(self, change: TradingChange) -> None:
@@ -177,12 +177,12 @@ class TradingGate:
 
 
 class LimitsGate:
-    """The limits that the gateway obeys. A signed change applies once the swarm has committed it."""
+    """The limits that the gateway enforces. A signed change applies once the swarm has committed it."""
 
     def __init__(self, operators: Mapping[int, bytes], first: Limits, file: Path) -> None:
-        """`operators`: who may change them. `file` keeps the last change obeyed; `first` holds where there is none.
+        """`operators` may change the limits. `file` stores the last applied change; without one, `first` applies.
 
-        Raises ValueError where the file is damaged: the limits that it kept may have been narrower.
+        Raises ValueError if the file is damaged, because the stored limits may have been tighter.
         """
         self._operators = operators
         self._file = file
@@ -203,10 +203,10 @@ class LimitsGate:
             self.limits = limits
 
     def committed(self, change: LimitsChange) -> bool:
-        """A change whose certificate was checked, or that f + 1 voters have applied: obeyed where it is the latest.
-        Returns whether it was.
+        """Apply a committed change if it is the newest, and return whether it was applied.
 
-        Raises ValueError where the signer may not, OSError where it cannot be kept (then it is not obeyed).
+        The caller has checked its certificate, or that f + 1 voters applied it. Raises ValueError if the signer is not
+        authorised, and OSError if the change cannot be stored (it then does not apply).
         """
         if not change.is_signed(self._operators):
             raise ValueError(f"refused a change of the limits by {change.signer}, who may not make such changes")
@@ -221,12 +221,11 @@ EPOCHS_KEPT: Final = 256
 
 
 class GatewayMembers:
-    """Whose signatures the gateway counts, in which consensus mode, and under which rules.
+    """The voters whose signatures the gateway accepts, with the consensus mode and log version of each epoch.
 
-    The gateway does not read the log. The nodes commit each change of members, mode or rules; when f + 1 voters that
-    the gateway knows report the same one over their authenticated links, at least one of them is honest. The result
-    survives a restart. Voters who came while the gateway was away count as well, where an operator's word names them
-    (`net.consensus.replica.warrant`).
+    The gateway does not read the log. It adopts a change when f + 1 known voters report it over their authenticated
+    links, because at least one of them is honest. The result survives a restart. Voters who joined while the gateway
+    was down also count if an operator's warrant names them (`net.consensus.replica.warrant`).
     """
 
     def __init__(
@@ -237,32 +236,31 @@ class GatewayMembers:
         rules: int = FIRST_RULES,
         warrants: Warrants | None = None,
     ) -> None:
-        """`mode` and `rules` are those of the first epoch. `file` keeps what was believed last; a damaged one counts
-        for nothing, since the nodes say it again.
-        """
+        """`first`, `mode` and `rules` describe the first epoch. `file` stores the last adopted state; a damaged file is
+        ignored, because the nodes report the state again."""
         self._file = file
         self.membership, self.modes, self.rules = self._read() or (first, {1: mode}, {1: rules})
-        """`modes` and `rules`: by epoch, as far as they were heard of; the newest is the running one."""
+        """The current membership, and the mode and log version of each known epoch."""
         self._said: dict[int, tuple[int, Mode, bytes, int]] = {}
         self._warrants = warrants or Warrants({}, fast_path=False)
 
     @property
     def epoch(self) -> int:
-        """The newest that is believed to run."""
+        """The newest epoch that the gateway has adopted."""
         return max(self.modes)
 
     def take_warrant(self, sender: int, record: bytes) -> None:
-        """Node `sender` shows who an operator admitted; what is no warrant counts for nothing."""
+        """Record an operator's warrant for new members, presented by node `sender`. Invalid records are ignored."""
         with suppress(RecordError):
             warrant = decode_record(record)
             if isinstance(warrant, WarrantRecord):
                 self._warrants.take(sender, (as_entry(warrant),), self.epoch)
 
     def heard(self, sender: int, epoch: int, mode: Mode, data: bytes, rules: int = FIRST_RULES) -> bool:
-        """Node `sender` says that `data` (an encoded membership) decides in `mode` under `rules` from `epoch` on;
-        returns whether that is believed now.
+        """Record a node's report of an epoch, and return whether the gateway has now adopted that epoch.
 
-        Raises MembershipError for bytes that are no membership, OSError where it cannot be kept.
+        `data` is the encoded membership and `rules` the log version. Raises MembershipError if `data` is invalid, and
+        OSError if the epoch cannot be stored.
         """
         known = (self.membership, self._warrants.members(sender, self.epoch))
         electorates = [each.voters for each in known if each is not None and sender in each.voters]

@@ -59,7 +59,7 @@ _Found = TypeVar("_Found")
 
 
 class OrderJournal:
-    """Orders, numbered reports, the fence and the balance baseline. One process at a time.
+    """Stores orders, numbered reports, the fence and the balance baseline. Only one process may have it open.
 
     Every method that reads raises JournalDamagedError instead of returning damaged data.
     """
@@ -90,7 +90,7 @@ class OrderJournal:
         except OSError:
             os.close(self._lock)
             raise GatewayJournalError(f"{directory} is held by another gateway process; stop it first") from None
-        # isolation_level None: `write` begins and ends transactions itself.
+        # With isolation_level None, `write` begins and ends transactions itself.
         self._db = sqlite3.connect(directory / JOURNAL_NAME, isolation_level=None, check_same_thread=False)
         try:
             with self._detecting_damage():
@@ -393,7 +393,8 @@ class OrderJournal:
             self._fail(error)
 
     def _fail(self, error: Exception) -> NoReturn:
-        """Raise `error`; if it means damage, as a JournalDamagedError, and keep the journal from opening again."""
+        """Raise `error`. If it indicates damage, mark the journal so that it cannot reopen, and raise
+        JournalDamagedError."""
         if isinstance(error, sqlite3.Error) and not rows.is_damage(error):
             raise error
         note = self._directory / SET_ASIDE_NOTE
@@ -417,7 +418,7 @@ def set_aside(directory: Path, label: str = "damaged") -> Path:
     if not (directory / SET_ASIDE_NOTE).exists():
         (directory / SET_ASIDE_NOTE).write_text(f"it was being set aside as {label}\n", encoding="utf-8")
     parts = journal_parts(directory)
-    # A folder that an interrupted move began comes first, so that the parts of one journal stay together.
+    # Prefer a folder left by an interrupted move, so that the parts of one journal stay together.
     folders = itertools.chain(
         sorted([*directory.glob("damaged-*"), *directory.glob("replaced-*")]),
         (directory / f"{label}-{number}" for number in itertools.count(1)),

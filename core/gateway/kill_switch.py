@@ -33,7 +33,7 @@ from net.messages import Application, Channel, Committed, CommittedEntries, Mode
 from net.wire.codec import decode
 
 REMIND_AFTER_S = 2.0
-"""So long whoever pulled the switch has to get that committed, and so long between two reminders."""
+"""Time that a change's signer has to get it committed before the gateway reminds the nodes; also between reminders."""
 
 
 class Wire(Protocol):
@@ -41,7 +41,7 @@ class Wire(Protocol):
 
 
 class KillSwitch:
-    """Hears who may change the trading state or the limits, and makes gateway and guard obey."""
+    """Receives signed changes of the trading state and the limits, and applies them to the gateway and the guard."""
 
     def __init__(
         self,
@@ -58,8 +58,9 @@ class KillSwitch:
         link_loss_s: float,
         gateway_id: int = GATEWAY_ID,
     ) -> None:
-        """`sign` is the gateway's own; `nodes` hear of a halt by it, f + 1 `voters` are believed. It halts
-        `link_loss_s` after the venue's link went (0: never). `gateway` is None on a standby.
+        """`sign` signs the gateway's own halts, which are sent to `nodes`. A change that f + 1 `voters` report applies.
+
+        Trading halts `link_loss_s` after the venue connection is lost (0: never). `gateway` is None on a standby.
         """
         self._gateway_id = gateway_id
         self._gate = gate
@@ -72,7 +73,7 @@ class KillSwitch:
         self._nodes = nodes
         self._voters = voters
         self._said: dict[tuple[int, type], TradingChange | LimitsChange] = {}
-        """The last changes that nodes say they have applied, by node and kind."""
+        """The last change that each node reports as applied, by node and kind of change."""
         self._link_loss_s = link_loss_s
         self._link_loss: asyncio.TimerHandle | None = None
         self._was_connected = False
@@ -103,14 +104,14 @@ class KillSwitch:
         self.obey()
 
     def detach(self, *, is_replaced: bool) -> None:
-        """Go on as a standby, which follows the trading state without a venue."""
+        """Continue as a standby, which follows the trading state without a venue."""
         self.close()
         self._gateway, self._link_loss, self._was_connected = None, None, False
         if is_replaced:
             self._take(self._gate.withdraw_own_halt)
 
     def on_operator(self, sender: int, message: Application) -> None:
-        """An operator's change: obeyed at once where it is stricter; a looser one is the swarm's to commit."""
+        """Handle an operator's change and respond. A stricter state applies at once; any other waits for its commit."""
         try:
             change = decode_trading(bytes(unpack(message.body)["change"]))
             if change.signer != member_id(sender):
@@ -127,7 +128,7 @@ class KillSwitch:
         self._wire.send(sender, answer)
 
     def on_committed(self, sender: int, proof: bytes) -> None:
-        """A committed change of the trading state or of the limits, brought by a node."""
+        """Apply a committed change of the trading state or the limits, from a node's `proof` of the entry."""
         try:
             entry = self._proven(proof)
             values = [decode_payload(payload) for payload in payloads_of(entry.entry)]
@@ -138,7 +139,7 @@ class KillSwitch:
         except ValueError as error:
             self._refused(sender, error)
             return
-        # The halt comes first: no other change in the same entry may keep it from being obeyed.
+        # Apply the trading state first, so that no other change in the entry can prevent a halt.
         if any(isinstance(value, TradingChange) for value in values):
             try:
                 self._take(lambda: self._gate.committed(entry))
@@ -149,8 +150,9 @@ class KillSwitch:
                 self._change_limits(sender, value, f"entry {entry.entry.index}")
 
     def on_applied(self, sender: int, payload: bytes) -> None:
-        """The last change of the trading state or of the limits that a node has applied, with no proof but its signer's
-        word: obeyed once f + 1 voters say the same, as one of them is honest.
+        """Record the last change of the trading state or the limits that a node reports as applied.
+
+        The report has no certificate, so the change applies only once f + 1 voters report it: one of them is honest.
         """
         try:
             change = decode_payload(payload)
@@ -189,7 +191,7 @@ class KillSwitch:
         entry = message.entries[0]
         self._guard.verify_certificate(entry)
         if entry.certificate.mode is Mode.AUTO and entry.witness is None:
-            # An operator's word is critical: without its witness the state machine denied it.
+            # An operator's change is critical, so the state machine denied it without a Byzantine certificate.
             raise GuardError(
                 f"entry {entry.entry.index} holds an operator command but has no Byzantine certificate, which "
                 "consensus mode auto requires for such commands"
@@ -208,7 +210,7 @@ class KillSwitch:
         self._feed.event(Severity.ERROR, f"refused an operator command from node {sender}: {error}")
 
     def _take(self, word: Callable[[], bool]) -> None:
-        """Let the gate take a word, and obey the gate, whatever became of its file. Raises ValueError (refused)."""
+        """Call `word` to update the gate, then apply its state even if saving fails. Raises ValueError if refused."""
         self._taken_s = time.monotonic()
         try:
             word()
@@ -216,11 +218,11 @@ class KillSwitch:
             text = f"the trading state is {self._gate.state} and could not be saved for a restart: {error}"
             self._feed.event(Severity.ERROR, text)
         finally:
-            # Also where nothing changed: an earlier change may have been obeyed by half only.
+            # Even if nothing changed, because an earlier change may have been applied only partly.
             self.obey()
 
     def obey(self) -> None:
-        """Make gateway and guard do as the gate says. Safe to repeat."""
+        """Apply the gate's trading state to the gateway, the guard and the monitor feed. Safe to repeat."""
         state, reason = self._gate.state, self._gate.reason
         self._guard.trading = state
         self._feed.trading, self._feed.trading_reason = state, reason
@@ -240,16 +242,16 @@ class KillSwitch:
         try:
             self._gateway.halt(f"kill switch: {reason}")
         except Exception as error:
-            # Nothing leaves any more: that comes first in `halt`. What failed is the journal, or the cancels.
+            # `halt` stops sending first, so only the journal or the cancels can have failed.
             self._feed.event(
                 Severity.ERROR,
                 f"trading halted, but cancelling or journalling failed; check the venue for open orders: {error!r}",
             )
 
-    # What the gateway halts by itself
+    # Halts by the gateway itself
 
     def watch_link(self, state: VenueState) -> None:
-        """A venue that stays away pulls the kill switch: nobody knows what its orders do meanwhile."""
+        """Halt trading if the venue stays disconnected too long, because the state of its orders is then unknown."""
         if state is VenueState.CONNECTED:
             self._was_connected = True
             if self._link_loss is not None:
@@ -261,8 +263,9 @@ class KillSwitch:
             self._link_loss = loop.call_later(self._link_loss_s, self.pull, reason)
 
     def pull(self, reason: str) -> None:
-        """Halt as an operator does; one of them has to resume."""
-        # Behind every change obeyed before, even where this clock was set back: else the swarm would trade on.
+        """Halt trading with the gateway's own signature. Only an operator can resume."""
+        # The halt must be newer than every applied change, even if the clock was set back, or the swarm would ignore
+        # it.
         pressed_ns = max(time.time_ns(), self._gate.pressed_ns + 1)
         change = sign_trading(TradingState.HALTED, pressed_ns, self._gateway_id, reason, self._sign)
         before = self._gate.state

@@ -21,13 +21,13 @@ from core.model.records import OrderState as S
 from core.state.generations import CountedFills
 
 RECENT_MAX: Final = 4_096
-"""Finished orders kept in memory; older ones are read from the journal."""
+"""Number of finished orders kept in memory; older ones are read from the journal."""
 REPORTS_KEPT: Final = 4_096
-"""The least number of the latest reports that are kept in memory, for the leader's requests."""
+"""Minimum number of recent reports kept in memory for the leader's requests."""
 
 
 class OrderLedger:
-    """Orders over their journal."""
+    """The current state of every order: the journal's contents plus the changes staged for the next commit."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class OrderLedger:
         clock_ns: Callable[[], int] = time.time_ns,
         on_taken: Callable[[Order, VenueTrade, str], None] = lambda order, trade, owner: None,
     ) -> None:
-        """`on_taken` hears of a trade that the venue tells of an order, and that is counted under another, `owner`."""
+        """`on_taken` is called if the venue reports a trade for one order that is booked under another, `owner`."""
         self._journal = journal
         self._on_taken = on_taken
         self._clock_ns = clock_ns
@@ -43,14 +43,14 @@ class OrderLedger:
         self._recent: OrderedDict[str, Order] = OrderedDict()
         self._dirty: dict[str, Order] = {}
         self._unknown: set[str] = set()
-        """Looked for in the journal, and not there: a new order is asked for as it is prepared, checked and sent."""
+        """Cached ids that the journal lacks, because a new order is looked up when it is prepared, checked and sent."""
         self._reports: list[ExecutionReport] = []
         self._latest: list[ExecutionReport] = []
         """The last journalled reports, with consecutive numbers."""
         self._traded: dict[tuple[int, int], str] = {}
-        """Whose the staged trades are, by instrument and trade id."""
+        """The client order id of each staged trade, by instrument and trade id."""
         self._last_trade: dict[int, int] = {}
-        """By instrument, the highest trade id that was booked: what is above it is nobody's yet."""
+        """The highest booked trade id by instrument. A trade with a higher id is certainly new."""
         self._holdings = Holdings(journal.rests())
         self._costs: list[Cost] = []
         self._sequence = journal.last_sequence()
@@ -60,7 +60,7 @@ class OrderLedger:
             self._open[order.request.client_order_id] = order
 
     def get(self, client_order_id: str) -> Order | None:
-        """The order as it stands, staged changes included, or None."""
+        """Return the order's current state, including staged changes, or None."""
         order = self._open.get(client_order_id) or self._recent.get(client_order_id)
         if order is not None or client_order_id in self._unknown:
             return order
@@ -87,14 +87,14 @@ class OrderLedger:
         return self._latest[first : first + limit] if first >= 0 else self._journal.reports_since(sequence, limit)
 
     def expected(self, instruments: int) -> Balances:
-        """What the account holds by the journal, as far as the baseline is known."""
+        """Return the balances that the journal implies: its baseline plus all fills. The baseline must exist."""
         start, traded = self._journal.baseline(), self._journal.traded(instruments)
         assert start is not None
         base = tuple(a + b for a, b in zip(start.base_lots, traded.base_lots, strict=True))
         return Balances(start.cash_quanta + traded.cash_quanta + self._holdings.untold_quanta, base)
 
     def adopt(self, venue: Balances) -> None:
-        """From now on the account holds what the venue says; what all fills did to it is part of that."""
+        """Reset the baseline, so that the expected balances equal the `venue` balances."""
         traded = self._journal.traded(len(venue.base_lots))
         base = tuple(a - b for a, b in zip(venue.base_lots, traded.base_lots, strict=True))
         self._holdings.adopt(venue.rests)
@@ -106,17 +106,17 @@ class OrderLedger:
         return self._holdings.lots_lost(venue, earlier)
 
     def transfer(self, instrument: int, lots: int, cash_quanta: int) -> None:
-        """Report that the account holds so much more by no order of ours."""
+        """Stage a report of a balance change that none of our orders caused."""
         self._sequence += 1
         what = (TRANSFER, S.INITIALISED, 0, 0, lots, -cash_quanta, 0, "")
         self._reports.append(ExecutionReport(*what, self._clock_ns(), self._sequence, instrument, 0, 0, 0, 0))
 
     def unfinished(self) -> list[Order]:
-        """Orders that are not final, oldest first."""
+        """Return the orders that are not final, oldest first."""
         return list(self._open.values())
 
     def stage(self, order: Order) -> None:
-        """Keep `order` as its new value; it reaches the journal with the next commit."""
+        """Record an order's new state, to be written to the journal with the next commit."""
         name = order.request.client_order_id
         self._dirty[name] = order
         self._unknown.discard(name)
@@ -127,23 +127,23 @@ class OrderLedger:
             self._open[name] = order
 
     def unstage(self, client_order_id: str) -> None:
-        """Forget a new order whose commit failed: it is as if it had never been staged."""
+        """Forget a new order whose commit failed."""
         self._dirty.pop(client_order_id, None)
         self._open.pop(client_order_id, None)
 
     def mark(self, order: Order, state: S, reason: str) -> Order:
-        """Move an order on our own account, and report it. Raises RefusedTransition."""
+        """Change an order's state without a venue update, and stage a report. Raises RefusedTransition."""
         after = move(order, state, reason)
         self.stage(after)
         self._report(after, self._clock_ns())
         return after
 
     def absorb(self, update: VenueUpdate, asked: bool = False) -> Order | None:
-        """Apply the venue's word. Returns the order where fills are missing that must be asked for, else None.
+        """Apply a venue update. Return the order if some of its fills still have to be requested, otherwise None.
 
-        Late, repeated and overtaken news change nothing. `asked`: it answers a query made after everything that we
-        sent, so it also says that a cancel had no effect. Raises KeyError for an order that is not ours, and
-        RefusedTransition where the venue tells what cannot be; fills before the refused one are kept.
+        Late, repeated and superseded updates change nothing. `asked` means that the update responds to a query made
+        after all our requests, so it also shows whether a cancel failed. Raises KeyError for an unknown order, and
+        RefusedTransition for an impossible update; fills before the refused one are kept.
         """
         order = self.get(update.client_order_id)
         if order is None:
@@ -170,7 +170,7 @@ class OrderLedger:
             return None
         state, reason = self._next_state(order, update, asked), update.reason
         if update.state is S.FILLED and order.state not in FINAL:
-            # Else it would stay open for ever: no fill that we may count is left.
+            # No further fill can be booked, so the order would otherwise stay open forever.
             state, reason = S.EXPIRED, "the venue takes no larger order"
             if skipped:
                 reason = f"{skipped} of its lots are trades of another order"
@@ -209,7 +209,7 @@ class OrderLedger:
         return order
 
     def _is_taken(self, order: Order, trade: VenueTrade) -> bool:
-        """Whether the trade is another order's: an instrument's trade counts once, and the journal refuses it twice."""
+        """Return whether the trade is already booked under another order. The journal refuses a trade id twice."""
         place, name = (order.request.instrument, trade.trade_id), order.request.client_order_id
         owner = self._traded.get(place) or self._journal.trade_owner(*place)
         if owner is None or owner == name:
@@ -219,7 +219,7 @@ class OrderLedger:
 
     @staticmethod
     def _next_state(order: Order, update: VenueUpdate, asked: bool) -> S | None:
-        """Where an update leads beyond its fills; None where it is no news."""
+        """Return the state that an update leads to after its fills are booked; None if it changes nothing."""
         state, old = update.state, order.state
         if state in (S.ACCEPTED, S.PARTIALLY_FILLED):
             waiting = (S.SUBMITTED, S.UNKNOWN, S.PENDING_CANCEL) if asked else (S.SUBMITTED, S.UNKNOWN)
@@ -233,9 +233,9 @@ class OrderLedger:
     def commit(
         self, fence: tuple[int, int] | None = None, decided: Sequence[OrderRequest] = ()
     ) -> list[ExecutionReport]:
-        """Write everything staged in one transaction, and that the steps of `decided` are decided.
+        """Write all staged changes, the `fence` and the steps of the `decided` orders in one transaction.
 
-        Returns the reports that may now be told, in order. Raises sqlite3.Error; everything then stays staged.
+        Return the reports that may now be published, in order. If this raises sqlite3.Error, everything stays staged.
         """
         if not self._dirty and not self._reports and fence is None:
             return []
@@ -247,7 +247,7 @@ class OrderLedger:
             del self._latest[:-REPORTS_KEPT]
         self._dirty.clear()
         self._traded.clear()
-        # Only now: an order that is not in the journal yet must not be read back from it.
+        # Evict only after the write, because an evicted order is read back from the journal.
         while len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
         return told
@@ -282,13 +282,13 @@ def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | Non
     """Return the order after a new trade at an exchange, without its fee."""
     if trade.quantity_lots:
         return fill(order, trade.trade_id, trade.quantity_lots, trade.price_ticks, 0, venue_order_id)
-    # Of less than a lot: a later one completes it.
+    # The trade is less than a lot; a later trade completes the lot.
     trade_ids = order.trade_ids | {trade.trade_id}
     return replace(order, trade_ids=trade_ids, venue_order_id=venue_order_id or order.venue_order_id)
 
 
 def _untold(order: Order, update: VenueUpdate) -> tuple[VenueTrade, ...]:
-    """What a venue that tells no single trades has filled since we last heard, as one."""
+    """Return the newly filled quantity as one trade, for a venue that reports only totals; empty if there is none."""
     lots = update.cumulative_quantity - order.cumulative_quantity
     if update.value_quanta is None or lots <= 0:
         return ()

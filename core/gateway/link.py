@@ -19,7 +19,7 @@ COMMIT_DELAY_S: Final = 0.02
 
 
 class VenueLink:
-    """Keeps one connector connected. It is what the connector tells (`connector.LinkHandler`)."""
+    """Keeps one connector connected, and receives its events as a `connector.LinkHandler`."""
 
     def __init__(
         self,
@@ -30,8 +30,10 @@ class VenueLink:
         on_state: Callable[[VenueState, str], None],
         on_error: Callable[[str], None],
     ) -> None:
-        """`on_error` hears what no venue should bring about: a message that nobody understood, a journal on a full
-        disk. The link is then closed and opened again; it must not raise, nor must `on_state`.
+        """`on_error` receives unexpected failures, such as an unreadable message or a full disk; the link then
+        reconnects.
+
+        Neither `on_error` nor `on_state` may raise.
         """
         self.state = VenueState.UNKNOWN
         self.reason = "not connected yet"
@@ -49,14 +51,14 @@ class VenueLink:
 
     @property
     def is_connected(self) -> bool:
-        """Connected and reconciled."""
+        """Whether the venue is connected and reconciled."""
         return self.state is VenueState.CONNECTED
 
     def start(self) -> None:
         self._task = essential(self._stay_connected())
 
     async def connected(self) -> None:
-        """Returns once the venue is connected and reconciled. Raises what ended the link for good."""
+        """Wait until the venue is connected and reconciled. Raises any error that ends the link permanently."""
         assert self._task is not None, "start first"
         waiting = asyncio.ensure_future(self._connected.wait())
         try:
@@ -67,7 +69,7 @@ class VenueLink:
             waiting.cancel()
 
     async def stop(self) -> None:
-        """Close the link; it is not opened again."""
+        """Close the connection and stop reconnecting."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -75,11 +77,11 @@ class VenueLink:
         self._cancel_commit()
 
     def reconcile_soon(self) -> None:
-        """Compare journal and venue now, not at the next interval: a new leader has taken over."""
+        """Reconcile now instead of at the next interval, for example after a change of leader."""
         self._wake.set()
 
     async def give_up(self, reason: str) -> None:
-        """This link is of no use any more: close it and connect anew."""
+        """Close an unusable connection and reconnect."""
         if self.is_connected:
             await self._close()
             self.lost(reason)
@@ -99,17 +101,17 @@ class VenueLink:
                 backoff_ms = settings.backoff_min_ms
                 self._placement.settle_known()
                 self._set_state(VenueState.CONNECTED, "")
-                self._placement.commit()  # halted meanwhile: what the venue still holds is cancelled now
+                self._placement.commit()  # after a halt while disconnected, this cancels the open orders
                 await self._reconcile_until_lost()
             except Exception as error:
                 await self._end_link(error)
-                # A venue that says when it wants to be asked again is not asked before: it would ban us.
+                # Respect the venue's retry delay, or it would ban us.
                 wait_s = error.wait_s if isinstance(error, ConnectorError) else 0.0
                 await asyncio.sleep(max(backoff_ms / 1e3, wait_s))
                 backoff_ms = min(2 * backoff_ms, settings.backoff_max_ms)
 
     async def _end_link(self, error: Exception) -> None:
-        """Whatever it was: a venue that is not connected is DOWN, and is tried again."""
+        """Close the connection after `error` and mark the venue as DOWN. Unexpected errors are also reported."""
         is_usual = isinstance(error, ConnectorError | OSError)
         if not is_usual:
             self._on_error(f"the connection to the venue failed; reconnecting: {error!r}")
@@ -124,7 +126,7 @@ class VenueLink:
             self._on_error(f"the link to the venue did not close: {error!r}")
 
     async def _reconcile_until_lost(self) -> None:
-        """Each interval and when asked, beside trading. Raises ConnectorError where the venue does not answer."""
+        """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
         while not self._is_lost:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.reconcile_interval_s or None):
@@ -144,11 +146,10 @@ class VenueLink:
     # LinkHandler
 
     def updated(self, update: VenueUpdate) -> None:
-        """An event of the user stream."""
         self._placement.updated(update)
 
     def drained(self) -> None:
-        """Commit everything that one read brought. If that fails, all of it waits for the next commit."""
+        """Commit the updates of one read, after a short delay if orders are queued. On failure they stay staged."""
         if not self._placement.has_queued:
             self._commit()
         elif self._commit_timer is None:
@@ -167,7 +168,7 @@ class VenueLink:
             self._on_error(f"an update from the venue could not be journalled: {error!r}")
 
     def lost(self, reason: str) -> None:
-        """The link is gone: DOWN at once; what was never sent expires, what was sent is unknown."""
+        """Mark the venue as DOWN. Queued orders expire, and orders in flight become unknown."""
         self._is_lost = True
         self._wake.set()
         self._set_state(VenueState.DOWN, reason)

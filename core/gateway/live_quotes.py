@@ -20,7 +20,7 @@ from core.model.orders import OrderRequest
 from core.state.limits import Limits, price_band
 
 JUMP: Final = 4.0
-"""A crash can take half of a price at once. Whoever wants only a quarter of it now means another thing, or panics."""
+"""A price that changes by this factor between two quotes has jumped. An ordinary crash can halve a price at once."""
 
 
 class LiveQuotes:
@@ -34,14 +34,14 @@ class LiveQuotes:
         clock_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
         jumped: Callable[[str], None] = lambda text: None,
     ) -> None:
-        """`jumped` is told in words of a price that is another one from one quote to the next."""
+        """`jumped` receives a message when a price changes by the factor `JUMP` or more between two quotes."""
         self._market = market
         self.books = books
         self._limits = limits
         self._clock_ms = clock_ms
         self._jumped = jumped
         self._last: dict[int, tuple[int, int]] = {}
-        """Best bid and ask in ticks by instrument, also from before the link was lost."""
+        """The last best bid and ask in ticks by instrument; kept across reconnects."""
         books.quoted = self._look
 
     def _look(self, instrument: int, bids: Sequence[Level], asks: Sequence[Level]) -> None:
@@ -56,7 +56,7 @@ class LiveQuotes:
             self._jumped(f"{spec.symbols[instrument]} jumped from {before} to {now} between two quotes")
 
     def denials(self, requests: Sequence[OrderRequest]) -> dict[str, str]:
-        """Why orders must not be sent, by client order id."""
+        """Return the reason by client order id for each order that must not be sent."""
         found = {request.client_order_id: self._denial(request) for request in requests}
         return {name: reason for name, reason in found.items() if reason}
 

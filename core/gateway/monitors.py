@@ -27,8 +27,8 @@ from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
 
 ROWS_KEPT = 4_000
-"""Whoever attaches is told of these, and nothing is lost up to so many changed orders a push. The recorder attaches
-once all nodes trade, and again after a restart."""
+"""Number of recent orders kept. A new subscriber receives them all, and a push loses none unless more have changed. The
+recorder subscribes only once all nodes trade, and again after a restart."""
 
 EVENTS_KEPT = 200
 
@@ -41,7 +41,7 @@ class Wire(Protocol):
 
 
 class MonitorFeed:
-    """Keeps the newest orders and the totals; pushes to each subscriber what it has not had."""
+    """Keeps the newest orders, events and totals, and pushes to each subscriber those that it has not received."""
 
     def __init__(
         self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0, name: str = "gateway"
@@ -56,7 +56,7 @@ class MonitorFeed:
         self.trading = TradingState.ACTIVE
         self.trading_reason = ""
         self.signed_ns = 0
-        """The date of the change of the trading state that was obeyed last."""
+        """Timestamp of the last applied change of the trading state."""
         self.generation = 0
         self.is_standby = False
         self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
@@ -68,9 +68,9 @@ class MonitorFeed:
         self._number = 0
         self._had: dict[int, int] = {}
         self._heard_event: dict[int, int] = {}
-        """The number of the last event that a subscriber knew when it came."""
+        """By subscriber, the number of the last event that it already knew when it subscribed."""
         self._untold: Counter[int] = Counter()
-        """Orders that changed and had to go before a subscriber was told of them."""
+        """By subscriber, the number of changed orders that were evicted before they were pushed."""
         self._schedule = PushSchedule(self._push)
 
     def start(self) -> None:
@@ -80,7 +80,7 @@ class MonitorFeed:
         await self._schedule.close()
 
     def subscribe(self, operator: int, events_after_ns: int = 0, interval_s: float = PUSH_INTERVAL_S) -> None:
-        """Push the orders, and the events behind the one of that time, each `interval_s` (`PushSchedule.add`)."""
+        """Start pushing orders, and the events after `events_after_ns`, every `interval_s` (`PushSchedule.add`)."""
         self._schedule.add(operator, interval_s)
         self._had[operator] = 0
         self._heard_event[operator] = last_heard(self._events, events_after_ns)
@@ -95,7 +95,7 @@ class MonitorFeed:
         self._events.append((self._number, EventRow(time.time_ns(), severity, self._name, mask_text(text))))
 
     def sent(self, request: OrderRequest) -> None:
-        """An order that goes to the venue now."""
+        """Count an order as sent to the venue."""
         self._sent.add(request.client_order_id)
         self._totals["sent"] += 1
 
@@ -106,18 +106,18 @@ class MonitorFeed:
         self._changes = TradeChanges()
 
     def set_totals(self, filled: int, unfilled: int) -> None:
-        """Count on from these numbers of ended orders."""
+        """Reset the totals to these numbers of ended orders."""
         self._totals = {"sent": filled + unfilled, "filled": filled, "unfilled": unfilled}
 
     def restored(self, order: Order) -> None:
-        """An order of the journal, after a restart: count it once."""
+        """Record an order from the journal after a restart, counting it only once."""
         name = order.request.client_order_id
         if order.state is not OrderState.DENIED and name not in self._sent and name not in self._rows:
             self.sent(order.request)
         self.reported(order)
 
     def reported(self, order: Order) -> None:
-        """An order changed."""
+        """Record an order's new state, and count it if it has ended."""
         name = order.request.client_order_id
         if order.state in CLOSED_STATES and name in self._sent:
             self._sent.discard(name)
@@ -193,7 +193,7 @@ def _newer(numbered: Reversible[tuple[int, Item]], had: int) -> tuple[Item, ...]
 
 
 class MonitorAnswers:
-    """Answers one kind of question from monitors, one at a time for each monitor, without delaying orders."""
+    """Responds to one kind of monitor request, one at a time per monitor, without delaying orders."""
 
     refusal = "no answer"
 
@@ -202,7 +202,7 @@ class MonitorAnswers:
         self._asked: dict[int, asyncio.Task[None]] = {}
 
     def answer(self, monitor: int, message: Application) -> None:
-        """Find out and send it; a monitor that waits for an answer is not heard a second time."""
+        """Respond in a background task. The request is ignored if this monitor already has one pending."""
         if monitor not in self._asked:
             task = asyncio.get_running_loop().create_task(self._answer(monitor, message))
             self._asked[monitor] = task
@@ -226,7 +226,7 @@ class MonitorAnswers:
 
 
 class Ladders(MonitorAnswers):
-    """Answers monitors that ask for the venue's order book."""
+    """Responds to monitors' requests for the venue's order book."""
 
     refusal = "no book"
 

@@ -1,6 +1,6 @@
-"""Takes decisions from leaders, has them checked and sent, and reports the outcome to the leader.
+"""Receives decisions from leaders, has them checked and sent, and reports the outcome to the leader.
 
-Every failure is shown and answered, because a leader that got no answer would wait for ever.
+Every failure is logged and gets a response, because the leader would otherwise wait forever.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ from net.wire.codec import decode
 
 ORDERS_REMEMBERED = 10_000
 HELD_MAX = 256
-"""Limit per node, so that a node that invents orders cannot crowd out the leader."""
+"""Maximum number of held requests per node, so that a node that invents orders cannot crowd out the leader."""
 HOLD_S = 2.0
-"""How long orders wait for f + 1 nodes to tell of the epoch that they were decided in."""
+"""How long orders are held until f + 1 nodes have reported their epoch."""
 RESPONSE_WAIT_S = 0.005
-"""How long a response that the leader does not wait for is held back, so that it can include the orders' ends."""
+"""How long a response that the leader does not wait for is delayed, so that it can include the final states."""
 
 
 @dataclass(slots=True)
 class _Response:
-    """The one response that is due to a node that asked for orders together with the reports after `since`."""
+    """A pending response to a node that requested orders together with the reports after `since`."""
 
     node: int
     names: list[str]
@@ -56,7 +56,7 @@ class Wire(Protocol):
 
 
 class OrderDesk:
-    """Takes PREPARE and EXECUTE of any node; remembers who asked for which order."""
+    """Handles PREPARE and EXECUTE requests from any node, and remembers which nodes requested each order."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class OrderDesk:
         self._paper_rules = paper_rules
         self._reports = reports
         self._due: dict[str, _Response] = {}
-        """By client order id."""
+        """The pending responses by client order id."""
         self._quotes = quotes
         self._gateway, self._ledger = gateway, gateway.ledger
         self._guard = guard
@@ -85,14 +85,14 @@ class OrderDesk:
         self._replays = replays
         self._trace = trace
         self._asked_by: OrderedDict[str, set[int]] = OrderedDict()
-        """All of them get the outcome: the last to ask may be a former leader, while the current one waits."""
+        """The nodes that requested each order. All get the outcome, because the last one may be a former leader."""
         self._held: deque[tuple[int, dict[str, Any], int, list[str], asyncio.TimerHandle]] = deque()
-        """Orders of an epoch that is not known yet, oldest first."""
+        """Requests whose epoch is not known yet, oldest first."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
         self._step = -1
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
-        """Optimistic execution: build, sign and encode. It has no certificate, so nothing comes of it but speed."""
+        """Build, sign and encode orders ahead of their commit, for optimistic execution. Nothing is sent."""
         start_ns = time.perf_counter_ns()
         try:
             epoch, index, payload = int(values["epoch"]), int(values["index"]), bytes(values["payload"])
@@ -106,7 +106,7 @@ class OrderDesk:
             )
 
     def execute(self, sender: int, values: dict[str, Any], step: int) -> None:
-        """Send the orders of a decided entry, and answer JOURNALED or REFUSED. `step`: that of the message."""
+        """Send the orders of a committed entry, and respond with JOURNALED or REFUSED. `step` is the message's step."""
         start_ns = time.perf_counter_ns()
         names: list[str] = []
         try:
@@ -163,11 +163,11 @@ class OrderDesk:
         self._feed.event(Severity.ERROR, f"refused orders of node {sender}: {_said(error)}")
         body: dict[str, Any] = {"ids": names, "reason": _said(error)}
         if isinstance(error, sqlite3.Error | OSError):
-            body["trouble"] = True  # ours, and no fault of the orders: they may come again
+            body["trouble"] = True  # the gateway failed, not the orders, so they may be retried
         self._wire.send(sender, application(Channel.ORDER, OrderKind.REFUSED, body))
 
     def epoch_known(self) -> None:
-        """Another epoch is believed to run: orders that came ahead of that are looked at again."""
+        """Retry the held requests, because the gateway has adopted a new epoch."""
         held = list(self._held)
         self._held.clear()
         for sender, values, step, _, timer in held:
@@ -175,12 +175,12 @@ class OrderDesk:
             self.execute(sender, values, step)
 
     def _give_up(self) -> None:
-        """The oldest orders of an unknown epoch have waited long enough."""
+        """Refuse the oldest held request, whose epoch has not become known in time."""
         sender, _, _, names, _ = self._held.popleft()
         self._refuse(sender, names, UnknownEpochError(f"too few nodes reported their epoch within {HOLD_S:g} s"))
 
     def _release(self, sender: int, values: dict[str, Any], names: list[str]) -> None:
-        """Check, journal and send what is new. Orders that are known already keep their outcome."""
+        """Check, journal and send the new orders of a request. Known orders keep their outcome."""
         proof = decode(bytes(values["proof"]))
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
             raise GuardError("invalid order request: it must carry exactly one committed log entry as proof")
@@ -245,11 +245,11 @@ class OrderDesk:
     # The replay clock
 
     def forget_step(self) -> None:
-        """The venue is away: what step it is at when it comes back is not known."""
+        """Forget the venue's market step, which is unknown after a disconnect."""
         self._step = -1
 
     def _advance_venue(self, step: int) -> None:
-        """The swarm drives the replay clock: the venue's prices follow the step of the orders."""
+        """Move a replaying venue forward to the orders' step, so that they meet that step's prices."""
         if step <= self._step or not self._replays:
             return
         self._step = step
@@ -260,10 +260,10 @@ class OrderDesk:
             self._step = -1
             self._feed.event(Severity.WARNING, f"the venue's replay clock did not move: {future.exception()}")
 
-    # What became of them
+    # Outcomes
 
     def reported(self, report: ExecutionReport) -> None:
-        """A journalled report: into the books, to the monitors, and to whoever asked for the order."""
+        """Pass a journalled report to the guard's books, the monitors, and the nodes that requested the order."""
         order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
         self._guard.reported(report, step)
@@ -283,7 +283,7 @@ class OrderDesk:
         self._outcomes += [(node, report.client_order_id, report.state) for node in nodes]
 
     def _tell_outcomes(self) -> None:
-        """One message a node for everything that one read from the venue brought."""
+        """Send each node the outcomes of one read from the venue, in at most one PLACED and one CLOSED message."""
         outcomes, self._outcomes = self._outcomes, []
         for node in {node for node, _, _ in outcomes}:
             mine = {name: state for asked, name, state in outcomes if asked == node}
@@ -301,8 +301,10 @@ class OrderDesk:
         )
 
     def _in_doubt(self, names: list[str]) -> list[str]:
-        """Return the orders that the leader must not wait for. Under rules 1 and 2 it has to wait for all: nothing
-        else keeps it from trading their instruments again.
+        """Return the orders in doubt, which the leader must not wait for.
+
+        Under log versions 1 and 2 the result is empty: only waiting keeps the leader from trading those instruments
+        again.
         """
         orders = self._gateway.orders(names if self._guard.generation else ())
         return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]
@@ -314,5 +316,5 @@ class OrderDesk:
 
 
 def _said(error: Exception) -> str:
-    """In words where the error was made for a reader; with its kind where nobody expected it."""
+    """Return the message of an expected error, or the repr of an unexpected one."""
     return str(error) if isinstance(error, GatewayError | ValueError) else repr(error)

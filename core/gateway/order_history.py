@@ -19,7 +19,7 @@ from net.messages import Application
 
 
 class OrderHistories(MonitorAnswers):
-    """Answers from the journal; the times before the venue's first word are in memory, of the latest orders only."""
+    """Responds to requests for an order's history from the journal. Send times are kept only for recent orders."""
 
     refusal = "no history"
 

@@ -28,8 +28,9 @@ PROBLEM_CHARACTERS_MAX: Final = 200
 
 
 class OrderTrace:
-    """The last intervals, in the order of their ends. Always kept, as the nodes keep theirs: two readings of the clock
-    an order; nothing is packed or sent unless somebody asks.
+    """The most recent timed intervals, ordered by end time.
+
+    Recording is always on, and costs two clock readings per order. Nothing is encoded or sent until it is requested.
     """
 
     def __init__(self) -> None:
@@ -37,15 +38,15 @@ class OrderTrace:
         """The fields of each `OrderInterval`."""
 
     def add(self, stage: Stage, start_ns: int, step: int, orders: Sequence[str] = ()) -> None:
-        """Something that ends now, and went well."""
+        """Record a successful interval that ends now."""
         self._add(stage, start_ns, step, tuple(orders), "", "")
 
     def refused(self, start_ns: int, step: int, error: Exception, problem: str) -> None:
-        """An EXECUTE of whose orders none left; `problem` is `error` in words."""
+        """Record an EXECUTE request that was refused as a whole. `problem` describes `error`."""
         self._add(Stage.EXECUTE, start_ns, step, (), type(error).__name__, problem)
 
     def answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
-        """The venue's word on an order, or that there is none, is here now."""
+        """Record an order's round trip, which ends now with the venue's response or a NoAnswer."""
         error_type = problem = ""
         if isinstance(answer, Refusal):
             error_type, problem = str(answer.code), answer.message
@@ -60,27 +61,27 @@ class OrderTrace:
         self._intervals.append((stage, start_ns, end_ns, step, orders, error_type, words))
 
     def between(self, after_ns: int, until_ns: int) -> list[OrderInterval]:
-        """What ended after the one and not after the other."""
+        """Return the intervals with `after_ns` < end <= `until_ns`."""
         return [OrderInterval(*each) for each in self._intervals if after_ns < each[2] <= until_ns]
 
     def of(self, client_order_id: str) -> list[OrderInterval]:
-        """What is kept of one order."""
+        """Return the recorded intervals of one order."""
         return [OrderInterval(*each) for each in self._intervals if client_order_id in each[4]]
 
 
 class TracedVenue(Protocol):
-    """A venue that can say when it handled which order."""
+    """A venue that reports when it handled each order."""
 
     async def after(self, after_ns: int) -> list[tuple[str, int, int]]: ...
 
 
 class TraceAnswers(MonitorAnswers):
-    """Tells the gateway's own intervals, and those of the session's own venue, which it asks."""
+    """Responds to trace requests with the intervals of the gateway and of the session's own venue."""
 
     refusal = "no trace"
 
     def __init__(self, wire: Wire, trace: OrderTrace, venue: TracedVenue | None) -> None:
-        """`venue` None: another's, which tells no times; the gateway's own say how long each answer took."""
+        """`venue` is None for an outside venue, which reports no timings; the gateway's intervals show its latency."""
         super().__init__(wire)
         self._trace = trace
         self._venue = venue
@@ -90,7 +91,7 @@ class TraceAnswers(MonitorAnswers):
         now = clock_now()
         found = self._trace.between(after_ns, now["until_ns"])
         if self._venue is not None:
-            # A venue that does not answer now has no times to tell; that it is down is shown elsewhere.
+            # Omit the venue's timings if it does not respond; its outage is shown elsewhere.
             with contextlib.suppress(ConnectorError):
                 found += [
                     OrderInterval(Stage.MATCH, start, end, -1, (name,))
@@ -106,11 +107,8 @@ def _row(each: OrderInterval) -> list[object]:
     ]  # fmt: skip
 
 
-# When the session's own venue handled which order. It is asked over REST, so that the connection for orders never
-# waits.
-
 TIMEOUT_S: Final = 2.0
-"""Less than monitors wait for the gateway."""
+"""Timeout of a request to the venue; shorter than a monitor's timeout for the gateway."""
 
 ANSWER_BYTES_MAX: Final = 1 << 20
 
@@ -125,11 +123,11 @@ UNREADABLE: Final = (
     TypeError,
     asyncio.LimitOverrunError,
 )
-"""What a venue raises that is away, or answers what is no answer."""
+"""The errors that an unreachable venue or a malformed response can cause."""
 
 
 class VenueTimes:
-    """Implements `core.gateway.order_trace.TracedVenue`."""
+    """Requests order timings from the session's own venue, over REST so as not to delay orders. A `TracedVenue`."""
 
     def __init__(
         self,
@@ -137,14 +135,15 @@ class VenueTimes:
         credentials: Callable[[], Credentials],
         clock_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
     ) -> None:
-        """Both are read anew at each question: the venue may come back elsewhere."""
+        """`port_file` and `credentials` are read for each request, because the venue may restart on another port."""
         self._port_file = port_file
         self._clock_ms = clock_ms
         self._credentials = credentials
 
     async def after(self, after_ns: int) -> list[tuple[str, int, int]]:
-        """Client order id, start and end of each order whose handling ended after `after_ns`, oldest first; ns of the
-        machine's monotonic clock. Raises ConnectorError.
+        """Return (client order id, start, end) for each order handled after `after_ns`, oldest first.
+
+        Times are nanoseconds on this machine's monotonic clock. Raises ConnectorError.
         """
         try:
             async with asyncio.timeout(TIMEOUT_S):

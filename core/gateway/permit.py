@@ -53,6 +53,7 @@ def continues_log(handover: Handover, last_writer: bytes, last_sequence: int) ->
     """Return whether a journal's reports are those of the log, followed only by reports that the log lacks.
 
     `last_writer` is the nonce of the generation that last wrote to the journal. If another generation came after it,
-    the log's numbers mean other reports. A journal that ends too early was lost or restored from a backup.
+    the log uses the same sequence numbers for other reports. A journal that ends too early was lost or restored from a
+    backup.
     """
     return last_writer == handover.predecessor.nonce and last_sequence >= handover.last_report

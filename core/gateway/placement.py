@@ -1,6 +1,6 @@
-"""Sends released orders, and records every answer, event and timeout of the venue in the ledger.
+"""Sends journalled orders, and records every response, event and timeout of the venue in the ledger.
 
-If a request gets no answer, the state of its order is unknown: the venue is asked, and the order is never sent again.
+If a request gets no response, the order's state is unknown: it is looked up at the venue, and never sent again.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ from core.model.records import OrderState
 BEING_ANSWERED: Final = frozenset({OrderState.SUBMITTED, OrderState.UNKNOWN})
 
 IN_DOUBT: Final = BEING_ANSWERED | {OrderState.PENDING_CANCEL}
-"""The venue's last word on these is still to come."""
+"""States in which the gateway awaits the venue's response to an order or its cancel."""
 
 _CANCELLABLE: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED})
 CANCEL_PAUSE_S_MAX: Final = 4.0
-"""While a venue refuses to cancel an order that its lookups show as open, the pause between tries doubles to this."""
+"""Cap on the doubling pause between attempts to cancel an order that the venue refuses to cancel but shows as open."""
 
 
 class Placement:
-    """Sends what the gateway released, and keeps the ledger true to the venue's word."""
+    """Sends the gateway's journalled orders, and updates the ledger with the venue's responses."""
 
     def __init__(
         self,
@@ -58,8 +58,10 @@ class Placement:
         reconcile_soon: Callable[[], None] = lambda: None,
         clock_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
     ) -> None:
-        """`give_up_link` closes a link on which a question stayed without answer: connecting anew asks after all.
-        `on_answer` hears of each order when it went out (perf_counter_ns) and what came back."""
+        """`give_up_link` closes a connection on which a lookup failed; reconnecting looks up all open orders.
+
+        `on_answer` receives each order with its send time (perf_counter_ns) and the venue's response.
+        """
         self._connector = connector
         self._ledger = ledger
         self._clock_ms = clock_ms
@@ -70,7 +72,7 @@ class Placement:
         self._on_error = on_error
         self._on_answer = on_answer
         self.reconciler: Reconciler | None = None
-        """Who is asked after an order; set once, before the first order."""
+        """Looks orders up at the venue. It must be set before the first order."""
         self.doubts = DoubtWatch(
             connector,
             ledger,
@@ -82,17 +84,17 @@ class Placement:
             on_error=on_error,
         )
         self.orders_sent = 0
-        """Orders written to the wire since this process started."""
+        """Number of orders sent since this process started."""
         self.cancels_sent = 0
         self.cancels_all_for = ""
-        """While not empty, whatever the venue comes to hold is cancelled, for this reason."""
+        """The reason for a halt. While it is not empty, every order that rests at the venue is cancelled."""
         self._queued_max = queued_max
         self._outbox = Outbox(self._send, queued_max)
         self._cancelling: set[str] = set()
         self._cancel_pauses_s: dict[str, float] = {}
         """For each open order with a failed cancel, the pause after the next failure."""
         self._waiters: dict[str, asyncio.Future[Outcome] | None] = {}
-        """The released orders without a response. An order has a future only once its outcome is requested."""
+        """The queued and sent orders without a response. An order has a future only once its outcome is requested."""
         self._settled: list[str] = []
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -116,24 +118,23 @@ class Placement:
                 self._ledger.stage(replace(known, request=order.request))
         self.commit()
 
-    # Orders out
+    # Outgoing orders
 
     def room(self) -> int:
-        """How many more orders the queue takes."""
+        """Return how many more orders fit into the queue."""
         return self._outbox.room()
 
     @property
     def has_queued(self) -> bool:
-        """Whether orders wait for their turn."""
+        """Whether any orders are queued."""
         return self._outbox.room() < self._queued_max
 
     def put(self, encoded: list[EncodedOrder], in_flight: int) -> None:
-        """Queue journalled orders; the first leave at once."""
+        """Queue journalled orders, and send as many at once as `in_flight` allows."""
         self._outbox.put(encoded, in_flight)
 
     def advance(self, step: int) -> asyncio.Future[int]:
-        """Move a replaying venue to a market step once all that is queued was sent: each order meets the prices that it
-        was decided by, however slow the venue is."""
+        """Advance a replaying venue after all queued orders are sent, so that each meets its own step's prices."""
         moved: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._outbox.then(partial(self._advance, step, moved), moved.cancel)
         return moved
@@ -145,11 +146,11 @@ class Placement:
             fail(moved, error)
 
     def await_answer(self, name: str, *more: str) -> None:
-        """Let `outcome` wait for the venue's response to these orders."""
+        """Mark these orders as awaiting the venue's response, so that `outcome` returns a future for them."""
         self._waiters.update(dict.fromkeys((name, *more)))
 
     def outcome(self, name: str, duplicate: bool) -> asyncio.Future[Outcome] | Outcome:
-        """How an order stands, or the future of it while the venue has not answered."""
+        """Return the order's outcome, or a future for it if the venue has not responded yet."""
         if name not in self._waiters:
             return self._outcome(name, duplicate)
         waiter = self._waiters[name] = self._waiters[name] or asyncio.get_running_loop().create_future()
@@ -160,14 +161,14 @@ class Placement:
         return follower
 
     def cancel(self, orders: list[Order]) -> None:
-        """Ask the venue to cancel orders that are marked and journalled as such."""
+        """Send cancel requests for orders that are already marked as PENDING_CANCEL."""
         for order in orders:
             self.cancels_sent += 1
             self._cancelling.add(order.request.client_order_id)
             self._connector.cancel(order.request, partial(self._cancel_answered, order.request))
 
     def cancel_open(self, reason: str) -> None:
-        """Ask the venue to cancel whatever it is known to hold."""
+        """Request the cancellation of every order that is known to rest at the venue."""
         unfinished = {order.request.client_order_id: order for order in self._ledger.unfinished()}
         self._cancel_pauses_s = {name: each for name, each in self._cancel_pauses_s.items() if name in unfinished}
         orders = [order for order in unfinished.values() if order.state in _CANCELLABLE]
@@ -176,41 +177,41 @@ class Placement:
         try:
             self.commit()
         finally:
-            # A journal that cannot be written keeps no order at the venue: after a restart the venue's word stands.
+            # Cancel even if the journal cannot be written; after a restart the venue's state is adopted.
             self.cancel(orders)
 
     def expire_queued(self, reason: str) -> None:
-        """What waits for its turn never leaves."""
+        """Expire all queued orders without sending them."""
         self._expire(self._outbox.drop_queued(), reason)
 
     def under_way(self) -> frozenset[str]:
-        """Orders that wait for their turn or for the venue's answer, to the order or to its cancel."""
+        """Return the ids of orders that are queued, or await the response to the order or its cancel."""
         return frozenset(self._outbox.names() | self._cancelling)
 
     def in_doubt(self) -> list[Order]:
-        """Orders whose fate the venue has still to tell."""
+        """Return the orders whose placement or cancel the venue has not confirmed."""
         return [order for order in self._ledger.unfinished() if order.state in IN_DOUBT]
 
     async def settled(self) -> None:
-        """Returns once no order is in doubt."""
+        """Wait until no order is in doubt."""
         while self.in_doubt():
             self._committed.clear()
             await self._committed.wait()
 
     async def stop(self) -> None:
-        """Ask after nothing more."""
+        """Cancel all background lookups."""
         await self.doubts.stop()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def forget_waiters(self) -> None:
-        """Nobody will be told any more."""
+        """Cancel the futures of all pending outcomes."""
         for waiter in filter(None, self._waiters.values()):
             waiter.cancel()
 
     def known(self, client_order_id: str) -> Order:
-        """Raises UnknownOrder."""
+        """Return the order from the ledger. Raises UnknownOrder."""
         order = self._ledger.get(client_order_id)
         if order is None:
             raise UnknownOrder(f"cannot send the order: order {client_order_id} was never prepared; prepare it first")
@@ -224,7 +225,7 @@ class Placement:
         request = self.known(order.request.client_order_id).request
         if reason := self._reason_to_withhold(request):
             self._expire([order], reason)
-            # Not from within the outbox, which is calling us.
+            # Deferred, because the outbox is calling this method and must not be re-entered.
             asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
             return
         if order.request.deadline_ms != request.deadline_ms:
@@ -252,7 +253,7 @@ class Placement:
                 self._ledger.mark(order, OrderState.EXPIRED, f"{NEVER_REACHED}: {reason}")
                 self._settled.append(encoded.request.client_order_id)
 
-    # Answers in
+    # Incoming responses
 
     def _place_answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
         self._on_answer(request, sent_ns, answer)
@@ -274,7 +275,7 @@ class Placement:
             self._unanswered(self.known(name), answer)
 
     def _unanswered(self, order: Order, answer: NoAnswer) -> None:
-        """The order may be there or not: unknown, asked after, never sent again."""
+        """Mark an order without a response as UNKNOWN and look it up. It is never sent again."""
         if order.state is OrderState.SUBMITTED:
             self._ledger.mark(order, OrderState.UNKNOWN, answer.reason)
         if not answer.link_lost:
@@ -308,12 +309,12 @@ class Placement:
             self._settle(order.request.client_order_id)
             self.commit()
         except ConnectorError as error:
-            # Not answered either: the link is of no use, and connecting anew asks after every open order.
+            # The lookup failed too, so drop the connection; reconnecting looks up every open order.
             await self._give_up_link(str(error))
         except Exception as error:
             name = order.request.client_order_id
             self._on_error(f"order {name} could not be queried: {error!r}")
-            # Else its place before the wire would never be free again.
+            # Otherwise the order would occupy its in-flight slot forever.
             await self._give_up_link(repr(error))
 
     def _settle(self, name: str) -> None:
@@ -321,14 +322,14 @@ class Placement:
         self._outbox.answered(name)
 
     def settle_known(self) -> None:
-        """After a reconciliation: whoever still waits for an answer of the old link gets what is known now."""
+        """Resolve the outcomes still pending from the old connection with what the reconciliation has found."""
         self._settled += [name for name in self._waiters if self.known(name).state not in BEING_ANSWERED]
         self._settled += [order.request.client_order_id for order in self.doubts.orders()]
         self.doubts.wake()
         self.commit()
 
     def updated(self, update: VenueUpdate) -> None:
-        """The venue's word, as an answer or unasked."""
+        """Apply a venue update, from a response or from the stream."""
         try:
             missing = self._ledger.absorb(update)
         except KeyError:
@@ -342,7 +343,7 @@ class Placement:
                 self._ask_after(missing)
 
     def commit(self) -> None:
-        """Journal what is staged, tell it, and answer whoever waits for it."""
+        """Journal the staged changes, publish their reports, and resolve the outcomes that waited for them."""
         self.tell(self._ledger.commit())
         if self.cancels_all_for and self._is_connected() and self._holds_cancellable():
             self.cancel_open(self.cancels_all_for)
@@ -354,7 +355,7 @@ class Placement:
         self._committed.set()
 
     def tell(self, reports: list[ExecutionReport]) -> None:
-        """Hand on what is journalled."""
+        """Pass journalled reports to `on_report`."""
         for report in reports:
             self._on_report(report)
 
@@ -362,7 +363,7 @@ class Placement:
         return any(order.state in _CANCELLABLE for order in self._ledger.unfinished())
 
     def link_lost(self, reason: str) -> None:
-        """What was never sent expires; what was sent is unknown until the next link."""
+        """Expire the queued orders. Orders in flight stay unknown until the next connection."""
         self._cancelling.clear()
         self._expire(self._outbox.clear(), reason)
         self.commit()
@@ -383,14 +384,14 @@ _Waiting = tuple[EncodedOrder, int]
 
 @dataclass(frozen=True, slots=True)
 class _Turn:
-    """What neither overtakes an order nor is overtaken by one."""
+    """A barrier in the queue: `act` runs after all earlier orders are sent, and before any later one."""
 
     act: Callable[[], object]
     forget: Callable[[], object]
 
 
 class Outbox:
-    """A queue before the wire. `send` is called for each order exactly once, or never (see `clear`)."""
+    """The queue of orders to be sent. `send` is called once for each order, unless the order is dropped first."""
 
     def __init__(self, send: Callable[[EncodedOrder], None], queued_max: int) -> None:
         self._send = send
@@ -400,32 +401,31 @@ class Outbox:
         self._busy: set[int] = set()
 
     def room(self) -> int:
-        """How many more orders the queue takes."""
+        """Return how many more orders fit into the queue."""
         return self._queued_max - len(self._queue)
 
     @property
     def in_flight(self) -> int:
-        """Orders that wait for the venue's answer."""
+        """Number of orders that await the venue's response."""
         return len(self._in_flight)
 
     def names(self) -> set[str]:
-        """Client order ids that wait for their turn or for the venue's answer."""
+        """Return the client order ids of all queued and in-flight orders."""
         queued = {each[0].request.client_order_id for each in self._queue if isinstance(each, tuple)}
         return queued | self._in_flight.keys()
 
     def put(self, orders: list[EncodedOrder], limit: int) -> None:
-        """Queue orders; each waits until fewer than `limit` are in flight. Sends at once what may go."""
+        """Queue orders and send as many as possible. Each waits until fewer than `limit` orders are in flight."""
         self._queue += [(order, limit) for order in orders]
         self.pump()
 
     def then(self, act: Callable[[], object], forget: Callable[[], object]) -> None:
-        """Call `act` once all that is queued was sent, before anything that is queued later; `forget` if the link goes
-        before that."""
+        """Call `act` after all queued orders are sent and before later ones, or `forget` if the link is lost first."""
         self._queue.append(_Turn(act, forget))
         self.pump()
 
     def answered(self, client_order_id: str) -> None:
-        """The venue has spoken on this order: its place is free, and its instrument's next may go."""
+        """Free an order's in-flight slot and its instrument after the venue's response, and send queued orders."""
         instrument = self._in_flight.pop(client_order_id, None)
         if instrument is not None:
             self._busy.discard(instrument)
@@ -433,7 +433,7 @@ class Outbox:
                 self.pump()
 
     def pump(self) -> None:
-        """Send what may go. An order whose instrument is busy is passed by others; its instrument's order is kept."""
+        """Send every queued order that may go. Only orders of different instruments can overtake each other."""
         position = 0
         while position < len(self._queue):
             waiting = self._queue[position]
@@ -456,14 +456,14 @@ class Outbox:
             self._send(order)
 
     def drop_queued(self) -> list[EncodedOrder]:
-        """Forget the orders that were not sent yet, and return them; those in flight go on."""
+        """Remove and return the queued orders, and run the queued barriers. Orders in flight are unaffected."""
         unsent, turns = self._take_queue()
         for turn in turns:
             turn.act()
         return unsent
 
     def clear(self) -> list[EncodedOrder]:
-        """Forget everything, for a link that is gone. Returns the orders that were never sent."""
+        """Reset the queue after a lost connection, and return the orders that were never sent."""
         unsent, turns = self._take_queue()
         self._in_flight.clear()
         self._busy.clear()

@@ -153,8 +153,8 @@ class GatewayProcess:
         self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
         self._journal_check = JournalCheck()
         self._upgraded: set[int] = set()
-        """Nodes that reported rules with generations. With a lost or restored folder, the gateway starts under the
-        session's earlier rules, and would send old decisions again until f + 1 voters have reported the upgrade."""
+        """Nodes that reported a log version with generations. With a lost or restored folder, the gateway starts under
+        the session's earlier version, and would send old decisions again until f + 1 voters report the upgrade."""
         self._drain_s = settings.gateway_drain_s
         self._following: asyncio.Task[None] | None = None
 
@@ -191,7 +191,7 @@ class GatewayProcess:
 
     def _on_roster(self, change: RosterChange) -> None:
         self._signers.update()
-        # A node may have shown a warrant of an operator who was unknown here until now.
+        # Process the membership reports again: a warrant in one may be from an operator who was unknown until now.
         for node, message in list(self._told_members.items()):
             if node in self._chain.roster:
                 self._on_message(node, message)
@@ -244,7 +244,7 @@ class GatewayProcess:
         try:
             self._dispatch(sender, message)
         except Exception as error:
-            # Whatever a sender gets wrong, or the journal: it is shown, and everybody else is served on.
+            # Report a bad message or a journal failure, and keep serving the other senders.
             text = f"message {message.channel.name.lower()} {message.kind} of {sender} failed: {error!r}"
             self._feed.event(Severity.ERROR, text)
 
@@ -258,7 +258,7 @@ class GatewayProcess:
             self._on_order(sender, message)
 
     def _listens_to(self, sender: int, kind: int) -> bool:
-        """Keep an unknown node's reports of members, generation and toggles: it may turn out to be a new voter."""
+        """Return whether to handle a message. Some kinds are accepted from any node, because it may be a new voter."""
         if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES):
             return sender < GATEWAY_ID
         return sender in self._members.membership.nodes
@@ -349,7 +349,7 @@ class GatewayProcess:
 
     def _on_venue_state(self, state: VenueState, reason: str) -> None:
         term = self._office.term
-        if term is None:  # the link of a term that is ending
+        if term is None:  # a late event from an active period that is ending
             return
         severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
         if state is not VenueState.UNKNOWN:

@@ -2,21 +2,20 @@
 and on a timer.
 
 Each difference is shown and resolved by one of these rules:
-
-- For orders and trades the venue is right, and its answer becomes a report.
+- For orders and trades the venue is right, and its response becomes a report.
 - An order that the venue does not know, and that can no longer arrive, has expired. It is never sent again. While it
   can still arrive, it is in doubt (`core.gateway.doubts`), and balances are not compared.
-- If the venue had acknowledged an order and no longer knows it, the order has expired with the fills it had. A trade
-  of it that turns up later still counts.
+- If the venue had acknowledged an order and no longer knows it, the order has expired with the fills it had. A trade of
+  it that turns up later still counts.
 - An open order with our prefix that is missing in the journal (because the journal was lost) is cancelled. Other
   people's orders are left alone.
-- Trades of the account from before our first look at it are not ours. Later ones that are not ours are shown once.
+- The account's trades from before the first reconciliation are ignored. Later trades that are not ours are shown once.
 - If balances differ although all trades are counted, the venue is right: the difference is added to the journal's
   baseline, and reported to the swarm. Positions are the balances of the instruments.
 
-While orders are in flight, an order that waits for its answer is left alone. A balance is taken from the venue only
-after two comparisons in a row, with nothing in flight, found the same difference. At an exchange they must be further
-apart than its balances may lag. It is taken at once only from our own venue over a new link, where nothing lags.
+An order that awaits its response is left alone. A balance is taken from the venue only after two comparisons in a row,
+with nothing in flight, found the same difference. At an exchange they must be further apart than its balances may lag.
+Only the session's own venue, which never lags, has its balances taken at once on a new connection.
 """
 
 from __future__ import annotations
@@ -49,17 +48,17 @@ from core.model.records import OrderState as S
 NEVER_REACHED: Final = "never reached the venue"
 FORGOTTEN: Final = "the venue took it and does not know it any more"  # stored in journals and compared: do not reword
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
-"""Only what the venue acknowledged is asked to be cancelled."""
+"""States that imply an acknowledgement by the venue. Only acknowledged orders become PENDING_CANCEL."""
 _BALANCE_TRIES: Final = 3
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
-"""Between questions after the trades of an order whose state is known already: they come from elsewhere."""
+"""Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """Where journal and venue did not agree, and what was done about it."""
+    """A difference between the journal and the venue, and how it was resolved."""
 
     kind: str
     """`order`, `foreign order`, `foreign trade`, `repeated trade`, `balance` or `life cycle`."""
@@ -73,14 +72,14 @@ class Difference:
 
 
 def repeated_trade(order: Order, trade: VenueTrade, owner: str) -> Difference:
-    """A trade that the venue tells of `order`, and that was counted under `owner` before."""
+    """Describe a trade that the venue reports for `order`, but that is already booked under `owner`."""
     subject = f"{trade.trade_id} of instrument {order.request.instrument}"
     venue = f"{trade.quantity_lots} lots of {order.request.client_order_id}"
     return Difference("repeated trade", subject, f"a fill of {owner}", venue, "kept with the first order")
 
 
 class Reconciler:
-    """Asks one venue about one ledger."""
+    """Compares the ledger with the venue, and resolves the differences."""
 
     def __init__(
         self,
@@ -93,7 +92,7 @@ class Reconciler:
         clock_ms: Callable[[], int],
         doubts: DoubtWatch | None = None,
     ) -> None:
-        """`tell` hears each difference; `commit` writes and tells staged reports."""
+        """`tell` receives each difference. `commit` journals and publishes the staged reports."""
         self._connector = connector
         self._ledger = ledger
         self._journal = journal
@@ -103,22 +102,23 @@ class Reconciler:
         self._clock_ms = clock_ms
         self._doubts = doubts
         self._lags = isinstance(connector, AccountHistory) and not connector.replays
-        """It is an exchange: it may tell late what the account holds, and the account may have traded before us."""
+        """True for an outside exchange, whose balances may lag and whose account may have earlier trades."""
         self._suspected: Balances | None = None
-        """What balances differed by when last compared beside trading, with nothing under way."""
+        """The balance difference found by the last comparison with no orders in flight, awaiting confirmation."""
         self._suspected_since_s = 0.0
         self.earlier_books: EarlierBooks | None = None
         """Set if an earlier gateway generation may have traded."""
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
-        """All of it. Raises ConnectorError where the link fails meanwhile; nothing is then half done.
+        """Reconcile orders, trades and balances. Raises ConnectorError if the connection fails; no change is left
+        partial.
 
-        `under_way` names the orders that wait for an answer of this link; None: the link is new and carried nothing.
+        `under_way` returns the orders that await a response on this connection. It is None for a new connection.
         """
-        # Before anything is learned: what we are about to hear must not hide an older trade that we missed.
+        # Read this first, so that newer trades booked below cannot hide an older one that was missed.
         known = await self._known_trades()
         signed_until_ms = self._clock_ms()
-        # What is released from here on is signed later, and so no order to doubt.
+        # Orders sent from here on are signed after `signed_until_ms`, so this run leaves them out.
         waiting = frozenset() if under_way is None else under_way()
         released = [order for order in self._ledger.unfinished() if order.state is not S.INITIALISED]
         names = [order.request.client_order_id for order in released]
@@ -146,7 +146,7 @@ class Reconciler:
 
     @staticmethod
     def _stands(order: Order, at_venue: dict[str, VenueUpdate]) -> bool:
-        """Whether an order needs no question: it has ended, or rests there exactly as we hold it."""
+        """Return whether an order needs no lookup: it has ended, or rests at the venue exactly as the ledger has it."""
         if order.state in FINAL:
             return True
         update = at_venue.get(order.request.client_order_id)
@@ -164,13 +164,13 @@ class Reconciler:
         return True
 
     def _current(self, order: Order) -> Order:
-        """Return the order as it stands now: the stream may have reported on it during a request."""
+        """Return the order's current state, which the stream may have changed during a request."""
         return self._ledger.get(order.request.client_order_id) or order
 
     async def resolve(self, order: Order, signed_until_ms: int) -> None:
-        """Look an order up and apply the result, or leave it in doubt; commits. Raises ConnectorError.
+        """Look an order up and commit the result, or leave the order in doubt. Raises ConnectorError.
 
-        `signed_until_ms`: this process signed nothing of the order later (gateway's clock).
+        `signed_until_ms` is the latest time at which this process can have signed the order, on the gateway's clock.
         """
         try:
             if await self.look_up(order) or self._watch(order):
@@ -212,9 +212,9 @@ class Reconciler:
         self._commit()
 
     def close_by_hand(self, order: Order, reason: str, lots: int = 0, cash_quanta: int = 0) -> None:
-        """End an order in doubt on an operator's authority; `lots` and `cash_quanta` are what it did to the account.
+        """End an order in doubt on an operator's instruction, and commit. `lots` and `cash_quanta` are its effect.
 
-        They are reported as a transfer. An invented trade id could hide later trades of the venue. Commits.
+        They are reported as a transfer, because an invented trade id could hide later trades of the venue.
         """
         if lots or cash_quanta:
             self._ledger.transfer(order.request.instrument, lots, cash_quanta)
@@ -229,7 +229,7 @@ class Reconciler:
         return self._journal.baseline() is not None
 
     def _take(self, order: Order, update: VenueUpdate) -> Order | None:
-        """Returns the order where the venue has not told all its trades yet."""
+        """Apply the result of a lookup. Return the order if the venue has not reported all its trades yet."""
         before = order
         try:
             missing = self._ledger.absorb(update, asked=True)
@@ -266,7 +266,7 @@ class Reconciler:
         return await answered
 
     async def _known_trades(self) -> list[int]:
-        """By instrument, the newest trade that was looked at. What an account did before us is none of our business."""
+        """Return each instrument's newest examined trade id. Trades from before this journal count as examined."""
         count, seen = len(self._instruments), self._journal.seen_trades()
         known = [max(self._journal.last_trade_id(i), seen.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
@@ -281,9 +281,9 @@ class Reconciler:
         return known
 
     async def _missed_trades(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
-        """Late fills of orders that were final already, and trades of orders that are not ours."""
+        """Book late fills of orders that were already final, and report trades of orders that are not ours."""
         found = await asyncio.gather(*(self._connector.trades_after(i, trade_id) for i, trade_id in enumerate(known)))
-        self._commit()  # the venue's id of an order that was answered meanwhile is in the journal now
+        self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
         for trade in (trade for trades in found for trade in trades):
             await self._missed_trade(trade, bool(under_way and under_way()))
         newest = {i: max(t.trade.trade_id for t in trades) for i, trades in enumerate(found) if trades}
@@ -295,7 +295,7 @@ class Reconciler:
         if order is None and not self._has_baseline():
             return  # made before this journal began, perhaps by an earlier gateway
         if order is None and may_be_under_way:
-            return  # of an order whose answer is still to come, perhaps; if not, the balances say so
+            return  # it may belong to an order that awaits its response; if not, the balances will differ
         if order is None:
             trade, name = found.trade, self._instruments[found.instrument]
             text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
@@ -308,7 +308,7 @@ class Reconciler:
             self._take_trade(current.request.client_order_id, found)
 
     def _take_trade(self, name: str, found: AccountTrade) -> None:
-        """A trade of an order that the venue itself does not know any more: of others it told all trades."""
+        """Book a trade of an order that the venue has forgotten. For other orders, the lookup returns all trades."""
         order, trade = self._ledger.get(name), found.trade
         if order is None or order.reason != FORGOTTEN or trade.trade_id in order.trade_ids:
             return
@@ -320,7 +320,7 @@ class Reconciler:
         self._commit()
 
     async def _is_balanced(self) -> bool:
-        """Whether the account holds what it must by the journal: then no trade was missed, and none is asked for."""
+        """Return whether the venue's balances match the journal, in which case no trade was missed."""
         before = self._journal.last_sequence()
         venue = await self._connector.balances()
         self._commit()
@@ -329,7 +329,7 @@ class Reconciler:
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
 
     async def _take_baseline(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
-        """Record the balances that later ones are compared with. Beside trading this needs a moment without fills."""
+        """Record the balances that later ones are compared with. While trading, this needs a moment without fills."""
         count = len(self._instruments)
         if not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
@@ -366,7 +366,7 @@ class Reconciler:
             quiet = not (under_way and under_way())
             before, asked_s = self._journal.last_sequence(), time.monotonic()
             told = await self._connector.balances()
-            self._commit()  # a fill may have come meanwhile; it is counted by now
+            self._commit()  # count any fill that arrived meanwhile
             if told is None:
                 return
             venue = told
@@ -386,7 +386,7 @@ class Reconciler:
             self._suspected = None
 
     def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
-        """Record what a comparison found. Return whether an earlier one found the same, too long ago for a lag."""
+        """Record a comparison's result, and return whether it has persisted too long to be caused by lag."""
         if found != self._suspected:
             self._suspected, self._suspected_since_s = found, time.monotonic()
             return False
@@ -409,7 +409,7 @@ class Reconciler:
         self._ledger.adopt(venue)
         cash = venue.cash_quanta - expected.cash_quanta
         gaps = _minus(venue, expected).base_lots
-        # Cash that moved together with one holding belongs to that instrument, as after a trade made by hand.
+        # Cash that moved together with a holding belongs to that instrument, as after a manual trade.
         payer = next((at for at, lots in enumerate(gaps) if lots), 0)
         for at, lots in enumerate(gaps):
             if lots or (cash and at == payer):
@@ -418,7 +418,7 @@ class Reconciler:
 
 
 def _is_explained(gap: Balances, reports: Sequence[ExecutionReport]) -> bool:
-    """Whether the venue's balances are ours, or ours before the last of `reports`, which came while we asked."""
+    """Return whether the balance `gap` is zero, or explained by the last `reports`, which raced the query."""
     cash, base = gap.cash_quanta, list(gap.base_lots)
     for report in (None, *reversed(reports)):
         if report is not None and report.trade_id:

@@ -13,22 +13,25 @@ CertificateT = TypeVar("CertificateT")
 
 @dataclass(frozen=True, slots=True)
 class Authority(Generic[CertificateT]):
-    """By what right orders are released. `epoch` and `term` are the office that the sender says it holds, and must not
-    be lower than the fence; `certificate` proves that `payload`, the entry that the orders come from, is committed."""
+    """The proof that a leader may have orders sent.
+
+    `epoch` and `term` are those that the sender claims to lead; they must not be below the fence. `certificate` proves
+    that `payload`, which holds the orders' decisions, is committed.
+    """
 
     epoch: int
     term: int
     certificate: CertificateT
     payload: bytes
     proven: tuple[int, int] = (0, 0)
-    """Epoch and term in which the certificate says that the entry was decided: as far as it may raise the fence."""
+    """The certificate's (epoch, term). The fence is raised only this far."""
     by_quorum: bool = False
-    """Whether a Byzantine quorum signed it: then the journal keeps that the orders' steps are decided."""
+    """Whether a Byzantine quorum signed the certificate. If so, the journal records the orders' steps as decided."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """One order after `prepare`. `duplicate`: it was known before; `state` is how it stands."""
+    """The result of `prepare` for one order: its current state, and whether it was already known (`duplicate`)."""
 
     client_order_id: str
     state: OrderState
@@ -37,7 +40,7 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How an order stood once the venue had answered. `duplicate`: it was released before, nothing was sent now."""
+    """An order's state after the venue responded. `duplicate` means it was sent earlier, and not again now."""
 
     client_order_id: str
     state: OrderState
@@ -47,26 +50,26 @@ class Outcome:
 
 
 class Release:
-    """Orders on their way. They are journalled, whatever becomes of this object."""
+    """A handle for awaiting the outcomes of journalled orders. Dropping it does not affect the orders."""
 
     def __init__(self, outcomes: list[asyncio.Future[Outcome] | Outcome]) -> None:
         self._outcomes = outcomes
 
     async def answered(self) -> tuple[Outcome, ...]:
-        """Once the venue has answered every one, or it is known that it never will, in the order asked."""
+        """Wait until every order has a response or is known to get none, and return the outcomes in request order."""
         waiting = [item for item in self._outcomes if isinstance(item, asyncio.Future)]
         if waiting:
-            # wait, not gather: a caller that gives up must not cancel what others wait for.
+            # Use wait, not gather: a cancelled caller must not cancel futures that others await.
             await asyncio.wait(waiting)
         return tuple(item.result() if isinstance(item, asyncio.Future) else item for item in self._outcomes)
 
 
 class GatewayError(RuntimeError):
-    """The gateway refuses a request; the text says why and what to do. Nothing was sent or journalled."""
+    """The gateway refuses a request; the message says why and what to do. Nothing was sent or journalled."""
 
 
 class VenueUnavailable(GatewayError):
-    """The venue cannot be reached, or the journal is being reconciled with it. Ask again once it is connected."""
+    """The venue is unreachable, or is being reconciled with the journal. Retry once it is connected."""
 
     def __init__(self, state: VenueState, reason: str) -> None:
         super().__init__(f"venue is {state}: {reason}" if reason else f"venue is {state}")
@@ -75,7 +78,7 @@ class VenueUnavailable(GatewayError):
 
 
 class TradingHalted(GatewayError):
-    """The kill switch: no order leaves until trading is resumed."""
+    """The kill switch is on: no order is sent until trading is resumed."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"trading is halted: {reason}; `tradetui resume` ends it")
@@ -83,14 +86,14 @@ class TradingHalted(GatewayError):
 
 
 class GatewayStopping(GatewayError):
-    """The gateway takes no new order: it waits for what is on the wire, and ends."""
+    """The gateway is shutting down: it waits for the orders in flight, and accepts no new ones."""
 
     def __init__(self) -> None:
         super().__init__("the gateway is stopping; retry after it has restarted")
 
 
 class FencedError(GatewayError):
-    """A later leader has already been here: this one has lost its office."""
+    """The request is from a former leader: the gateway has seen a later epoch or term."""
 
     def __init__(self, asked: tuple[int, int], highest: tuple[int, int]) -> None:
         super().__init__(
@@ -114,4 +117,4 @@ class GatewayFull(GatewayError):
 
 
 class GatewayJournalError(RuntimeError):
-    """The journal is held by another process, or is no journal of ours."""
+    """The journal cannot be opened: another process holds it, or its format is not supported."""

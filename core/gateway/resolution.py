@@ -1,6 +1,6 @@
 """The gateway's side of `tradetui resolve`: lists the orders in doubt, and ends one on an operator's signature.
 
-The venue is always asked first, and what it reports wins over anything that the operator typed.
+The order is always looked up at the venue first, and the venue's report overrides the operator's figures.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Resolutions(MonitorAnswers):
                 "cannot resolve the order: the gateway must look it up at the venue, but is not connected; try again "
                 "after it reconnects"
             )
-        # Read before the lookup, which proves nothing if the order could still be sent after it.
+        # Read the clock first: a lookup proves nothing if the order could still arrive after it.
         early_s = (gateway.doubts.settles_at_ms(order.request) - gateway.settings.now_ms()) / 1e3
         is_known = False
         try:

@@ -12,7 +12,7 @@ from core.market.live.exchange_clock import ExchangeClock
 
 @dataclass(frozen=True, slots=True)
 class GatewaySettings:
-    """All times in milliseconds."""
+    """The gateway's journal location, queue sizes and timeouts."""
 
     directory: Path
     """Directory of the order journal; created if it is missing."""
@@ -21,13 +21,13 @@ class GatewaySettings:
     in_flight_max: int = 8
     """Maximum number of orders awaiting the venue's response, whatever a caller requests."""
     queued_max: int = 10_000
-    """Maximum number of orders that are released but not yet sent."""
+    """Maximum number of orders that are journalled but not yet sent."""
     prepared_max: int = 1_000
-    """Maximum number of prepared but unreleased orders per node; older ones are dropped."""
+    """Maximum number of prepared but unsent orders per node; older ones are dropped."""
     answer_timeout_ms: float = 5_000.0
     """An order without a response after this time is in doubt and is queried. Keep it above the venue's latency."""
     recv_window_ms: int = 2_000
-    """The venue refuses older requests, so an order that it does not know yet can still arrive for this long."""
+    """How long a signed request stays valid at the venue. An order that it does not know can arrive for this long."""
     heartbeat_ms: float = 1_000.0
     """A silent connection is pinged after this time, and closed after three times as long."""
     reconcile_interval_s: float = 30.0
@@ -53,7 +53,7 @@ class GatewaySettings:
         return f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
 
     def __post_init__(self) -> None:
-        """Raises ValueError that names the bad setting."""
+        """Raise ValueError for an invalid setting."""
         if self.synchronous not in ("FULL", "NORMAL"):
             raise ValueError(f"gateway: synchronous = {self.synchronous!r}; must be FULL or NORMAL")
         for name in (

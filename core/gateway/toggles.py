@@ -13,7 +13,7 @@ from net.storage.files import replace_file
 
 
 class GatewayToggles:
-    """The gateway does not read the log, so it follows what f + 1 voters report: one of them is honest."""
+    """Applies the link toggles that f + 1 voters report, since one of them is honest. The gateway reads no log."""
 
     def __init__(self, links: Links, first: LinkToggles, file: Path) -> None:
         """`file` keeps the toggles over a restart, because a gateway must accept 0-RTT before any node can report it.

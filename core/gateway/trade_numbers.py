@@ -15,21 +15,21 @@ _EPOCH_MS: Final = 1_577_836_800_000
 
 
 def is_number(text: object) -> bool:
-    """Whether an id is a number that fits."""
+    """Return whether an id is a decimal number of at most 18 digits."""
     name = str(text)
     return name.isdecimal() and len(name) < 19
 
 
 def number_of(text: object) -> int:
-    """An id as a number: itself where it is one, else 62 bits of its hash."""
+    """Return a numeric id as an integer, and any other id as 62 bits of its hash."""
     return int(str(text)) if is_number(text) else _hash(text) >> 2
 
 
 def number_by_time(name: object, unix_ms: int) -> int:
-    """The millisecond of a trade and, within it, bits of its id's hash: two trades of an instrument within one
-    millisecond get the same number once in four million. Above every number and hash of 62 bits.
+    """Build a trade number from the trade's millisecond and 22 bits of the hash of its id.
 
-    Raises ValueError for a trade without a time.
+    Two trades in the same millisecond collide once in four million. The result is above every `number_of`. Raises
+    ValueError for a missing or invalid timestamp.
     """
     ms = unix_ms - _EPOCH_MS
     if not 0 < ms < 1 << 40:
@@ -41,12 +41,12 @@ def number_by_time(name: object, unix_ms: int) -> int:
 
 
 def is_by_time(trade_id: int) -> bool:
-    """Whether a trade's number is one of ours, of which its venue knows nothing."""
+    """Return whether a trade number comes from `number_by_time`, and so is unknown to the venue."""
     return trade_id >= _BY_TIME
 
 
 def first_number_after(trade_id: int) -> int:
-    """The lowest number of a trade that may have come after this one: in the same millisecond any may."""
+    """Return the lowest number that a later trade can have. Numbers by time are unordered within a millisecond."""
     return trade_id >> _HASH_BITS << _HASH_BITS if is_by_time(trade_id) else trade_id + 1
 
 

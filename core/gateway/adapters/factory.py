@@ -27,7 +27,7 @@ if TYPE_CHECKING:  # The ccxt adapter imports aiohttp, which would delay the sta
 
 
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
-    """Raises ConfigError for a bad address, SessionError where it is beyond this machine and no leave was given."""
+    """Create the connector. Raises ConfigError for a bad address, SessionError for a remote one without permission."""
     refuse_without_leave(session, settings)
     address = venue_address(settings)
     environment = dict(os.environ)
@@ -64,7 +64,7 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
 
 
 def look_at(settings: Settings, symbols: Sequence[str]) -> ExchangeLook | CcxtLook:
-    """What asks the exchange of `settings` about itself. Raises ConfigError where they name none that tells."""
+    """Return the preflight check for the exchange in `settings`. Raises ConfigError if there is none to check."""
     from core.gateway.adapters.preflight_ccxt import CcxtLook
 
     if settings.gateway_protocol == "fix":
@@ -87,7 +87,7 @@ def _counterparty(settings: Settings) -> Counterparty:
 
 
 def _local_urls(session: Session) -> tuple[str, str]:
-    """REST and WebSocket of the session's own venue. Raises OSError where it is not there yet."""
+    """Return the REST and WebSocket URLs of the session's own venue. Raises OSError if it has not started yet."""
     rest = session.venue_rest_port_file.read_text(encoding="utf-8")
     stream = session.venue_port_file.read_text(encoding="utf-8")
     return f"http://{host_port(loopback(), rest)}", f"ws://{host_port(loopback(), stream)}"

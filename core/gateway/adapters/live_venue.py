@@ -1,9 +1,10 @@
 """Which venue the orders go to, and the permission that a venue on another machine needs.
 
-A session trades with its own embedded venue unless `venue_address` names another. If that is not on loopback, it must
-be an exchange's sandbox, as prices are recorded ones, and the swarm starts only with `--live` and after a person has
-typed the address. The permission is a file that the gateway checks before it connects; stopping the swarm deletes it.
-A signed permit (`core.gateway.adapters.live_permit`) can take its place.
+A session trades with its own embedded venue unless `venue_address` names another. A venue that is not on loopback must
+be an exchange's sandbox, or the exchange that supplies the live prices. The swarm then starts only with `--live` and
+after a person has typed the address. The permission is a file that the gateway checks before it connects; stopping the
+swarm deletes it. A signed permit (`core.gateway.adapters.live_permit`) can take its place.
+
 API keys come from environment variables, which only the gateway process gets, or from a file that only its owner can
 read.
 """
@@ -30,7 +31,7 @@ from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError, Settings
 
 SANDBOX_HOSTS: Final = ("ws-api.testnet.binance.vision", "demo-ws-api.binance.com", "fix-oe.testnet.binance.vision")
-"""Source: Binance Spot API documentation, "General API Information", "Demo Mode". Orders there are play money."""
+"""Binance's play-money hosts. Source: Binance Spot API documentation, "General API Information", "Demo Mode"."""
 
 
 BINANCE_DOMAINS: Final = (".binance.com", ".binance.us")
@@ -43,14 +44,14 @@ class VenueAddress:
     text: str
     """The address as the user gave it, and must type it to confirm."""
     host: str
-    """Empty where ccxt knows it."""
+    """The host name; empty for ccxt, which knows the exchange's hosts."""
     port: int = 0
     path: str = ""
     tls: bool = False
     exchange: str = ""
-    """Its id in ccxt."""
+    """The exchange's id in ccxt; empty for other protocols."""
     sandbox: bool = False
-    """Nothing there is worth anything."""
+    """Whether the venue is a test network with play money."""
 
     @property
     def is_loopback(self) -> bool:
@@ -63,7 +64,7 @@ class VenueAddress:
 
 
 def venue_address(settings: Settings) -> VenueAddress | None:
-    """The venue of `settings`; None is the session's own. Raises ConfigError that names the bad setting."""
+    """Parse the venue in `settings`; None means the session's own. Raises ConfigError for a bad address."""
     text = settings.venue_address
     if not text:
         return None
@@ -98,7 +99,7 @@ def _bad_address(text: str, schemes: Iterable[str]) -> ConfigError:
 
 
 def venue_credentials(settings: Settings, session: Session, environment: Mapping[str, str]) -> Credentials:
-    """The gateway's keys. Raises CredentialsError that says where they are looked for."""
+    """Load the gateway's API keys. Raises CredentialsError if they are missing."""
     if not settings.venue_address:
         return load_credentials(session.venue_keys_file)
     if settings.venue_keys:
@@ -112,13 +113,13 @@ def venue_credentials(settings: Settings, session: Session, environment: Mapping
 
 
 def needs_leave(settings: Settings) -> bool:
-    """Whether orders would go beyond this machine. Raises ConfigError for a bad address."""
+    """Return whether orders would leave this machine, which needs permission. Raises ConfigError for a bad address."""
     address = venue_address(settings)
     return address is not None and not address.is_loopback
 
 
 def why_kept_here(settings: Settings) -> str:
-    """Why no order may go to the venue of `settings`, in a sentence; empty where it may. Raises ConfigError."""
+    """Return why orders must not go to the venue in `settings`; empty if they may. Raises ConfigError."""
     address = venue_address(settings)
     if address is None or address.is_loopback or address.sandbox:
         return ""
@@ -131,7 +132,7 @@ def why_kept_here(settings: Settings) -> str:
 
 
 def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
-    """Live prices are those of one exchange: orders priced from them go there, and nowhere else."""
+    """Return a refusal unless `address` is the exchange that supplies the live prices; empty if it is."""
     exchange = settings.market.partition(":")[0].strip().lower()
     is_binance = address.host.endswith(BINANCE_DOMAINS)
     there = address.exchange or (exchange_at(address.host, address.port) if is_binance else address.host)
@@ -148,9 +149,9 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
 def confirm_live(
     settings: Settings, live: bool, ask: Callable[[str], str] | None = None, session: Session | None = None
 ) -> None:
-    """Have a person type where real orders will go, unless none leave this machine or `session` holds a permit.
+    """Ask the user to type the venue's address, unless orders stay on this machine or `session` holds a permit.
 
-    Raises ConfigError where they may not go, without `live`, without a terminal, or where something else was typed.
+    Raises ConfigError if the venue is not allowed, `live` is False, there is no terminal, or the input differs.
     """
     if not needs_leave(settings):
         return
@@ -196,7 +197,7 @@ def give_leave(session: Session, settings: Settings, live: bool) -> None:
 
 
 def take_leave_away(session: Session) -> None:
-    """From now on no gateway of this session connects beyond this machine."""
+    """Delete the `--live` permission. A signed permit stays valid."""
     session.live_file.unlink(missing_ok=True)
 
 

@@ -1,6 +1,6 @@
-"""Preflight check of an exchange: fetches its trading rules, the account, and the result of a test order.
+"""Preflight check of an exchange: fetches its order rules, the account, and the result of a test order.
 
-`tradetui doctor --venue` shows it, and a new session takes its balances and lots from it. Nothing is ordered.
+`tradetui doctor --venue` shows it, and a new session takes its balances and lots from it. No order is placed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from core.runtime.settings import ConfigError, Settings
 _NO_SUCH_SYMBOL: Final = -1121
 TEST_ID: Final = "tt-test"
 LOTS_ENOUGH: Final = 10_000_000
-"""An account that is worth so many lots is counted finely enough; much finer, its money would not fit into 64 bits."""
+"""Lots are fine enough if the account is worth this many. With much finer lots, its cash would overflow 64 bits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +45,12 @@ class Balance:
 
 @dataclass(frozen=True, slots=True)
 class ExchangeView:
-    """What an exchange said of itself and of the account."""
+    """What an exchange reported about itself and the account."""
 
     clock_skew_ms: float
     symbols: tuple[SymbolRules, ...]
     prices: tuple[Decimal, ...]
-    """By symbol, over the last minutes; 0 where the exchange does not tell."""
+    """The recent price of each symbol; 0 if the exchange does not report it."""
     limits: tuple[str, ...]
     kind: str
     """`spot` or `margin`."""
@@ -58,18 +58,18 @@ class ExchangeView:
     balances: Mapping[str, Balance]
 
     def holding(self, asset: str) -> Decimal:
-        """What the account has of an asset, open orders' share included."""
+        """Return the account's balance of an asset, including the amount locked by open orders."""
         return self.balances[asset].total if asset in self.balances else Decimal(0)
 
 
 class ExchangeLook:
-    """A connection to the exchange that `settings` name, as long as `async with` lasts. Implements `ClientOwner`."""
+    """Preflight check over Binance's WebSocket API; connected within `async with`. Implements `ClientOwner`."""
 
     verdict = "would pass"
     """Verdict for an order that passes both the symbol's rules and `test_order`."""
 
     def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
-        """Raises ConfigError where they name none, or one that speaks another protocol."""
+        """Raises ConfigError if `settings` name no outside venue, or its address is invalid."""
         address = venue_address(settings)
         if address is None:
             raise ConfigError("venue_address must be a Binance Spot API address, such as ws://127.0.0.1:9000")
@@ -85,7 +85,7 @@ class ExchangeLook:
         )
 
     async def __aenter__(self) -> ExchangeLook:
-        """Raises ConnectorError or OSError."""
+        """Connect. Raises ConnectorError or OSError."""
         await self._client.connect()
         return self
 
@@ -93,19 +93,19 @@ class ExchangeLook:
         await self._client.close()
 
     async def greet(self, wire: BinanceWire) -> None:
-        """Nothing to ask before the first question."""
+        """Do nothing: the check needs no requests on connecting."""
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """No events were asked for."""
+        """Do nothing: the check subscribes to no events."""
 
     def drained(self) -> None:
-        """Nothing waits for it."""
+        """Do nothing: the check has nothing to commit."""
 
     def lost(self, reason: str) -> None:
-        """Whoever asks next is told."""
+        """Do nothing: the next request reports the lost connection."""
 
     async def view(self) -> ExchangeView:
-        """Everything but orders. Raises ConnectorError that names a symbol which is not traded."""
+        """Fetch the order rules, prices and account. Raises ConnectorError, for example for an unknown symbol."""
         rules = [await self._rules(symbol) for symbol in self._symbols]
         account = await self._client.ask("account.status", {"omitZeroBalances": True})
         prices = [await self._price(symbol) for symbol in self._symbols]
@@ -138,7 +138,7 @@ class ExchangeLook:
             return decimal_of(reply["result"]["price"]) if reply.get("status") == 200 else Decimal(0)
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
-        """Have the exchange check an order that it does not take; empty where it has nothing against it."""
+        """Have the exchange validate an order without placing it. Return its objection; empty if there is none."""
         params = {
             "symbol": symbol,
             "side": side,
@@ -152,7 +152,7 @@ class ExchangeLook:
         return "" if reply.get("status") == 200 else error_text(reply)
 
     async def commission(self, symbol: str) -> str:
-        """What a trade costs the account, in words."""
+        """Describe the account's commission rates for a symbol."""
         rates = result_of("account.commission", await self._client.reply("account.commission", {"symbol": symbol}))
         with reading("account.commission"):
             found = CommissionRates.of(rates)
@@ -161,7 +161,7 @@ class ExchangeLook:
 
 
 def clock_trouble(view: ExchangeView) -> str:
-    """Why orders would be refused for their time; empty where they would not."""
+    """Return a message if the clock skew would make the exchange refuse orders; otherwise an empty string."""
     if abs(view.clock_skew_ms) <= SKEW_MS_MAX:
         return ""
     return (
@@ -170,9 +170,9 @@ def clock_trouble(view: ExchangeView) -> str:
 
 
 def settings_from(view: ExchangeView, settings: Settings) -> Settings:
-    """The settings of a session that starts with what the account holds, in lots that the exchange takes.
+    """Return settings for a session that starts with the account's balances, in lots that the exchange accepts.
 
-    Raises ConfigError where that is nothing.
+    Raises ConfigError if the account is empty.
     """
     quote = view.symbols[0].quote
     held, priced = [], list(zip(view.symbols, view.prices, strict=True))
@@ -190,7 +190,7 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
     changes = {
         "account": view.kind,
-        # Some cash is always there, if only too little for an order.
+        # Starting cash must be positive, even if it is too little for an order.
         "starting_cash": max(float(cash), 1e-8),
         "starting_holdings": ",".join(held),
         "lot_sizes": settings.lot_sizes or lots,
@@ -199,7 +199,7 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
 
 
 def _order_step(step: Decimal, price: Decimal, worth: Decimal) -> Decimal:
-    """The exchange's step, or a coarser one that is fine enough."""
+    """Return the exchange's quantity step, raised by powers of ten while `worth` still buys `LOTS_ENOUGH` steps."""
     while step and price and step * 10 * price * LOTS_ENOUGH <= worth:
         step *= 10
     return step

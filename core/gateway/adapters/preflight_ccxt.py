@@ -1,4 +1,4 @@
-"""Preflight check through ccxt: fetches an exchange's trading rules and the account. Places no order."""
+"""Preflight check through ccxt: fetches an exchange's order rules and the account. Places no order."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
 
 QUOTE: Final = "USD"
-"""What a bare name is traded for, as the gateway's connector has it."""
+"""The quote currency for a symbol that names none, as in the gateway's connector."""
 
 
 class CcxtLook:
-    """A connection to the exchange that `settings` name, as long as `async with` lasts."""
+    """Preflight check of an exchange through ccxt; usable within `async with`."""
 
     verdict = "meets the exchange's rules"
 
     def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
-        """Raises ConfigError where they name none."""
+        """Raises ConfigError if `settings` name no exchange."""
         address = venue_address(settings)
         if address is None:
             raise ConfigError("venue_address must name an exchange, such as okx:sandbox")
@@ -41,7 +41,7 @@ class CcxtLook:
         self._exchange: Any = None
 
     async def __aenter__(self) -> CcxtLook:
-        """Raises ConnectorError."""
+        """Create the ccxt exchange object. Raises ConnectorError."""
         environment, session = dict(os.environ), Session(Path())
         self._exchange = new_exchange(
             self._venue, lambda: venue_credentials(self._settings, session, environment), GatewaySettings(Path())
@@ -52,7 +52,7 @@ class CcxtLook:
         await self._exchange.close()
 
     async def view(self) -> ExchangeView:
-        """Everything but orders. Raises ConnectorError that names a symbol which is not traded."""
+        """Fetch the order rules, prices and account. Raises ConnectorError, for example for an unknown symbol."""
         try:
             return await self._view()
         except SourceError as error:
@@ -89,11 +89,11 @@ class CcxtLook:
         return theirs - (before + time.time_ns() / 1e6) / 2
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
-        """Empty: ccxt has no test orders."""
+        """Return no objection, because ccxt has no test orders."""
         return ""
 
     async def commission(self, symbol: str) -> str:
-        """What a trade costs the account, in words."""
+        """Describe the account's commission rates for a symbol."""
         rates: Mapping[str, Any] = self._markets[symbol]
         if self._exchange.has.get("fetchTradingFee"):
             try:

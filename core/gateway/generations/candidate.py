@@ -20,7 +20,7 @@ a snapshot cannot sign the handover of an earlier entry."""
 
 
 class Candidate:
-    """One gateway process: a candidate until it is confirmed, then a generation until it is replaced or resigns."""
+    """A gateway process's role: a candidate until confirmed, then a generation until it is replaced or resigns."""
 
     def __init__(self, gateway: int, sign: Callable[[bytes], bytes], random_bytes: Callable[[int], bytes]) -> None:
         self._gateway = gateway
@@ -56,8 +56,9 @@ class Candidate:
         return None
 
     def confirm(self, node: int, data: bytes, signature: bytes, members: Membership) -> Handover | None:
-        """Take a node's signed handover. Return it when f + 1 voters have signed the same one for this process, which
-        is that generation from then on. Raises ValueError for bytes that are no handover.
+        """Record a node's signed handover, and return it once f + 1 voters have signed the same one for this process.
+
+        The process then acts as that generation. Raises ValueError if `data` is not a valid handover.
         """
         key = members.voter_keys.get(node)
         if self.generation or key is None or not verify_signature(key, handover_bytes(data), signature):

@@ -12,7 +12,7 @@ from core.model.records import Severity
 from core.state.handover import Handover
 
 WRITERS_KEPT: Final = 64
-"""Generations that a journal lists as its writers."""
+"""Number of recent generations that a journal lists as its writers."""
 
 
 def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]) -> OrderJournal:
@@ -32,7 +32,10 @@ def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[
 
 
 def open_only_journal(settings: GatewaySettings) -> OrderJournal:
-    """Open the journal under rules 1 and 2, where no other record says what was sent. Raises GatewayJournalError."""
+    """Open the journal under log versions 1 and 2, where it is the only record of sent orders.
+
+    Raises GatewayJournalError.
+    """
     try:
         return OrderJournal(settings.directory, settings.synchronous)
     except JournalDamagedError as error:

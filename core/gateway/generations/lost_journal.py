@@ -1,7 +1,7 @@
-"""Detects a lost journal under rules 1 and 2, which have no generations. No I/O.
+"""Detects a lost journal under log versions 1 and 2, which have no generations. No I/O.
 
-There the gateway takes an order that is missing from its journal for one that was never sent. If the journal ends
-before the log's last report, that is false, and trading on would send orders twice.
+Under those versions the gateway assumes that an order missing from its journal was never sent. That is false if the
+journal ends before the log's last report, and further trading would send orders twice.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ JOURNAL_LOST: Final = (
 
 
 class JournalCheck:
-    """The nodes whose log has counted more reports than the journal holds."""
+    """Tracks the nodes whose log holds more reports than the gateway's journal."""
 
     def __init__(self) -> None:
         self._ahead: set[int] = set()
 
     def hear(self, node: int, last_report: int, last_sequence: int) -> None:
-        """Compare a node's last report with the journal's. A finding stands, even if the journal grows later."""
+        """Flag a node whose last report is ahead of the journal's. It stays flagged if the journal grows later."""
         if last_report > last_sequence:
             self._ahead.add(node)
 

@@ -1,4 +1,4 @@
-"""Starts and ends the terms of a gateway process, as `Candidate` decides."""
+"""Starts and ends the active periods of a gateway process, as `Candidate` decides."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ from net.messages import Application, Channel
 
 CHECK_INTERVAL_S: Final = 0.5
 DRAIN_S: Final = 2.0
-"""How long the gateway waits for the orders on the wire when it ends a term without having been replaced."""
+"""How long the gateway waits for orders in flight when it ends an active period without having been replaced."""
 ALONE_CHECKS: Final = 6
-"""An active gateway that reaches no node in so many checks leaves the venue, which may allow only one connection."""
+"""After this many checks without a reachable node, a gateway disconnects: the venue may allow only one connection."""
 CLOCK_JUMP_S: Final = 0.5
-"""A larger step of this machine's clock ends the term. A connector compares its clock with the venue's only when it
-connects; until then, every order would expire unsent or be refused."""
+"""A larger jump of this machine's clock ends the active period. A connector compares its clock with the venue's only
+when it connects; until then, every order would expire unsent or be refused."""
 
 
 class Office:
-    """Holds the current `Term`, if any. Without one the gateway is a standby."""
+    """Holds the gateway's current active period (`Term`), if any. Without one the gateway is a standby."""
 
     def __init__(
         self,
@@ -50,10 +50,10 @@ class Office:
         is_alone: Callable[[], bool],
         has_standby: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`on_members` receives the members that a node has confirmed with its handover. `is_alone` returns whether
-        no node is reachable while the session has another gateway.
+        """`on_members` receives the members that a node has confirmed with its handover. `is_alone` returns whether no
+        node is reachable while the session has another gateway.
 
-        Raises what `make_connector` raises, and GatewayJournalError under rules 1 and 2.
+        Raises the errors of `make_connector`, and GatewayJournalError under log versions 1 and 2.
         """
         self._parts, self._members, self._switch = parts, members, switch
         self._make_connector, self._on_members, self._is_alone = make_connector, on_members, is_alone
@@ -65,7 +65,7 @@ class Office:
         self._ending: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._is_closed = False
-        self.connector = make_connector()  # now, so that bad settings show before a takeover depends on them
+        self.connector = make_connector()  # early, so that bad settings fail before a takeover depends on them
         self.term: Term | None = None
         parts.feed.is_standby = True
         if gateway_id == GATEWAY_ID and not self._has_generations():
@@ -95,7 +95,7 @@ class Office:
         self._offer()
 
     def members_changed(self) -> None:
-        """Act on a new epoch: its rules may need an appointment, and its voters may confirm or replace this gateway."""
+        """Handle a new epoch, which may require an appointment, or confirm or replace this gateway."""
         if self.term is not None and not self.term.generation and self._has_generations():
             self._end(DRAIN_S)
         for node in list(self._handovers):
@@ -130,7 +130,7 @@ class Office:
                 self._on_members(signer, handover)
             term = self._begin(open_journal(self._parts.settings, handover, self._parts.feed.event), handover)
         except Exception as error:
-            # An appointed gateway that cannot work must disappear, so that a standby or its own restart takes over.
+            # An appointed gateway that cannot work must exit, so that a standby or its own restart takes over.
             end_process(error)
         text = f"generation {term.generation} starts, confirmed by nodes {', '.join(map(str, sorted(signers)))}"
         self._parts.feed.event(Severity.INFO, text)
@@ -138,7 +138,7 @@ class Office:
 
     async def _connect(self, term: Term) -> None:
         if self.term is term:
-            # The nodes must hear that this generation has started, or they replace it while it connects.
+            # Report that this generation has started, or the nodes would replace it while it connects.
             self._parts.on_venue_state(term.gateway.state, "")
             await term.gateway.start(wait=False)
 
@@ -163,7 +163,7 @@ class Office:
         return term
 
     def _give_up_journal(self, term: Term, error: Exception) -> None:
-        """End the term; the next one finds the journal marked as damaged and sets it aside."""
+        """End the active period. The next one finds the journal marked as damaged, and sets it aside."""
         if self.term is term:
             self._parts.feed.event(Severity.ERROR, f"{error}; generation {term.generation} ends")
             self._end(0.0)
@@ -207,11 +207,11 @@ class Office:
             self._check_clock()
             if self._is_waiting() and self._candidate.is_overdue(self._members.membership, time.monotonic()):
                 self._resign()
-            # A halt that no quorum could commit at the time binds other gateways only once it is in the log.
+            # Resend an uncommitted halt: it binds other gateways only once it is in the log.
             self._switch.remind(*self._members.membership.nodes)
 
     def _check_disk(self) -> None:
-        """Leave the job to the other gateway while this one cannot journal orders."""
+        """Become a standby while the disk is full, if another gateway can take over."""
         folder, was_full = self._parts.settings.directory, self._was_full
         self._was_full = self._has_standby() and is_full(folder)
         if self._was_full and not was_full:

@@ -6,22 +6,22 @@ from net.transport.roster.chain import RosterChain
 
 
 class Signers:
-    """Public keys by roster id."""
+    """The public keys that a gateway accepts, by roster id."""
 
     def __init__(self, chain: RosterChain) -> None:
         self._chain = chain
         self.operators: dict[int, bytes] = {}
         """The current operators."""
         self.of_limits: dict[int, bytes] = {}
-        """Former operators too: what the log has decided stays in force when its signer is revoked. A revoked key
-        cannot add to that, because it has no link and the log refuses its changes."""
+        """Current and former operators: a committed change stays in force after its signer is revoked. A revoked key
+        cannot make new changes, because it cannot connect and the log refuses them."""
         self.of_trading: dict[int, bytes] = {}
-        """The same, with the present and former gateways."""
+        """The signers of the trading state: current and former operators and gateways."""
         self.has_standby = False
         self.update()
 
     def update(self) -> None:
-        """Follow the chain's current roster."""
+        """Update the keys from the chain's current roster."""
         roster = self._chain.roster
         self.operators.clear()
         self.operators.update((entry.id, entry.public_key) for entry in roster.of_role("operator"))

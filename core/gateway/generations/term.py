@@ -37,13 +37,13 @@ from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Application, Channel, Committed
 
 REPORTS_MAX: Final = 3_000
-"""Reports in one response. A trading leader asks once per cycle and an order may have two reports, so with fewer it
-would fall ever further behind the orders of 2,000 instruments."""
+"""Maximum number of reports in one response. A leader requests them once per cycle and an order may have two, so with
+fewer it could not keep up with 2,000 instruments."""
 
 
 @dataclass(frozen=True, slots=True)
 class TermParts:
-    """The parts of a gateway process that outlast its terms."""
+    """The parts of a gateway process that outlast its active periods."""
 
     settings: GatewaySettings
     spec: MarketSpec
@@ -53,7 +53,7 @@ class TermParts:
     trace: OrderTrace
     quotes: LiveQuotes | None
     operators: dict[int, bytes]
-    """Public key by roster id."""
+    """The operators' public keys by roster id."""
     sign: Callable[[bytes], bytes]
     on_venue_state: Callable[[VenueState, str], None]
     nodes: Callable[[], Iterable[int]] = tuple
@@ -62,12 +62,12 @@ class TermParts:
 
 
 class Term:
-    """One generation's time as the active gateway."""
+    """One generation's active period: it owns the journal, the venue connection and the order desk."""
 
     def __init__(
         self, parts: TermParts, connector: Connector, journal: OrderJournal, handover: Handover | None
     ) -> None:
-        """`handover` is None under rules 1 and 2, where the journal alone holds the gateway's past."""
+        """`handover` is None under log versions 1 and 2, where only the journal holds the gateway's history."""
         self._parts, self._handover = parts, handover
         self.journal = journal
         self.generation = 0 if handover is None else handover.generation.number
@@ -183,7 +183,7 @@ class Term:
                 feed.sent(each.request)
 
     def reports_message(self, sequence: int) -> Application:
-        """Return the signed reports after number `sequence`. The message's step is the generation."""
+        """Return a message with the signed reports after number `sequence`. Its `step` field carries the generation."""
         reports = self.gateway.reports_since(sequence, REPORTS_MAX)
         values = [
             (

@@ -22,8 +22,9 @@ from core.model.scale import scale_of
 
 
 class PaperRules:
-    """Implements `core.gateway.connector.RulesSource`. A symbol's status is left to the nodes and the venue, which
-    follow it step by step.
+    """The exchange's order rules for paper orders; implements `core.gateway.connector.RulesSource`.
+
+    A symbol's status is not checked here: the nodes and the venue follow it step by step.
     """
 
     def __init__(self, market: LiveMarket, source: MarketSource, pause: Pause | None = None) -> None:
@@ -38,13 +39,13 @@ class PaperRules:
                 scale.instruments, scale.ticks, map(scale.order_step, range(len(scale.instruments))), strict=True
             )
         ]
-        """Until the first reading, those with which the session began."""
+        """The rules by instrument; until the first reading, those with which the session began."""
         self._never_read = set(scale.instruments)
         self._is_current = False
 
     @property
     def rules(self) -> Sequence[SymbolRules]:
-        """A symbol that was delisted before the first reading is marked, so that its numbers count as unknown."""
+        """The current rules. A symbol delisted before the first reading is UNLISTED, as its numbers are unknown."""
         if not self._is_current:
             return ()
         return [replace(each, status=UNLISTED) if each.symbol in self._never_read else each for each in self._rules]

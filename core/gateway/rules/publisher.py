@@ -28,7 +28,7 @@ class RulesPublisher:
         warn: Callable[[str], None],
         now_ms: Callable[[], int],
     ) -> None:
-        """Generation 0 runs under log rules that cannot carry an update, so it can only `warn` of a change."""
+        """Generation 0 runs under a log version that cannot carry an update, so it only calls `warn` on a change."""
         self._watch, self._generation, self._symbols, self._wire = watch, generation, symbols, wire
         self._nodes, self._sign, self._warn, self._now_ms = nodes, sign, warn, now_ms
         self._sequence = 0

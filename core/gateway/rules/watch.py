@@ -15,7 +15,7 @@ from core.model.orders import ExecutionReport
 from core.model.records import OrderState
 
 FIRST_PAUSE_S: Final = 1.0
-"""The pause between two readings. It doubles while rejections go on although the rules are unchanged."""
+"""The initial pause between two readings. It doubles while rejections continue although the rules are unchanged."""
 SOONER_SHARE: Final = 1 / 6
 """After a failure, or while an instrument is stopped, the next reading comes after this share of the interval."""
 
@@ -30,7 +30,7 @@ class RulesWatch:
         self._wanted = asyncio.Event()
         self._has_failed = False
         self.current: tuple[InstrumentRules, ...] = ()
-        """By instrument; empty before the first reading."""
+        """The rules by instrument; empty before the first reading."""
         self.on_change: Callable[[tuple[InstrumentRules, ...]], None] = lambda before: None
         """Called with the previous rules when `current` has changed."""
 
@@ -52,7 +52,7 @@ class RulesWatch:
         return True
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
-        """Read until cancelled. A failure is reported only if the venue `is_connected`: a lost link speaks for it."""
+        """Read the rules until cancelled. Failures are not reported while disconnected, because the outage is."""
         pause_s = FIRST_PAUSE_S
         while True:
             await self._until_due()
@@ -63,7 +63,7 @@ class RulesWatch:
             await asyncio.sleep(pause_s)
 
     async def _until_due(self) -> None:
-        """Wait for the next reading, in parts: a connection to the venue can bring a stopped instrument meanwhile."""
+        """Wait for the next reading. Check at intervals, because a reconnect can reveal a stopped instrument."""
         for _ in range(round(1 / SOONER_SHARE)):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._interval_s * SOONER_SHARE):
@@ -85,6 +85,6 @@ class RulesWatch:
 
 
 def _instrument_rules(rules: SymbolRules) -> InstrumentRules:
-    """Raises ValueError for a negative number."""
+    """Convert a symbol's rules to the form that the log stores. Raises ValueError for a negative number."""
     status = "" if rules.status == TRADING else rules.status[:STATUS_CHARACTERS_MAX] or "no status"
     return InstrumentRules(rules.price.step, rules.quantity.step, rules.quantity.least, rules.notional.least, status)

@@ -32,10 +32,10 @@ ARCHIVE_FOLDER: Final = "archive"
 INDEX_NAME: Final = "index.sqlite"
 SEGMENTS_CACHED: Final = 2
 
-# Columns that an archived order has in addition to those of the journal.
+# Indexes of the columns that an archived order has in addition to those of the journal.
 TRADE_IDS: Final = 17
 EARLIER_SEGMENT: Final = 18
-"""The previous segment that holds the order, or 0."""
+"""Column with the previous segment that holds the order, or 0."""
 
 _NAMES_PER_QUERY: Final = 16
 _ANY_NAME: Final = f"SELECT 1 FROM names WHERE hash IN ({', '.join('?' * _NAMES_PER_QUERY)})"
@@ -60,7 +60,7 @@ class Segment:
 
 @dataclass(slots=True)
 class Totals:
-    """The sum of all reports up to a sequence number. The journal stores that of its archive, for a quick start."""
+    """The sum of all reports up to a sequence number. The journal stores its archive's totals, for a quick start."""
 
     sequence: int = 0
     cash_quanta: int = 0
@@ -68,7 +68,7 @@ class Totals:
     last_trade_ids: dict[int, int] = field(default_factory=dict)
 
     def add(self, reports: Iterable[Row], costs: Iterable[Row]) -> None:
-        """Include these reports and commissions."""
+        """Add these reports and commissions to the totals."""
         for cost in costs:
             self.cash_quanta += cost[COST_ASIDE]
         for sequence, _, _, trade_id, lots, price, fee, _, _, _, instrument, side, *_ in reports:
@@ -116,7 +116,7 @@ class JournalArchive:
         folder.mkdir(exist_ok=True, mode=0o700)
         self._db = sqlite3.connect(folder / INDEX_NAME, check_same_thread=False)
         try:
-            # Names are random, so each one changes another page: small pages mean fewer bytes to write.
+            # Order ids are random, so each one changes a different page: small pages mean fewer bytes to write.
             for pragma in ("page_size = 1024", "journal_mode = WAL", "synchronous = FULL", "journal_size_limit = 0"):
                 self._db.execute(f"PRAGMA {pragma}")
             self._db.execute(SQLITE_FULL_SYNC)
@@ -134,7 +134,7 @@ class JournalArchive:
     def add(self, segment: Segment) -> None:
         """Store a segment durably. Storing the same reports again, after a crash, replaces it."""
         tables = (segment.orders.values(), segment.reports, segment.costs)
-        # By column: similar values compress better when they are adjacent.
+        # Store by column: similar values compress better when they are adjacent.
         content = msgspec.msgpack.encode([list(zip(*rows, strict=True)) for rows in tables])
         write_compressed(self._file(segment.reports[0][0]), content)
         self.segment.cache_clear()
@@ -181,7 +181,7 @@ class JournalArchive:
     def holds_any(self, client_order_ids: Iterable[str]) -> bool:
         """Return whether any of these orders is archived."""
         hashes = list(map(_hash, client_order_ids))
-        hashes += hashes[-1:] * (-len(hashes) % _NAMES_PER_QUERY)  # so that one compiled statement serves all
+        hashes += hashes[-1:] * (-len(hashes) % _NAMES_PER_QUERY)  # pad, so that one compiled statement serves all
         for first in range(0, len(hashes), _NAMES_PER_QUERY):
             if self._db.execute(_ANY_NAME, hashes[first : first + _NAMES_PER_QUERY]).fetchall():
                 return True

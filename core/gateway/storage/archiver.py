@@ -99,7 +99,7 @@ class Archiver:
             if report[REPORT_TRADE_ID] > 0:
                 trade_ids[report[REPORT_NAME]].append(report[REPORT_TRADE_ID])
         by_name = {row[0]: row for row in orders}
-        # In the order of the reports, in which steps and ids rise and so compress well.
+        # Keep the order of the reports, in which steps and ids increase and so compress well.
         rows = {name: self._archived(by_name[name], ids, first) for name, ids in trade_ids.items() if name in by_name}
         return Segment(rows, reports, costs)
 
@@ -132,7 +132,7 @@ class Archiver:
             with self._lock, self._db:
                 self._db.executemany("DELETE FROM costs WHERE instrument = ? AND trade_id = ?", fills)
                 self._db.execute("DELETE FROM reports WHERE sequence <= ?", (chunk[-1][0],))
-        # Here, so that the next order's commit does not have to copy these pages.
+        # Checkpoint here, so that the next order's commit does not have to copy these pages.
         self._db.execute("PRAGMA wal_checkpoint(PASSIVE)")
 
     def _note_orders_after(self, sequence: int, names: set[str]) -> int:

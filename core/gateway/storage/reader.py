@@ -27,7 +27,7 @@ def copy_journal(journal: Path, folder: Path) -> None:
 
 
 class JournalReader:
-    """A journal of any format as it was when this object was created. Methods raise sqlite3.Error."""
+    """A snapshot of a journal of any format, taken when this object is created. Methods raise sqlite3.Error."""
 
     def __init__(self, directory: Path, scratch: Path, on_damage: Callable[[str], None], keep_damaged: bool) -> None:
         """Copy the database to the folder `scratch`; archived segments never change and are read in place.

@@ -22,11 +22,11 @@ from core.model.records import OrderState
 
 JOURNAL_NAME: Final = "orders.sqlite"
 FORMAT: Final = 3
-"""Format 1 has no checksums, deadlines or archive. Format 2 has the rows of format 3, with other keys and indexes."""
+"""The current format. Format 1 has no checksums, deadlines or archive; format 2 has other keys and indexes."""
 REPORTS_BEFORE: Final = "reports_before"
-"""Name of a stored value: the number of reports that earlier journals hold. This one's numbering continues from it."""
+"""Name of the stored count of reports in earlier journals. This journal's numbering continues from it."""
 SET_ASIDE_NOTE: Final = "reason.txt"
-"""Says why a journal is, or must be, set aside. A journal with this file does not open."""
+"""File that says why a journal is, or must be, set aside. A journal with this file does not open."""
 
 TABLES: Final = ("meta", "orders", "reports", "decided", "costs")
 SCHEMA: Final = """
@@ -70,8 +70,8 @@ CREATE UNIQUE INDEX reports_trades ON reports (trade_id, instrument) WHERE trade
 DROP INDEX reports_orders;
 CREATE INDEX reports_orders ON reports (entry, position) WHERE trade_id > 0
 """
-"""Every key rises with time, so a commit writes only the last page of each table and index. Keyed by client order id,
-which is a hash, each order would change several pages of its own."""
+"""The keys and indexes of format 3. Every key increases with time, so a commit writes only the last page of each table
+and index. If keyed by client order id, which is a hash, each order would change several pages of its own."""
 PUT_META: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?, ?)"
 
 # Column indexes.
@@ -109,17 +109,16 @@ class Cost:
 
 
 def checksum(row: Row) -> int:
-    """Return the CRC-32 of a row's values."""
     return zlib.crc32(_encode(row))
 
 
 def sealed(row: Row) -> Row:
-    """Return the row as the database stores it: with its checksum."""
+    """Return the row with its checksum appended, as the database stores it."""
     return (*row, zlib.crc32(_encode(row)))
 
 
 def all_sealed(rows: Iterable[Row]) -> list[Row]:
-    """Return `sealed` of each row."""
+    """Return the rows with their checksums appended."""
     return [(*row, zlib.crc32(_encode(row))) for row in rows]
 
 
@@ -187,7 +186,6 @@ order_key: Final = itemgetter(0, ORDER_ENTRY)
 
 
 def cost_row(cost: Cost) -> Row:
-    """Return the row of a commission."""
     paid = cost.settlement
     key = (cost.instrument, cost.trade_id)
     return (*key, paid.fee_asset, str(paid.fee), cost.quanta, paid.aside_quanta, int(paid.is_maker))
@@ -200,13 +198,11 @@ def order_of(row: Row, trade_ids: Iterable[int]) -> Order:
 
 
 def report_of(row: Row) -> ExecutionReport:
-    """Return the report in a row."""
     sequence, name, state, *rest = row
     return ExecutionReport(name, OrderState(state), *(*rest[:7], sequence, *rest[7:]))
 
 
 def cost_of(row: Row) -> Cost:
-    """Return the commission in a row."""
     instrument, trade_id, asset, amount, quanta, aside, maker = row
     return Cost(
         instrument, trade_id, quanta, Settlement(Decimal(), Decimal(), asset, Decimal(amount), aside, bool(maker))

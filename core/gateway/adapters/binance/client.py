@@ -34,23 +34,23 @@ _GREETING_WEIGHT: Final = _CONNECT_WEIGHT + 1 + 20 + 2
 
 
 class ClientOwner(Protocol):
-    """What the owner of a client is told."""
+    """The callbacks through which a `BinanceClient` reports to its owner."""
 
     async def greet(self, wire: BinanceWire) -> None:
-        """A connection is open: ask over it what must be known first. Raises ConnectorError where it will not do."""
+        """Make the first requests on a new connection. Raises ConnectorError to reject the connection."""
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """An event of the user stream. Raises one of `UNREADABLE` where it is none."""
+        """Handle an event of the user stream. Raises one of `UNREADABLE` if it is malformed."""
 
     def drained(self) -> None:
-        """Everything of one read was handed over."""
+        """Note that all messages of one socket read were delivered."""
 
     def lost(self, reason: str) -> None:
-        """The link is gone. Every pending request was answered with NoAnswer before."""
+        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
 
 
 class BinanceClient:
-    """Implements `core.gateway.adapters.binance.connection.WireOwner`."""
+    """Sends signed, rate-limited requests over one current `BinanceWire`. Implements `WireOwner`."""
 
     def __init__(
         self,
@@ -63,9 +63,10 @@ class BinanceClient:
         tls: bool = False,
         has_limits: bool = True,
     ) -> None:
-        """`endpoint` (host, port) and `credentials` are asked anew at each connect: a venue may come back elsewhere.
+        """`endpoint` (host, port) and `credentials` are called at each connect, because a venue may restart elsewhere.
 
-        What they raise as OSError or RuntimeError counts as "not there yet". `has_limits`: it is no venue of ours.
+        An OSError or RuntimeError from them means that the venue is not available yet. `has_limits` is True for an
+        outside venue, which has rate limits.
         """
         self._dialer = Dialer(endpoint, settings.answer_timeout_ms, tls, "wss" if tls else "ws")
         self._endpoint = endpoint
@@ -77,7 +78,7 @@ class BinanceClient:
         self._has_limits = has_limits
         self.budget = RequestBudget(DOCUMENTED_LIMITS if has_limits else ())
         self._shared = AddressBudget(SharedCounters(None), is_gateway=True)
-        """What all processes of this host use of the limits; bound to the venue at the first connect. Orders and
+        """The rate-limit usage of all processes on this host; bound to the venue at the first connect. Orders and
         cancels never wait for it."""
         self._is_shared = False
         self._wire: BinanceWire | None = None
@@ -85,9 +86,9 @@ class BinanceClient:
         self._renewal: asyncio.TimerHandle | None = None
         self._renewing: asyncio.Task[None] | None = None
         self.clock_skew_ms = 0.0
-        """The exchange's clock less ours, measured at the last connect."""
+        """The exchange's clock minus ours, measured at the last connect."""
         self.clock_error_ms = 0.0
-        """How far off that may be."""
+        """The uncertainty of `clock_skew_ms`: half the round trip."""
 
     @property
     def wire(self) -> BinanceWire | None:
@@ -95,7 +96,7 @@ class BinanceClient:
         return self._wire
 
     def clock_ms(self) -> int:
-        """The exchange's clock, as far as we know it."""
+        """Return the estimated Unix time on the exchange's clock."""
         return self._settings.now_ms() + round(self.clock_skew_ms)
 
     @property
@@ -104,13 +105,13 @@ class BinanceClient:
         return abs(self.clock_skew_ms) - self.clock_error_ms > SKEW_MS_MAX
 
     def _timestamp_ms(self) -> int:
-        # The checks before a session begin before our clock follows the exchange's.
+        # Preflight checks run before our clock follows the exchange's, so they must correct for the skew.
         return self.clock_ms() if self.is_clock_off else self._settings.now_ms()
 
     # Connections
 
     async def connect(self) -> None:
-        """Raises ConnectorError or OSError; nothing is then left open."""
+        """Open a connection. Raises ConnectorError or OSError, and then leaves nothing open."""
         try:
             self._credentials = self._read_credentials()
             signature(self._credentials.secret, {})
@@ -124,7 +125,7 @@ class BinanceClient:
         self._renew_in(self._settings.connection_lifetime_s)
 
     async def _open(self) -> BinanceWire:
-        """A connection that was greeted, beside the present one where there is one."""
+        """Open and greet a new connection, leaving the current one, if any, in place."""
         if self._has_limits and not self._is_shared:
             try:
                 self._shared = AddressBudget.of(exchange_at(*self._endpoint()), is_gateway=True)
@@ -166,7 +167,7 @@ class BinanceClient:
         return max(self._shared.paused_s(), self.budget.paused_ms(self.clock_ms()) / 1e3)
 
     def _spend(self, weight: int, share: float) -> float:
-        """Book a request and return 0, or return how many seconds it must wait."""
+        """Charge a request to the rate limit and return 0, or return how many seconds it must wait."""
         return self._shared.spend(self.budget, weight, self.clock_ms(), share)
 
     async def _read_clock(self, wire: BinanceWire) -> None:
@@ -178,7 +179,7 @@ class BinanceClient:
         self.clock_error_ms = (after - before) / 2
 
     async def close(self) -> None:
-        """Close the link; `lost` is not told."""
+        """Close the connection without calling the owner's `lost`."""
         self._is_connected = False
         if self._renewal is not None:
             self._renewal.cancel()
@@ -187,7 +188,7 @@ class BinanceClient:
         if self._wire is not None:
             self._wire.close("the gateway closed the link")
 
-    # A connection is replaced before the exchange cuts it: nothing is lost, no order in doubt.
+    # Renewal: replacing a connection before the exchange closes it leaves no order in doubt.
 
     def _renew_in(self, delay_s: float) -> None:
         if self._renewal is not None:
@@ -203,7 +204,7 @@ class BinanceClient:
         try:
             wire = await self._open()
         except (ConnectorError, OSError) as error:
-            # The present one goes on for as long as the exchange lets it.
+            # Keep the current connection for as long as the exchange allows.
             self._renew_in(max(RENEW_AGAIN_S, error.wait_s if isinstance(error, ConnectorError) else 0.0))
             return
         if not self._is_connected or old is None or self._wire is not old:
@@ -223,9 +224,9 @@ class BinanceClient:
         is_signed: bool = True,
         timestamp_ms: int | None = None,
     ) -> bytes:
-        """The JSON of a request behind its id, signed now or for `timestamp_ms`; `params` None: it has none.
+        """Return the part of a request's JSON that follows its id, signed now or for `timestamp_ms`.
 
-        Raises ConnectorError without credentials.
+        `params` is None for a request without parameters. Raises ConnectorError without credentials.
         """
         if params is None:
             return msgspec.json.encode({"method": method})[1:]
@@ -253,11 +254,12 @@ class BinanceClient:
         *,
         is_signed: bool = True,
     ) -> dict[str, Any]:
-        """The answer to a question, an error too, once the limits have room for it. Raises ConnectorError without one.
+        """Send a request once the rate limits allow it, and return the response, even if it is an error.
 
-        `wire`: one that is being greeted, and cannot wait.
+        `wire` is a new connection that is being greeted; its requests do not wait. Raises ConnectorError if there is no
+        response, or if the exchange has banned us.
         """
-        # A question may be asked twice, and one that was lost on the way to an exchange says little of the link.
+        # Queries are safe to repeat, and one lost request to an exchange does not show that the connection is dead.
         weight, tries = WEIGHTS.get(method, 1), 2 if self._has_limits and wire is None else 1
         while True:
             if wire is not None:
@@ -288,25 +290,24 @@ class BinanceClient:
         *,
         is_signed: bool = True,
     ) -> Any:
-        """The result of a question. Raises ConnectorError where the exchange has none; see `reply`."""
+        """Return the result of a request; see `reply`. Raises ConnectorError for an error response too."""
         return result_of(method, await self.reply(method, params, wire, is_signed=is_signed))
 
     # WireOwner
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """An event of the user stream, or of the connection itself."""
+        """Renew the connection if the event announces its end; pass any other event to the owner."""
         if event.get("e") in ("serverShutdown", "eventStreamTerminated"):
             self._renew()
         else:
             self._owner.told(event)
 
     def drained(self) -> None:
-        """Every message of one read was handed over."""
         if self._is_connected:
             self._owner.drained()
 
     def lost(self, wire: BinanceWire, reason: str) -> None:
-        """A connection is gone; one that was replaced, or never taken, is no loss."""
+        """Report a lost connection to the owner, unless it is not the current one."""
         if wire is not self._wire:
             return
         self._wire = None
@@ -316,19 +317,19 @@ class BinanceClient:
 
 
 def result_of(method: str, reply: Mapping[str, Any]) -> Any:
-    """Raises ConnectorError for an error."""
+    """Return a response's result. Raises ConnectorError for an error response."""
     if reply.get("status") != 200:
         raise ConnectorError(f"{method}: {error_text(reply)}")
     return reply["result"]
 
 
 def error_code(reply: Mapping[str, Any]) -> int:
-    """The exchange's number of an error; 0 where there is none."""
+    """Return the exchange's error code in a response; 0 if there is none."""
     return 0 if reply.get("status") == 200 else int((reply.get("error") or {}).get("code", 0))
 
 
 def error_text(reply: Mapping[str, Any] | NoAnswer) -> str:
-    """What the exchange, or the link to it, has against a request."""
+    """Describe why a request failed: the exchange's code and message, or the reason for a NoAnswer."""
     if isinstance(reply, NoAnswer):
         return reply.reason
     error = reply.get("error") or {}

@@ -17,16 +17,16 @@ _KINDS: Final = ("standardCommission", "specialCommission", "taxCommission")
 
 @dataclass(frozen=True, slots=True)
 class CommissionRates:
-    """Parts of the traded value, for buying and for selling."""
+    """Commission rates as fractions of the traded value. Each pair is (buying, selling)."""
 
     as_maker: tuple[Decimal, Decimal]
     as_taker: tuple[Decimal, Decimal]
     asset: str
-    """A third asset that pays them, at a discount, while the account has it; empty: none does."""
+    """A third asset in which commissions are paid at a discount while the account holds it; empty if there is none."""
 
     @classmethod
     def of(cls, told: Mapping[str, Any]) -> CommissionRates:
-        """The result of account.commission. Raises KeyError, TypeError or ValueError for what is none."""
+        """Parse the result of account.commission. Raises KeyError, TypeError or ValueError if it is malformed."""
         discount = told.get("discount") or {}
         is_paid_aside = bool(discount.get("enabledForAccount") and discount.get("enabledForSymbol", True))
         # Only the standard commission is reduced.

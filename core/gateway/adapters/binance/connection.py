@@ -33,12 +33,12 @@ _REFUSED_FOR_A_WHILE: Final = (_BLOCKED, BANNED, TOO_MANY)
 TOO_MANY_ORDERS: Final = -1015
 _PAUSE_MS: Final = {TOO_MANY: 60_000}
 _BAN_MS: Final = 120_000
-"""Where a refusal does not say until when: the shortest ban that is documented."""
+"""The pause after a refusal that names no end: the shortest documented ban."""
 _TIMER_SLACK_S: Final = 0.001
 """An event loop may run a timer this much too early."""
 
 UNREADABLE: Final = (msgspec.DecodeError, *MALFORMED)
-"""What reading a message that is none raises."""
+"""The errors that parsing a malformed message can raise."""
 
 Reply = dict[str, Any] | NoAnswer
 
@@ -48,20 +48,20 @@ _Pending = tuple[Callable[[Reply], None], float, bool]
 
 
 class WireOwner(Protocol):
-    """What the owner of a connection is told."""
+    """The callbacks through which a `BinanceWire` reports to its owner."""
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """An event that no request asked for. Raises one of `UNREADABLE` where it is none."""
+        """Handle an event that is not the response to a request. Raises one of `UNREADABLE` if it is malformed."""
 
     def drained(self) -> None:
-        """Everything of one read was handed over."""
+        """Note that all messages of one socket read were delivered."""
 
     def lost(self, wire: BinanceWire, reason: str) -> None:
-        """The connection is gone; every pending request was answered with NoAnswer before."""
+        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
 
 
 class BinanceWire:
-    """Implements `core.protocols.websocket.ConnectionHandler`."""
+    """One WebSocket connection and its pending requests. Implements `core.protocols.websocket.ConnectionHandler`."""
 
     def __init__(
         self,
@@ -71,9 +71,8 @@ class BinanceWire:
         owner: WireOwner,
         paused: Callable[[float], None] = lambda wait_s: None,
     ) -> None:
-        """`clock_ms` is the exchange's clock, as far as it is known. `paused` receives the length of each pause that
-        the exchange demands of this IP address.
-        """
+        """`clock_ms` returns the estimated time on the exchange's clock. `paused` receives the length of each pause
+        that the exchange demands of this IP address."""
         self._paused = paused
         self._settings = settings
         self._budget = budget
@@ -90,13 +89,13 @@ class BinanceWire:
         self._is_retired = False
 
     def dial(self, uri: str, path: str) -> WebSocketConnection:
-        """The protocol of a connection that is about to be made."""
+        """Create the asyncio protocol for the connection that is about to be opened."""
         protocol = ClientProtocol(parse_uri(uri), max_size=ANSWER_BYTES_MAX)
         self._connection = WebSocketConnection(protocol, self, path)
         return self._connection
 
     async def ready(self) -> None:
-        """Returns once requests may be sent. Raises ConnectorError where the exchange refuses."""
+        """Wait until requests may be sent. Raises ConnectorError if the exchange refuses the connection."""
         await self._opened
 
     @property
@@ -104,7 +103,7 @@ class BinanceWire:
         return self._connection is not None and self._connection.is_open
 
     def keep_alive(self) -> None:
-        """From now on ping a silent connection, and give it up where nothing comes back."""
+        """Start pinging the connection while it is silent, and abort it if nothing comes back."""
         if self._connection is not None:
             self._beat(self._connection.last_heard_s - 1)
 
@@ -122,13 +121,13 @@ class BinanceWire:
         self._heartbeat = asyncio.get_running_loop().call_later(delay_s, self._beat, connection.last_heard_s)
 
     def retire(self) -> None:
-        """Another connection has taken over: close this one once it has answered what it was asked."""
+        """Close this connection once its pending requests have finished, because another one has replaced it."""
         self._is_retired = True
         if not self._pending:
             self.close("another connection has taken over")
 
     def close(self, reason: str) -> None:
-        """Say goodbye; `lost` is not told."""
+        """Close the connection without calling the owner's `lost`."""
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close(reason)
@@ -142,10 +141,13 @@ class BinanceWire:
         for answered, _, _ in pending.values():
             answered(NoAnswer(reason, link_lost=True))
 
-    # Requests and answers
+    # Requests and responses
 
     def send(self, body: bytes, answered: Callable[[Reply], None], *, is_order: bool = False) -> None:
-        """`body` is the JSON of a request behind its id. `answered` is called once, from within only without a link."""
+        """Send a request; `body` is the part of its JSON that follows the id.
+
+        `answered` is called once, and synchronously only if there is no connection.
+        """
         connection = self._connection
         if connection is None or not connection.is_open:
             answered(NoAnswer("no link to the venue", link_lost=True))
@@ -186,10 +188,10 @@ class BinanceWire:
             self.close("another connection has taken over")
 
     def _note_limits(self, reply: Mapping[str, Any], answered: _Pending | None) -> None:
-        """What every answer may say of the limits, and how long a refusal asks us to keep still."""
+        """Update the budget with a response's rate-limit counts, and with the pause that a refusal demands."""
         now_ms = self._clock_ms()
         if limits := reply.get("rateLimits"):
-            # Orders that were sent and not answered are not in the exchange's count.
+            # The exchange's count does not include orders that still await a response.
             under_way = sum([each[2] for each in self._pending.values() if each is not answered])
             self._budget.learn(limits, now_ms, under_way)
         status = reply.get("status")
@@ -205,12 +207,12 @@ class BinanceWire:
     # ConnectionHandler
 
     def opened(self, connection: WebSocketConnection) -> None:
-        """The handshake is done."""
+        """Wake `ready` after the handshake."""
         if not self._opened.done():
             self._opened.set_result(None)
 
     def message(self, connection: WebSocketConnection, data: bytes) -> None:
-        """An answer, or an event."""
+        """Pass a response to its request's callback, or an event to the owner."""
         if connection is not self._connection:
             return
         try:
@@ -220,7 +222,8 @@ class BinanceWire:
             if event is not None:
                 self._owner.told(event)
                 return
-            # The request stays pending until all has been read, so that a lost link still answers it.
+            # The request stays pending until parsing succeeds, so that it receives NoAnswer if the connection is
+            # aborted.
             found = self._pending.get(value.get("id"))
             if value.get("status") != 200 or "result" not in value or value.get("rateLimits"):
                 _check_envelope(value)
@@ -233,13 +236,12 @@ class BinanceWire:
             found[0](value)
 
     def drained(self, connection: WebSocketConnection) -> None:
-        """Every message of one read was handed over."""
         if connection is self._connection:
             self._owner.drained()
             self._close_if_done()
 
     def closed(self, connection: WebSocketConnection, reason: str) -> None:
-        """The connection is gone, or was refused."""
+        """Handle a lost or refused connection: fail the pending requests and notify the owner."""
         if connection is not self._connection:
             return
         self._connection = None
@@ -254,7 +256,7 @@ class BinanceWire:
         if not self._opened.done():
             wait_s = self._budget.paused_ms(self._clock_ms()) / 1e3
             self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}", wait_s))
-            self._opened.exception()  # who dialled may have given up already
+            self._opened.exception()  # mark it as retrieved: the caller may have given up already
         self._end(f"link lost: {reason}")
         self._owner.lost(self, reason)
 
@@ -272,5 +274,5 @@ def _check_envelope(reply: Mapping[str, Any]) -> None:
 
 
 def now_ms() -> int:
-    """This machine's clock."""
+    """Return this machine's Unix time."""
     return time.time_ns() // 1_000_000

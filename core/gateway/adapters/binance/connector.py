@@ -56,15 +56,15 @@ PRICES_EVERY_S: Final = 60.0
 _FILTER_FAILURE: Final = -1013
 _NO_SUCH_ORDER: Final = -2013
 _ARCHIVED: Final = -2026
-"""Ended without a fill over 90 days ago; the exchange tells no more of it."""
+"""Error code for an order that ended without a fill over 90 days ago; the exchange has no further details."""
 _NO_SUCH_SYMBOL: Final = -1121
 _HELD_OPEN: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.PENDING_CANCEL})
 _FEE_ASSET: Final = "BNB"
-"""What commissions may be paid in beside the assets of a trade."""
+"""The third asset in which commissions may be paid."""
 
 
 class BinanceConnector:
-    """Implements `core.gateway.connector.Connector`, `BookSource`, `AccountHistory`, `VenueClock` and `RulesSource`."""
+    """Connector for Binance. Implements `Connector`, `BookSource`, `AccountHistory`, `VenueClock` and `RulesSource`."""
 
     enforces_deadlines = True
     rules_interval_factor = 1.0
@@ -80,24 +80,25 @@ class BinanceConnector:
         tls: bool = False,
         replays: bool = True,
     ) -> None:
-        """`endpoint` (host, port) and `credentials` are asked anew at each connect: a venue may come back elsewhere.
+        """`endpoint` (host, port) and `credentials` are called at each connect, because a venue may restart elsewhere.
 
-        What they raise as OSError or RuntimeError counts as "not there yet". `replays`: it is our own venue, which has
-        our ticks and lots, handles a request at once or never, tells what is so now, and limits nobody.
+        An OSError or RuntimeError from them means that the venue is not available yet. `replays` is True for the
+        session's own venue, which uses our ticks and lots, handles a request at once or never, and has no lag or rate
+        limits.
         """
         self._client = BinanceClient(endpoint, credentials, settings, self, path=path, tls=tls, has_limits=not replays)
         self._scale = scale
         self._settings = settings
         self._messages = BinanceMessages(scale)
         self._rules: tuple[SymbolRules, ...] = ()
-        """By instrument; empty at our own venue, which checks orders as fast as we could."""
+        """The order rules checked before sending, by instrument; empty at our own venue, which checks them as fast."""
         self.rules: tuple[SymbolRules, ...] = ()
-        """The same as the venue states them; in `_rules`, the quantity step also suits the session."""
+        """The order rules as the venue states them. In `_rules`, the quantity step is also adapted to the session."""
         self._may_be_unlisted = False
         self._averages: dict[int, Decimal] = {}
-        """By instrument: the price that some filters refer to."""
+        """By instrument, the reference or average price that some order rules depend on."""
         self._open_ids: dict[str, int] = {}
-        """The exchange's ids of what it holds open, by ours: once cancelled, an order is not found by ours any more."""
+        """The exchange's id of each open order by client order id. Only that id finds a cancelled order."""
         self._watching: asyncio.Task[None] | None = None
         self._handler: LinkHandler | None = None
         self.captions: tuple[str, ...] = ()
@@ -105,13 +106,12 @@ class BinanceConnector:
 
     @property
     def clock_skew_ms(self) -> float:
-        """Venue's clock less ours, measured at the last connect."""
+        """The venue's clock minus ours, measured at the last connect."""
         return self._client.clock_skew_ms
 
     # Connecting
 
     async def connect(self, handler: LinkHandler) -> None:
-        """See `Connector.connect`."""
         self._stop_watching()
         self._handler = None
         await self._client.connect()
@@ -120,7 +120,6 @@ class BinanceConnector:
             self._watching = asyncio.create_task(self._watch_prices())
 
     async def close(self) -> None:
-        """See `Connector.close`."""
         self._handler = None
         self._stop_watching()
         await self._client.close()
@@ -130,7 +129,7 @@ class BinanceConnector:
             self._watching.cancel()
 
     async def greet(self, wire: BinanceWire) -> None:
-        """See `ClientOwner.greet`: the venue's clock must be ours, and it must trade our instruments."""
+        """Check the venue's clock and instruments on a new connection, and subscribe to the user stream."""
         if self._client.is_clock_off:
             raise ConnectorError(self._settings.skew_refusal(self.clock_skew_ms))
         await self._check_market(wire)
@@ -150,11 +149,9 @@ class BinanceConnector:
         self._may_be_unlisted = not self.replays
 
     async def read_rules(self) -> None:
-        """See `RulesSource.read_rules`."""
         await self._check_market()
 
     def allow_unlisted(self) -> None:
-        """See `RulesSource.allow_unlisted`."""
         self._may_be_unlisted = True
 
     async def _listed(self, names: Sequence[str], wire: BinanceWire | None) -> list[Any]:
@@ -204,7 +201,7 @@ class BinanceConnector:
             )
 
     async def _watch_prices(self) -> None:
-        """Ask each minute for what filters and the worth of commissions depend on."""
+        """Fetch, once per minute, the prices that order rules and the value of commissions depend on."""
         while True:
             # After a lost link this task is cancelled, and the next connection starts it again.
             with contextlib.suppress(ConnectorError):
@@ -227,7 +224,7 @@ class BinanceConnector:
         return await self._average(rules.symbol)
 
     async def _read_commissions(self) -> None:
-        """What a commission is worth where its asset has no price in our currency."""
+        """Fetch the commission rates, to value commissions whose asset has no price in the quote currency."""
         for instrument, rules in enumerate(self._rules):
             if rules.status == UNLISTED:
                 continue
@@ -236,7 +233,7 @@ class BinanceConnector:
                 self._messages.rates[instrument] = CommissionRates.of(told)
 
     async def _average(self, symbol: str) -> Decimal | None:
-        """The price of the last minutes; None where the exchange does not tell."""
+        """Return a symbol's average price over the last minutes; None if the exchange does not report it."""
         reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
         if reply.get("status") != 200:
             return None
@@ -256,14 +253,13 @@ class BinanceConnector:
         return EncodedOrder(request, signed_ms, self._client.body("order.place", params, timestamp_ms=signed_ms))
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.place`."""
         is_checked = self._rules or self._client.budget.has_limits
         clock_ms = self._client.clock_ms() if is_checked else 0
         if is_checked and (refusal := self._refusal(order.request, clock_ms)):
             asyncio.get_running_loop().call_soon(self._refuse, answered, refusal)
             return
         age_ms = self._settings.now_ms() - order.signed_ms
-        if not 0 <= age_ms <= self._settings.recv_window_ms // 2:  # below 0 where the clock was set back
+        if not 0 <= age_ms <= self._settings.recv_window_ms // 2:  # negative if the clock was set back
             order = self.encode(order.request)
         if not order.body:
             asyncio.get_running_loop().call_soon(self._refuse, answered, NoAnswer(DEADLINE_PASSED, unsent=True))
@@ -273,9 +269,9 @@ class BinanceConnector:
         self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
 
     def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:
-        """Why the exchange would refuse an order. Whoever asks it all the same is banned, and could not even cancel."""
+        """Return the exchange's predictable refusal of an order, or None. Sending it anyway risks an IP ban."""
         if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
-            # Held back, it would be priced on an old market.
+            # Refuse instead of waiting: a delayed order would have a stale price.
             return Refusal(
                 TOO_MANY_ORDERS, f"not sent: the venue's rate limit allows no orders for {wait_ms / 1e3:.1f} s"
             )
@@ -291,7 +287,6 @@ class BinanceConnector:
         self.drained()
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.cancel`."""
         if wait_ms := self._client.budget.paused_ms(self._client.clock_ms()):
             asyncio.get_running_loop().call_later(wait_ms / 1e3, self.cancel, request, answered)
             return
@@ -299,10 +294,9 @@ class BinanceConnector:
         self._client.send(body, lambda reply: answered(self._order_answer(reply, request)))
 
     def recall_unsent(self, reason: str) -> None:
-        """See `Connector.recall_unsent`: `place` writes at once."""
+        """Do nothing, because `place` writes at once."""
 
     def advance(self, step: int) -> Future[int]:
-        """See `Connector.advance`."""
         future: Future[int] = asyncio.get_running_loop().create_future()
 
         def answered(reply: Reply) -> None:
@@ -320,10 +314,9 @@ class BinanceConnector:
         self._client.send(self._client.body("replay.advance", {"step": step}), answered)
         return future
 
-    # Questions
+    # Queries
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
-        """See `Connector.query`."""
         name, instrument = request.client_order_id, request.instrument
         params = self._messages.name_params(request)
         if name in self._open_ids:
@@ -352,7 +345,7 @@ class BinanceConnector:
         return update
 
     async def open_orders(self) -> Sequence[VenueUpdate]:
-        """See `Connector.open_orders`; those of other symbols than ours are nobody's business here."""
+        """Return the account's open orders in this session's symbols."""
         rows = await self._client.ask("openOrders.status", {})
         with reading("openOrders.status"):
             return [
@@ -360,25 +353,23 @@ class BinanceConnector:
             ]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """See `Connector.trades_after`."""
         rows = await self._trades(instrument, {}, trade_id + 1)
         with reading("myTrades"):
             return [self._messages.account_trade(row) for row in rows]
 
     async def newest_trade_id(self, instrument: int) -> int:
-        """See `AccountHistory.newest_trade_id`."""
         rows = await self._my_trades({"symbol": self._scale.instruments[instrument], "limit": 1})
         with reading("myTrades"):
             return max((integer_of(row["id"]) for row in rows), default=0)
 
     async def _trades(self, instrument: int, which: Mapping[str, Any], first_id: int) -> list[dict[str, Any]]:
-        """Rows of myTrades from `first_id` on, as many pages as there are."""
+        """Return the rows of myTrades from `first_id` on, fetching all pages."""
         found: list[dict[str, Any]] = []
         while True:
             params = {"symbol": self._scale.instruments[instrument], **which, "limit": TRADES_PAGE}
             rows = await self._my_trades(params | ({"fromId": first_id} if first_id else {}))
             with reading("myTrades"):
-                # A venue that does not know `fromId` beside an order tells the first page again.
+                # A venue that ignores `fromId` together with `orderId` returns the first page again.
                 fresh = [row for row in rows if row["id"] >= first_id]
                 found += fresh
                 if len(rows) < TRADES_PAGE or not fresh:
@@ -390,17 +381,15 @@ class BinanceConnector:
         return [] if self._is_delisted(reply) else result_of("myTrades", reply)
 
     def _is_delisted(self, reply: Mapping[str, Any]) -> bool:
-        """Return whether a request failed because its symbol is gone. That must not cost the others their link."""
+        """Return whether a request failed because its symbol was delisted, which must not close the connection."""
         return self._may_be_unlisted and error_code(reply) == _NO_SUCH_SYMBOL
 
     async def balances(self) -> Balances:
-        """See `Connector.balances`."""
         result = await self._client.ask("account.status", {})
         with reading("account.status"):
             return self._messages.balances(result["balances"])
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
-        """See `core.gateway.connector`."""
         asked = {"symbol": self._scale.instruments[instrument], "limit": levels}
         result = await self._client.ask("depth", asked, is_signed=False)
         tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
@@ -415,14 +404,11 @@ class BinanceConnector:
             return bids, asks
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """See `Connector.cannot_arrive`: the venue's own clock must have passed the receive window, and the time that a
-        request may take from there to where questions find it.
-        """
+        """Wait until the venue's clock has passed the receive window plus the time that lookups may lag."""
         later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
         await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
 
     async def venue_time_ms(self) -> int:
-        """See `VenueClock.venue_time_ms`."""
         result = await self._client.ask("time", None)
         with reading("time"):
             return time_ms_of(result["serverTime"])
@@ -445,19 +431,19 @@ class BinanceConnector:
     # ClientOwner
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """An event of the user stream."""
+        """Pass an execution report from the user stream to the handler."""
         update = self._messages.execution_report(event) if event.get("e") == "executionReport" else None
         if update is not None and self._handler is not None:
             self._handler.updated(self._noted(update))
 
     def drained(self, connection: WebSocketConnection | None = None) -> None:
-        """Every message of one read was handed over."""
+        """Notify the handler that all messages of one socket read were delivered."""
         if connection is not None:
             self._to_wire(BinanceWire.drained, connection)
         elif self._handler is not None:
             self._handler.drained()
 
-    # In release 0.1 the connector was the `ConnectionHandler` of its WebSocket, as `BinanceWire` is now.
+    # Kept for callers of release 0.1, which use the connector as the `ConnectionHandler` of its WebSocket.
 
     def opened(self, connection: WebSocketConnection) -> None:
         self._to_wire(BinanceWire.opened, connection)
@@ -473,7 +459,6 @@ class BinanceConnector:
             method(self._client.wire, *arguments)
 
     def lost(self, reason: str) -> None:
-        """The link is gone."""
         self._stop_watching()
         handler, self._handler = self._handler, None
         if handler is not None:

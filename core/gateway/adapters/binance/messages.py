@@ -38,7 +38,7 @@ _NOTHING: Final = Decimal()
 
 
 class BinanceMessages:
-    """Builds parameters and reads results. Readers raise KeyError, ValueError or ArithmeticError on what is none."""
+    """Builds request parameters and parses results. Bad input raises KeyError, ValueError or ArithmeticError."""
 
     def __init__(
         self,
@@ -48,11 +48,11 @@ class BinanceMessages:
         prices: dict[str, Decimal] | None = None,
         rates: dict[int, CommissionRates] | None = None,
     ) -> None:
-        """`pairs`: base and quote asset of each instrument, as the venue names them; none before it was asked.
+        """`pairs` holds each instrument's base and quote asset; it is empty until the venue has reported them.
 
-        `rules` are an exchange's, by instrument: it may count finer than we do, and takes commissions out of any asset.
-        `prices` are those of such assets in the quote currency, kept up to date by who asks for them; where there is
-        none, commissions count by the `rates` of the instrument.
+        `rules` are given by instrument for an outside exchange, which may use finer units and charge commissions in any
+        asset. `prices` holds the prices of such assets in the quote currency, and the caller keeps it up to date.
+        Without a price, a commission is valued by the instrument's `rates`.
         """
         self._scale = scale
         self._pairs = tuple(pairs)
@@ -61,14 +61,14 @@ class BinanceMessages:
         self.rates = {} if rates is None else rates
 
     def terms(self, request: OrderRequest) -> tuple[Decimal, Decimal | None]:
-        """Quantity and price as they are sent; no price for a market order."""
+        """Return the quantity and price to send, fitted to the order rules. A market order has no price."""
         scale, at = self._scale, request.instrument
         quantity = request.quantity_lots * scale.lots[at].step
         price = request.limit_ticks * scale.ticks[at].step if request.limit_ticks else None
         return self._rules[at].fitted(request.side, quantity, price) if self._rules else (quantity, price)
 
     def place_params(self, request: OrderRequest) -> dict[str, Any]:
-        """Parameters of order.place, unsigned."""
+        """Return the unsigned parameters of order.place."""
         scale, at = self._scale, request.instrument
         lots, price = request.quantity_lots, scale.ticks[at].text(request.limit_ticks)
         if self._rules:
@@ -90,14 +90,14 @@ class BinanceMessages:
         return params
 
     def name_params(self, request: OrderRequest) -> dict[str, Any]:
-        """Parameters that name an order, unsigned."""
+        """Return the unsigned parameters that identify an order."""
         return {
             "symbol": self._scale.instruments[request.instrument],
             "origClientOrderId": request.client_order_id,
         }
 
     def order_result(self, result: dict[str, Any], request: OrderRequest) -> VenueUpdate:
-        """The result of order.place or order.cancel."""
+        """Parse the result of order.place or order.cancel."""
         ts_ns = _ts_ns(result["transactTime"])
         trades, before = [], _NOTHING
         for row in result.get("fills", ()):
@@ -118,7 +118,7 @@ class BinanceMessages:
         )
 
     def status(self, result: dict[str, Any], trades: tuple[VenueTrade, ...]) -> VenueUpdate:
-        """A row of order.status or openOrders.status, with the trades that were asked for apart."""
+        """Parse a row of order.status or openOrders.status. `trades` are the order's trades, fetched separately."""
         instrument = self._scale.index[result["symbol"]]
         return checked_update(
             VenueUpdate(
@@ -134,11 +134,11 @@ class BinanceMessages:
         )
 
     def is_ours(self, symbol: str) -> bool:
-        """Whether an instrument of ours has this name: an account may trade others beside."""
+        """Return whether this session trades `symbol`; the account may also trade others."""
         return symbol in self._scale.index
 
     def execution_report(self, event: Mapping[str, Any]) -> VenueUpdate | None:
-        """An event of the user stream; None for another symbol than ours."""
+        """Parse an executionReport event; return None if this session does not trade its symbol."""
         scale = self._scale
         if event["s"] not in scale.index:
             return None
@@ -150,7 +150,7 @@ class BinanceMessages:
             trades = (self._trade(event["t"], instrument, side, row, _ts_ns(event["T"]), is_maker, before),)
         return checked_update(
             VenueUpdate(
-                # A cancel's own id stands in `c`; the order's then stands in `C`.
+                # For a cancel, `c` holds the cancel's own id and `C` holds the order's.
                 event["C"] or event["c"],
                 event["i"],
                 instrument,
@@ -167,17 +167,17 @@ class BinanceMessages:
         return int(decimal_of(text) / lot.step) if self._rules else lot.count(text)
 
     def trades_of_order(self, rows: Sequence[dict[str, Any]]) -> tuple[VenueTrade, ...]:
-        """All rows of myTrades of one order, oldest first."""
+        """Parse all rows of myTrades for one order, which must be oldest first."""
         return tuple(self.account_trade(row, before).trade for row, before in _with_filled(rows))
 
     def account_trade(self, row: dict[str, Any], before: Decimal = _NOTHING) -> AccountTrade:
-        """A row of myTrades; `before` it, so much of its order was filled."""
+        """Parse a row of myTrades. `before` is the quantity of its order that was filled earlier."""
         instrument, side = self._scale.index[row["symbol"]], 1 if row["isBuyer"] else -1
         trade = self._trade(row["id"], instrument, side, row, _ts_ns(row["time"]), row.get("isMaker", False), before)
         return checked_account_trade(AccountTrade(row["orderId"], instrument, side, trade))
 
     def balances(self, rows: Sequence[Mapping[str, Any]]) -> Balances:
-        """The account's `balances`, in whole lots and quanta, and what there is beside."""
+        """Parse the account's `balances` into whole lots and quanta, and their fractional remainders."""
         totals = {row["asset"]: decimal_of(row["free"]) + decimal_of(row["locked"]) for row in rows}
         scale, nothing = self._scale, Decimal()
         steps = [(scale.quantum, self._pairs[0][1])]
@@ -232,10 +232,10 @@ class BinanceMessages:
 
 
 def _ts_ns(time_ms: object) -> int:
-    # Checked first, because text or a list would be repeated a million times.
+    # Check the type first: multiplying text or a list would repeat it a million times.
     return integer_of(time_ms) * _MS
 
 
 def _with_filled(rows: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Any, Decimal]]:
-    """Fills of one order, each with what was filled before it."""
+    """Pair each fill of an order with the quantity that was filled before it."""
     return zip(rows, accumulate((decimal_of(row["qty"]) for row in rows), initial=_NOTHING), strict=False)

@@ -54,20 +54,20 @@ TRADES_PAGE: Final = 1_000
 TRADES_PAGE_UNKNOWN: Final = 100
 """Trades per request where ccxt does not know the exchange's limit: the smallest limit among the others."""
 LISTED_MAX: Final = 100
-"""Orders of a list that we look through for one of ours."""
+"""Maximum number of listed orders that are searched for one of ours."""
 RENAMED_MAX: Final = 20_000
-"""Names of orders that we remember."""
+"""Maximum number of translated client order ids that are remembered."""
 GREETING_S: Final = 30.0
-"""So much longer a real exchange may take to open its order stream: some allow a question in three seconds."""
+"""Extra time for a real exchange to open its order stream: some allow only one request every three seconds."""
 MARKETS_AGE_S_MAX: Final = 3_600.0
 """A new connection reads the exchange's markets again if they are older than this."""
 
 
 class CcxtConnector:
-    """Implements `core.gateway.connector.Connector`, `VenueClock` and `RulesSource`."""
+    """Connector for exchanges through ccxt. Implements `Connector`, `VenueClock` and `RulesSource`."""
 
     rules_interval_factor = 10.0
-    """ccxt can only read all of an exchange's markets, which takes seconds of processor time."""
+    """Rules are read less often, because ccxt must load all markets, which takes seconds of processor time."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class CcxtConnector:
         scale: MarketScale,
         settings: GatewaySettings,
     ) -> None:
-        """`credentials` are asked anew at each connect; what they raise as RuntimeError counts as "not there yet"."""
+        """`credentials` is called at each connect; a RuntimeError from it means that they are not available yet."""
         self._venue = venue
         self._ways = WAYS.get(venue.exchange, Ways())
         self._read_credentials = credentials
@@ -90,12 +90,12 @@ class CcxtConnector:
         self._markets = CcxtMarkets(scale, is_own_venue=venue.local is not None)
         self._trades_page = TRADES_PAGE
         self._ours: dict[str, str] = {}
-        """Our names of orders by those that the exchange knows."""
+        """Our client order ids, keyed by their translated form at the exchange."""
         self._history: Future[list[AccountTrade]] | None = None
         self._watchers: list[asyncio.Task[None]] = []
         self._tasks: set[Future[Any]] = set()
         self._moving: Future[int] | None = None
-        """The venue's last change of the market step."""
+        """The latest request to advance the replay clock. Later orders wait for it."""
         self.captions: tuple[str, ...] = ()
         self.replays = venue.local is not None
         self.enforces_deadlines = self._ways.enforces_deadlines
@@ -103,8 +103,7 @@ class CcxtConnector:
     # Connecting
 
     async def connect(self, handler: LinkHandler) -> None:
-        """See `Connector.connect`."""
-        errors = await asyncio.to_thread(ccxt_pro)  # a second of work: the swarm's links must not wait for it
+        errors = await asyncio.to_thread(ccxt_pro)  # the import takes a second and must not block the event loop
         exchange, watchers = new_exchange(self._venue, self._read_credentials, self._settings), self._watchers
         try:
             await self._set_markets(exchange)
@@ -146,7 +145,7 @@ class CcxtConnector:
             raise ConnectorError(self._settings.skew_refusal(skew_ms))
 
     async def _set_markets(self, exchange: Any) -> None:
-        """Give the exchange our markets alone. They are read again only once they are old."""
+        """Load only the session's markets into `exchange`, reading them again if they are too old."""
         if self._markets.age_s > MARKETS_AGE_S_MAX:
             await self._read_markets()
         exchange.options = self._markets.options
@@ -158,28 +157,24 @@ class CcxtConnector:
 
     @property
     def rules(self) -> Sequence[SymbolRules]:
-        """See `RulesSource.rules`."""
         return self._markets.rules
 
     async def read_rules(self) -> None:
-        """See `RulesSource.read_rules`."""
         if self._exchange is None:
             raise ConnectorError("no link to the venue")
         try:
             await self._read_markets()
         except ConnectorError:
             raise
-        except Exception as error:  # ccxt raises anything at all for an odd response
+        except Exception as error:  # ccxt can raise any exception for an unexpected response
             raise ConnectorError(f"{self._venue.exchange}: {said(repr(error))}") from error
         if self._exchange is not None:
             self._exchange.set_markets(self._markets.markets)  # ccxt rounds each order to these steps
 
     def allow_unlisted(self) -> None:
-        """See `RulesSource.allow_unlisted`."""
         self._markets.may_be_unlisted = True
 
     async def close(self) -> None:
-        """See `Connector.close`."""
         self._handler = None
         exchange, self._exchange = self._exchange, None
         self._stop_watching()
@@ -195,12 +190,11 @@ class CcxtConnector:
     # Orders
 
     def expect(self, names: Iterable[str]) -> None:
-        """See `core.gateway.connector.RenamesOrders`."""
         for name in names:
             self._there(name)
 
     def _there(self, name: str) -> str:
-        """What the exchange calls an order of ours."""
+        """Return the exchange's form of a client order id, and remember it for the reverse translation."""
         there = id_there(self._ways, name)
         if there != name:
             self._ours[there] = name
@@ -209,16 +203,15 @@ class CcxtConnector:
         return there
 
     def _name_of(self, order: Mapping[str, Any]) -> str:
-        """What we call an order that the exchange tells of; for some, ccxt leaves our id in the raw answer."""
+        """Return our client order id for a ccxt order. For some exchanges, ccxt leaves it in the raw response."""
         there = order.get("clientOrderId") or (order.get("info") or {}).get("clientOrderId") or ""
         return self._ours.get(there, there.removeprefix(self._ways.id_prefix))
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
-        """See `Connector.encode`. ccxt signs as it sends: nothing is built before."""
+        """Return the order with an empty body, because ccxt builds and signs the request as it sends it."""
         return EncodedOrder(request, self._settings.now_ms(), b"")
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.place`."""
         moving = self._moving
         self._spawn(lambda exchange: self._place(exchange, order.request, moving), answered, is_order=True)
 
@@ -244,18 +237,17 @@ class CcxtConnector:
             try:
                 update = await self._query(exchange, request)
             except ccxt_pro().BaseError as error:
-                # Only the query failed. Passed on, the error would count as a rejection of the order.
+                # Only the query failed. If raised, the error would count as a rejection of the order.
                 return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
             return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
         finally:
             self._placing.discard(request.client_order_id)
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.cancel`."""
         self._spawn(lambda exchange: self._cancel(exchange, request), answered, is_order=False)
 
     def recall_unsent(self, reason: str) -> None:
-        """See `Connector.recall_unsent`: ccxt keeps requests back, in its throttle and while it connects."""
+        """Withdraw the orders that ccxt is holding back, in its throttle or while it connects."""
         self._requests.recall(reason)
 
     async def _cancel(self, exchange: Any, request: OrderRequest) -> Answer:
@@ -269,12 +261,12 @@ class CcxtConnector:
             if order is None:
                 return NoAnswer("the exchange does not know the order")
             await exchange.cancel_order(order["id"], symbol)
-        # Exchanges answer a cancel in many ways, some with nothing: how the order stands is asked.
+        # Responses to a cancel vary by exchange, and some are empty, so query the order's state.
         update = await self._query(exchange, request)
         return update if update is not None else NoAnswer("the exchange took the cancel and does not know the order")
 
     def advance(self, step: int) -> Future[int]:
-        """See `Connector.advance`. Each request has its own connection: only answers tell what came before what."""
+        """Advance the replay clock after all earlier orders have responses: separate HTTP requests can be reordered."""
         self._moving = task = asyncio.ensure_future(self._advance(step, self._requests.orders()))
         self._background(task)
         return task
@@ -288,15 +280,14 @@ class CcxtConnector:
         return int(result["step"])
 
     def _background(self, task: Future[Any]) -> None:
-        """Keep a task until it is done; who does not wait for it wants no warning of its failure either."""
+        """Keep a reference to a task until it is done, and mark any exception as retrieved."""
         self._tasks.add(task)
         task.add_done_callback(lambda done: done.cancelled() or done.exception())
         task.add_done_callback(self._tasks.discard)
 
-    # Questions
+    # Queries
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
-        """See `Connector.query`."""
         update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
         return update
 
@@ -307,7 +298,7 @@ class CcxtConnector:
             return None
         rows: Sequence[Mapping[str, Any]] = ()
         if Decimal(order.get("filled") or 0):
-            if exchange.has.get("fetchOrderTrades") is True:  # where it is emulated it wants what we do not have
+            if exchange.has.get("fetchOrderTrades") is True:  # the emulated version needs data that we do not have
                 rows = await exchange.fetch_order_trades(order["id"], symbol)
             else:
                 rows = await exchange.fetch_my_trades(symbol, order.get("timestamp"), self._trades_page)
@@ -315,7 +306,7 @@ class CcxtConnector:
         return self._messages.update(order, name, self._messages.trades_of_order(of_it))
 
     async def _find(self, exchange: Any, symbol: str, there: str) -> Mapping[str, Any] | None:
-        """The order that the exchange knows by our id, or None."""
+        """Return the exchange's order with the client order id `there`, or None."""
         ways = self._ways
         if symbol in self._markets.unlisted:
             return None
@@ -326,7 +317,7 @@ class CcxtConnector:
                 return None
             return order
         narrowed = {ways.narrows: there} if ways.narrows else {}
-        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):  # it may end between the two
+        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):  # open first: it may end in between
             for row in await listed(symbol, None, None if ways.narrows else LISTED_MAX, narrowed):
                 found: Mapping[str, Any] = row
                 if found.get("clientOrderId") == there:
@@ -334,7 +325,6 @@ class CcxtConnector:
         return None
 
     async def open_orders(self) -> Sequence[VenueUpdate]:
-        """See `Connector.open_orders`."""
         updates: list[VenueUpdate] = await self._ask(self._open_orders)
         return updates
 
@@ -344,7 +334,7 @@ class CcxtConnector:
         return [self._messages.update(row, self._name_of(row) or str(row["id"])) for row in rows]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """See `Connector.trades_after`. Only Binance goes on from an id; another exchange gives its last page."""
+        """Return the trades after `trade_id`. Only Binance pages from an id; other exchanges return their last page."""
         symbol, found = self._messages.symbols[instrument], list[AccountTrade]()
         if self._ways.trades_together:
             first = first_number_after(trade_id)
@@ -360,7 +350,6 @@ class CcxtConnector:
             trade_id = page[-1].trade.trade_id
 
     async def newest_trade_id(self, instrument: int) -> int:
-        """See `core.gateway.connector.AccountHistory`."""
         if self._ways.trades_together:
             found = await self._newest_trades()
         else:
@@ -385,7 +374,6 @@ class CcxtConnector:
         return [self._messages.account_trade(row) for row in rows if row["symbol"] in self._messages.symbols]
 
     async def balances(self) -> Balances:
-        """See `Connector.balances`."""
         balances: Balances = await self._ask(self._balances)
         return balances
 
@@ -393,7 +381,6 @@ class CcxtConnector:
         return self._messages.balances((await exchange.fetch_balance())["total"])
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
-        """See `core.gateway.connector`."""
         bids, asks = await self._ask(partial(self._depth, instrument=instrument, levels=levels))
         return bids, asks
 
@@ -401,7 +388,7 @@ class CcxtConnector:
         depth = next((each for each in self._ways.depths if each >= levels), max(self._ways.depths, default=levels))
         book = await exchange.fetch_order_book(self._messages.symbols[instrument], depth)
         tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
-        # An order book's numbers are floats whatever `exchange.number` says: they print as they were sent.
+        # An order book holds floats whatever `exchange.number` is; `str` recovers the digits that were sent.
         return [
             [
                 (tick.count_nearest(Decimal(str(row[0]))), lot.count_nearest(Decimal(str(row[1]))))
@@ -416,7 +403,6 @@ class CcxtConnector:
         await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
 
     async def venue_time_ms(self) -> int:
-        """See `VenueClock.venue_time_ms`."""
         return int(await self._ask(self._now_ms))
 
     async def _now_ms(self, exchange: Any) -> int:
@@ -453,24 +439,24 @@ class CcxtConnector:
         except ConnectorError:
             raise
         except Exception as error:
-            # ccxt and an exchange's odd answers raise anything at all; a link must not die of it for good.
+            # ccxt can raise any exception for an unexpected response, which must not end the link permanently.
             raise ConnectorError(f"the venue's response is invalid: {said(repr(error))}") from error
 
     async def _watch(self, exchange: Any, symbol: str | None = None) -> None:
-        """The account's orders, until the stream fails: what it then missed only a new connect finds."""
+        """Pass on order updates until the stream fails. Missed updates are found after reconnecting."""
         try:
             while True:
                 for order in await exchange.watch_orders(symbol):
                     self._watched(order)
                 if self._handler is not None and exchange is self._exchange:
                     self._handler.drained()
-        except Exception as error:  # whatever it was, nobody reads the stream any more
+        except Exception as error:  # whatever the error, the stream is no longer read
             if exchange is self._exchange:
                 self._lose(f"order stream: {said(repr(error))}")
 
     def _watched(self, order: dict[str, Any]) -> None:
         name = self._name_of(order)
-        # An order that is being placed is told by its own answer, with its fills.
+        # An order that is being placed is reported by its own response, which includes the fills.
         if self._handler is None or not name or name in self._placing or order["symbol"] not in self._messages.symbols:
             return
         self._handler.updated(self._messages.update(order, name))
@@ -485,7 +471,7 @@ class CcxtConnector:
 
 
 async def _is_watching(exchange: Any, watchers: Sequence[asyncio.Task[None]], stream: str) -> None:
-    """Returns once the order streams are subscribed: from then on nothing is missed."""
+    """Wait until the order streams are subscribed, so that no later update is missed."""
 
     def waits() -> int:
         names = [str(name).lower() for client in exchange.clients.values() for name in client.futures]

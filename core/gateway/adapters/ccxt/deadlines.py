@@ -1,4 +1,4 @@
-"""Holds ccxt to an order's deadline at the moment it signs, which may be long after the call because it throttles."""
+"""Enforces an order's deadline when ccxt signs it, which throttling can delay until long after the call."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Loads the optional ccxt library, prepares an exchange object, and keeps signatures out of its error messages."""
+"""Prepares ccxt exchange objects, tracks their order requests, and keeps signatures out of their error messages."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ from net.transport.proxy import proxy_failure
 
 @dataclass(frozen=True, slots=True)
 class CcxtVenue:
-    """Which exchange, and where."""
+    """The exchange that ccxt connects to."""
 
     exchange: str = "binance"
-    """Its id in ccxt."""
+    """The exchange's id in ccxt."""
     sandbox: bool = True
-    """Its test network. False is the real one."""
+    """Whether to use the exchange's test network."""
     local: Callable[[], tuple[str, str]] | None = None
-    """Our own venue, which speaks Binance's language, in its place: gives the URLs of its REST and WebSocket."""
+    """If set, returns the REST and WebSocket URLs of the session's own venue, which then stands in for Binance."""
 
 
 def ccxt_pro() -> Any:
-    """The library, which takes a second to import and is optional. Raises ConnectorError where it is not installed."""
+    """Import and return the optional ccxt library, which takes a second. Raises ConnectorError if it is missing."""
     try:
         return ccxt_library()
     except SourceError as error:
@@ -51,7 +51,7 @@ def ccxt_pro() -> Any:
 
 
 def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], settings: GatewaySettings) -> Any:
-    """An exchange object with keys and URLs, not connected. Raises ConnectorError."""
+    """Create an unconnected ccxt exchange object with keys and URLs. Raises ConnectorError."""
     library = ccxt_pro()
     kind = getattr(library, venue.exchange, None)
     if kind is None:
@@ -148,32 +148,26 @@ def _market_if_listed(exchange: Any, name: str, quote: str) -> dict[str, Any]:
 
 
 def said(error: BaseException | str) -> str:
-    """An error without what follows a question mark: requests carry their signature there."""
+    """Return an error's message, shortened and without URL query strings, which contain the request's signature."""
     if isinstance(error, BaseException) and (failure := proxy_failure(error)):
         return str(failure)
     return re.sub(r"\?\S*", "", str(error))[:200] or type(error).__name__
 
-
-# Which order requests have left this process, and one answer for each.
-#
-# ccxt holds a request back while it throttles or connects, so a request may leave long after it was made. The kill
-# switch must be able to stop it until then. aiohttp's trace tells when the first byte of a request is about to be
-# written.
 
 PENDING_MAX: Final = 4_096
 
 
 @dataclass(slots=True, eq=False)
 class _Request:
-    """One order or cancel that waits for its answer."""
+    """An order or cancel request that awaits its response."""
 
     answered: Callable[[Answer], None]
     is_order: bool
     is_on_wire: bool = False
     is_recalled: bool = False
-    """Nothing more of it may leave."""
+    """True once the kill switch has withdrawn the order: no further HTTP request for it may be sent."""
     status: int = 0
-    """HTTP status of its latest response."""
+    """HTTP status of the latest response."""
 
 
 _CURRENT: ContextVar[_Request | None] = ContextVar("ccxt_request", default=None)
@@ -184,10 +178,14 @@ class _Recalled(Exception):
 
 
 class CcxtRequests:
-    """Runs order requests as tasks. Each is answered exactly once, whatever it raises."""
+    """Runs order and cancel requests as tasks. Each gets exactly one `Answer`, whatever it raises.
+
+    ccxt holds a request back while it throttles or connects, and the kill switch must be able to stop it until it is
+    sent. aiohttp's trace signals when its first byte is about to be written.
+    """
 
     def __init__(self, timeout_ms: float, drained: Callable[[], None], exchange: str = "") -> None:
-        """`drained` is called after each answer. `exchange` is the exchange's id in ccxt."""
+        """`drained` is called after each response. `exchange` is the exchange's id in ccxt."""
         self._exchange = exchange
         self._timeout_ms = timeout_ms
         self._drained = drained
@@ -196,7 +194,7 @@ class CcxtRequests:
     def start(
         self, work: Callable[[], Coroutine[Any, Any, Answer]], answered: Callable[[Answer], None], is_order: bool
     ) -> None:
-        """Run `work`; `answered` gets what it returns. Only orders can be recalled. Raises ConnectorError."""
+        """Start `work` and pass its result to `answered`. Only orders can be recalled. Raises ConnectorError."""
         if len(self._pending) >= PENDING_MAX:
             raise ConnectorError(
                 f"the request was not sent: the venue has yet to respond to {PENDING_MAX} earlier requests"
@@ -209,7 +207,7 @@ class CcxtRequests:
         return [task for task, request in self._pending.items() if request.is_order]
 
     def recall(self, reason: str) -> None:
-        """When this returns no order leaves any more. Those that were not on the wire are answered with NoAnswer."""
+        """Stop all pending orders from sending anything further. Those that were not sent yet receive NoAnswer."""
         for task, request in list(self._pending.items()):
             if not request.is_order:
                 continue
@@ -220,7 +218,7 @@ class CcxtRequests:
                 request.answered(NoAnswer(reason, unsent=True))
 
     def fail(self, reason: str) -> None:
-        """The link is gone: nothing that waits will be answered."""
+        """Cancel all pending requests after a lost connection; each receives NoAnswer."""
         pending, self._pending = self._pending, {}
         for task, request in pending.items():
             task.cancel()
@@ -248,7 +246,7 @@ class CcxtRequests:
                 return Refusal(code_of(error), said(error))
             return NoAnswer(said(error))
         except Exception as error:
-            # ccxt and an exchange's odd answers raise anything at all: the order may be there, so it is asked after.
+            # ccxt can raise any exception for an unexpected response. The order may exist, so it must be looked up.
             return NoAnswer(f"the response is invalid: {said(repr(error))}")
 
 
@@ -257,8 +255,10 @@ _ANSWERED_WITHIN: ContextVar[tuple[asyncio.Timeout | None, float]] = ContextVar(
 
 @asynccontextmanager
 async def answered_within(timeout_ms: float) -> AsyncIterator[None]:
-    """Raises TimeoutError where a request within goes without an answer for so long. The time in which ccxt holds it
-    back, as the exchange allows one a second or fewer, does not count."""
+    """Raise TimeoutError if a request within the block gets no response within `timeout_ms` of being sent.
+
+    Time in ccxt's throttle does not count, because an exchange may allow only one request per second or fewer.
+    """
     async with asyncio.timeout(None) as limit:
         before = _ANSWERED_WITHIN.set((limit, timeout_ms / 1e3))
         try:
@@ -270,19 +270,19 @@ async def answered_within(timeout_ms: float) -> AsyncIterator[None]:
 def _limit_to(when: float | None) -> None:
     limit, _ = _ANSWERED_WITHIN.get()
     if limit is not None:
-        with contextlib.suppress(RuntimeError):  # it has just run out
+        with contextlib.suppress(RuntimeError):  # the timeout has just expired
             limit.reschedule(when)
 
 
 async def _is_over(session: Any, context: types.SimpleNamespace, params: Any) -> None:
-    """aiohttp has an answer, or gave up."""
+    """Stop the timeout when aiohttp has a response or has failed, and record the HTTP status."""
     _limit_to(None)
     if (request := _CURRENT.get()) is not None and hasattr(params, "response"):
         request.status = params.response.status
 
 
 def watch_wire(exchange: Any) -> None:
-    """From now on the requests of this exchange are known to be on the wire as they get there. Needs a running loop."""
+    """Install aiohttp trace hooks that observe when the exchange's requests are sent and end. Needs a running loop."""
     trace = aiohttp.TraceConfig()
     trace.on_request_headers_sent.append(_leaves)
     trace.on_request_end.append(_is_over)
@@ -293,7 +293,7 @@ def watch_wire(exchange: Any) -> None:
 
 
 async def _leaves(session: Any, context: types.SimpleNamespace, params: Any) -> None:
-    """aiohttp is about to write a request. Raising keeps it from that."""
+    """Start the timeout just before aiohttp writes a request. Raise to stop the request if it was recalled."""
     _limit_to(asyncio.get_running_loop().time() + _ANSWERED_WITHIN.get()[1])
     request = _CURRENT.get()
     if request is None:

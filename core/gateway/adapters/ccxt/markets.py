@@ -15,7 +15,7 @@ from core.model.scale import MarketScale
 
 
 class CcxtMarkets:
-    """Keeps what is known of a market that is no longer listed, because the account may still hold its asset."""
+    """The session's ccxt markets. A delisted market is kept, because the account may still hold its asset."""
 
     def __init__(self, scale: MarketScale, *, is_own_venue: bool) -> None:
         self._scale = scale
@@ -24,11 +24,11 @@ class CcxtMarkets:
         self._known: dict[int, dict[str, Any]] = {}
         self.may_be_unlisted = False
         self.options: dict[str, Any] = {}
-        """What ccxt learned while it read the markets."""
+        """The options that ccxt set while it read the markets."""
         self.rules: tuple[SymbolRules, ...] = ()
-        """By instrument; empty at the session's own venue."""
+        """The order rules by instrument; empty at the session's own venue."""
         self.listed: tuple[str, ...] = ()
-        """ccxt's symbols, such as BTC/USDT."""
+        """ccxt's symbols of the listed markets, such as BTC/USDT."""
         self.unlisted: frozenset[str] = frozenset()
 
     @property
@@ -65,7 +65,7 @@ class CcxtMarkets:
         return CcxtMessages(scale, symbols, fitted)
 
     def _check_units(self, at: int, rules: SymbolRules) -> None:
-        """The session's own venue has the session's units. Orders for an exchange follow the exchange's."""
+        """Raise ConnectorError if a market lacks a tick or lot size, or the session's own venue has different ones."""
         theirs = rules.price.step, rules.quantity.step
         ours = self._scale.ticks[at].step, self._scale.order_step(at)
         if not all(theirs) or (self._is_own_venue and theirs != ours):

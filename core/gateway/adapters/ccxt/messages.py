@@ -33,13 +33,13 @@ _REASONS: Final = {"canceled": "cancelled", "expired": "not filled at once", "re
 
 
 class CcxtMessages:
-    """Builds arguments and reads structures. Readers raise KeyError, TypeError or ValueError on what is none."""
+    """Builds ccxt arguments and parses its structures. Bad input raises KeyError, TypeError or ValueError."""
 
     def __init__(self, scale: MarketScale, symbols: Sequence[str], rules: Sequence[SymbolRules] = ()) -> None:
-        """`symbols`: the unified symbol of each instrument, as `BTC/USDT`.
+        """`symbols` holds the unified symbol of each instrument, such as `BTC/USDT`.
 
-        `rules` are a real exchange's, by instrument. There the account is counted finer than in lots and quanta, and
-        commissions come out of what was received.
+        `rules` are given by instrument for a real exchange, which counts in finer units than lots and quanta, and
+        deducts commissions from the asset received.
         """
         self._rules = tuple(rules)
         self._scale = scale
@@ -69,16 +69,16 @@ class CcxtMessages:
         return self._rules[at].fitted(request.side, request.quantity_lots * scale.lots[at].step, price)
 
     def refusal(self, request: OrderRequest) -> str:
-        """Which rule of the exchange an order breaks, in words; empty: none."""
+        """Describe the exchange's order rule that an order breaks; empty if it breaks none."""
         return self._rules[request.instrument].refusal(request.side, *self._fitted(request)) if self._rules else ""
 
     def update(self, order: Mapping[str, Any], name: str, trades: Sequence[VenueTrade] = ()) -> VenueUpdate:
-        """An order structure; `name` is our id of it, `trades` those that were asked for apart."""
+        """Parse a ccxt order. `name` is its client order id, and `trades` are its trades if fetched separately."""
         instrument, status = self._instrument[order["symbol"]], order["status"]
         filled = self._lots(instrument, order.get("filled"))
-        # An id that is no number is numbered by the history's own time: another endpoint may round it otherwise.
+        # Trades without a numeric id are numbered only by the trade history's timestamp: other endpoints may round it.
         rows = [row for row in order.get("trades") or () if is_number(row.get("id"))]
-        # All that were filled, or the newest alone.
+        # `rows` may hold all the fills, or only the newest.
         before = decimal_of(order.get("filled") or 0) - sum(decimal_of(row["amount"]) for row in rows)
         told = self.trades_of_order([{**row, "side": row.get("side") or order.get("side")} for row in rows], before)
         return checked_update(
@@ -103,13 +103,13 @@ class CcxtMessages:
         return OrderState.PARTIALLY_FILLED if filled else OrderState.ACCEPTED
 
     def trades_of_order(self, rows: Sequence[Mapping[str, Any]], before: Decimal = _NOTHING) -> tuple[VenueTrade, ...]:
-        """Trade structures of one order, oldest first; `before` them, so much of it was filled."""
+        """Parse the ccxt trades of one order, oldest first. `before` is the quantity that was filled earlier."""
         rows = sorted(rows, key=trade_number)
         filled = accumulate((decimal_of(row["amount"]) for row in rows), initial=before)
         return tuple(self.trade(row, before) for row, before in zip(rows, filled, strict=False))
 
     def trade(self, row: Mapping[str, Any], before: Decimal = _NOTHING) -> VenueTrade:
-        """A trade structure; `before` it, so much of its order was filled."""
+        """Parse a ccxt trade. `before` is the quantity of its order that was filled earlier."""
         instrument, price = self._instrument[row["symbol"]], decimal_of(row["price"])
         if self._rules:
             return self._exact(row, instrument, price, before)
@@ -146,7 +146,7 @@ class CcxtMessages:
         )
 
     def balances(self, totals: Mapping[str, str | None]) -> Balances:
-        """What the account holds of each asset."""
+        """Convert the account's total of each asset to quanta and lots."""
         scale, pairs = self._scale, [symbol.partition("/") for symbol in self.symbols]
         cash, held = totals.get(pairs[0][2]) or "0", [totals.get(base) or "0" for base, _, _ in pairs]
         if not self._rules:
@@ -158,14 +158,14 @@ class CcxtMessages:
         return checked_balances(Balances(quanta, tuple(whole), tuple(count - int(count) for count in exact)))
 
     def account_trade(self, row: Mapping[str, Any]) -> AccountTrade:
-        """A trade structure of the account's history."""
+        """Parse a ccxt trade from the account's history."""
         side = 1 if row["side"] == "buy" else -1
         return checked_account_trade(
             AccountTrade(number_of(row["order"]), self._instrument[row["symbol"]], side, self.trade(row))
         )
 
     def cash_quanta(self, text: str | None) -> int:
-        """An amount of the quote currency, to the nearest quantum: other people's exchanges are finer."""
+        """Convert an amount of the quote currency to the nearest number of quanta; exchanges use finer units."""
         return self._scale.quantum.count_nearest(decimal_of(text or "0"))
 
     def _fee_quanta(self, row: Mapping[str, Any], price: Decimal) -> int:
@@ -180,7 +180,7 @@ class CcxtMessages:
 
 
 def rules_of(name: str, market: Mapping[str, Any]) -> SymbolRules:
-    """What a market structure says of orders; `name` is what we call it. Raises KeyError or ValueError."""
+    """Return the order rules in a ccxt market, for our symbol `name`. Raises KeyError or ValueError."""
     steps, limits = market["precision"], market["limits"]
 
     def bounds(of: str, step: object = None) -> Range:
@@ -193,9 +193,9 @@ def rules_of(name: str, market: Mapping[str, Any]) -> SymbolRules:
 
 
 def trade_number(row: Mapping[str, Any]) -> int:
-    """A trade's id as a number that rises in the order of execution: itself where it is one, else by its time.
+    """Return a trade number that increases in execution order: the id if it is numeric, else `number_by_time`.
 
-    Raises ValueError for a trade that has neither.
+    Raises ValueError for a trade with neither a numeric id nor a timestamp.
     """
     return int(row["id"]) if is_number(row["id"]) else number_by_time(row["id"], int(row.get("timestamp") or 0))
 

@@ -21,34 +21,34 @@ class Ways:
     """How one exchange handles client order ids. Parameter names are ccxt's."""
 
     id_form: Literal["ours", "letters", "uuid"] = "ours"
-    """What an id may be: as ours, letters and digits alone, or a UUID."""
+    """The form of id that the exchange accepts: ours unchanged, only letters and digits, or a UUID."""
     id_length_max: int = 36
     id_prefix: str = ""
-    """With what each id must begin."""
+    """The prefix that every id must have."""
     place: str = "clientOrderId"
-    """What carries our id in an order."""
+    """The parameter that carries our id in an order."""
     cancel: str = "clientOrderId"
-    """What carries it in a cancel; `id`: it stands where the exchange's own id would. Empty: a cancel names the
-    exchange's own, which is asked for before."""
+    """The parameter that carries our id in a cancel. `id` means that ours replaces the exchange's order id; empty means
+    that the exchange's id must be looked up first."""
     query: str = "clientOrderId"
-    """The same in a question after one order. Empty: it is looked for among the open and then the ended ones, as
-    some exchanges forget our id when an order ends."""
+    """The parameter that carries our id in a query for one order. If empty, the open and then the ended orders are
+    searched instead, because some exchanges forget our id when an order ends."""
     ended: str = "fetch_closed_orders"
-    """What lists the ended ones."""
+    """The ccxt method that lists ended orders."""
     narrows: str = ""
-    """What keeps those lists to one id of ours."""
+    """The parameter that filters the order lists by our id; empty if there is none."""
     stream: str = "order"
-    """What ccxt calls its wait for news of orders, or a part of that."""
+    """A part of the name of the future on which ccxt waits for order updates."""
     each_symbol: bool = False
-    """The stream is one for each symbol."""
+    """Whether each symbol has its own order stream."""
     lists_each_symbol: bool = False
-    """So are the open orders."""
+    """Whether open orders must be listed separately for each symbol."""
     trades_together: bool = False
-    """One question tells the account's newest trades of all symbols."""
+    """Whether one request returns the account's newest trades for all symbols."""
     sandbox: bool = False
-    """It has a test network that ccxt knows."""
+    """Whether ccxt knows a test network for the exchange."""
     in_force: Mapping[TimeInForce, Mapping[str, object] | None] = field(default_factory=dict)
-    """What says how long an order stands, where ccxt does not translate it; None: the exchange has no such order."""
+    """The parameters for each time in force that ccxt does not translate; None if the exchange does not support it."""
     options: Mapping[str, object] = field(default_factory=dict)
     enforces_deadlines: bool = False
     """The gateway can set an order's `timestamp` and `recvWindow`, and the exchange refuses the order after them."""
@@ -126,7 +126,7 @@ _REFUSED: Final = {
 
 
 def ways_of(exchange: str, sandbox: bool = False) -> Ways:
-    """Raises ValueError that says why an exchange, or its `sandbox`, is not supported, and which are."""
+    """Return an exchange's `Ways`. Raises ValueError if the exchange, or its `sandbox`, is not supported."""
     if exchange not in WAYS:
         why = _REFUSED.get(exchange, "its handling of client order ids has not been verified")
         raise ValueError(f"tradetui cannot trade at {exchange} through ccxt: {why}; choose one of {', '.join(WAYS)}")
@@ -140,7 +140,7 @@ _OURS: Final = re.compile(r"[A-Za-z0-9_.-]+")
 
 
 def id_there(ways: Ways, name: str) -> str:
-    """What an order that we call `name` is called at the exchange: always the same, and itself where it may be."""
+    """Translate a client order id into a form that the exchange accepts. The result is deterministic."""
     if ways.id_form == "uuid":
         return name if _is_uuid(name) else str(uuid.UUID(bytes=_digest(name)[:16], version=4))
     if ways.id_form == "letters":

@@ -1,8 +1,8 @@
 """Connector for FIX 4.4: the gateway is the initiator of one session that survives lost connections.
 
-An order that may rest is answered by its first ExecutionReport, any other by its last. After a lost connection the
-venue resends its messages. The gateway does not resend its own: an order that did not arrive has expired by then, so
-the session fills the gap.
+The response to an order that may rest is its first ExecutionReport; to any other order, its last. After a lost
+connection the venue resends its messages. The gateway sends a gap fill instead, because an order that did not arrive
+has expired by then.
 """
 
 from __future__ import annotations
@@ -59,13 +59,13 @@ from net.bounded import shorten
 
 PENDING_MAX: Final = 4_096
 _UNKNOWN_ID: Final = "1"
-"""A BusinessRejectReason (380)."""
+"""The BusinessRejectReason (380) for an unknown id."""
 _UNKNOWN_ORDER: Final = "5"
-"""A value of OrdRejReason (103)."""
+"""The OrdRejReason (103) for an unknown order."""
 
 
 class FixConnector:
-    """Implements `core.gateway.connector.Connector`, `VenueClock` and `NumbersMessages`."""
+    """Connector for a FIX 4.4 venue. Implements `Connector`, `VenueClock` and `NumbersMessages`."""
 
     def __init__(
         self,
@@ -80,8 +80,11 @@ class FixConnector:
         replays: bool = True,
         counterparty: Counterparty | None = None,
     ) -> None:
-        """`counterparty` says it all; without it `target` is the venue's CompID, `credentials` None means that it wants
-        no signature, and `asks_account` False that it answers for orders alone. `replays`: it is our own venue."""
+        """`counterparty` describes the venue. Without it, `target` is the venue's CompID, and `asks_account` False
+        means that the venue supports only queries about orders.
+
+        `credentials` is None if the Logon needs no signature. `replays` is True for the session's own venue.
+        """
         if counterparty is None:
             questions = frozenset(QUESTIONS if asks_account else (ORDERS,))
             counterparty = Counterparty(target=target, questions=questions)
@@ -127,13 +130,12 @@ class FixConnector:
         return self._party.logon_fields(self._credentials(), sequence, sent)
 
     def distrust_numbers(self) -> None:
-        """See `NumbersMessages.distrust_numbers`. They are reset only after a Logon with them has failed."""
+        """Mark the sequence numbers as possibly outdated. They are reset only after a Logon with them has failed."""
         self._distrusts_numbers = True
 
     # Connecting
 
     async def connect(self, handler: LinkHandler) -> None:
-        """See `Connector.connect`."""
         self._opened = asyncio.get_running_loop().create_future()
         self._handler = handler
         try:
@@ -157,7 +159,7 @@ class FixConnector:
             await self._check_market()
 
     async def _check_market(self) -> None:
-        """The venue must trade our instruments in our ticks and lots, else every number would be wrong."""
+        """Raise ConnectorError unless the venue trades the session's instruments with the same tick and lot sizes."""
         request_id = str(self._take_id())
         (listed,) = await self._ask(request_id, "x", [(320, request_id), (559, 4)], lambda message: True)
         with reading("SecurityList"):
@@ -178,7 +180,6 @@ class FixConnector:
                 )
 
     async def close(self) -> None:
-        """See `Connector.close`."""
         self._handler = None
         connection, self._connection = self._connection, None
         if connection is not None:
@@ -189,11 +190,10 @@ class FixConnector:
     # Orders
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
-        """See `Connector.encode`. A session's messages are numbered as they leave: the body is built then."""
+        """Return the order with an empty body: a FIX message is built when it is sent and gets its sequence number."""
         return EncodedOrder(request, self._settings.now_ms(), b"")
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.place`."""
         request = order.request
         if not self._is_open(answered):
             return
@@ -203,7 +203,6 @@ class FixConnector:
         self._send("D", self._party.with_fields(self._messages.new_order(request, timestamp(self._now_s()))))
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
-        """See `Connector.cancel`."""
         if not self._is_open(answered):
             return
         cancel_id = f"c-{self._take_id()}"
@@ -213,10 +212,9 @@ class FixConnector:
         self._send("F", self._party.with_fields(pairs, OF_ANY))
 
     def recall_unsent(self, reason: str) -> None:
-        """See `Connector.recall_unsent`: `place` writes at once."""
+        """Do nothing, because `place` writes at once."""
 
     def advance(self, step: int) -> Future[int]:
-        """See `Connector.advance`."""
         future: Future[int] = asyncio.get_running_loop().create_future()
         if not self.replays:
             fail(future, ConnectorError("this venue does not replay; it keeps its own time"))
@@ -241,10 +239,9 @@ class FixConnector:
             except FixError as unreadable:
                 fail(future, ConnectorError(f"{ADVANCE}: {unreadable}"))
 
-    # Questions
+    # Queries
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
-        """See `Connector.query`."""
         request_id = str(self._take_id())
         pairs = self._party.with_fields([*self._messages.names(request), (790, request_id)], OF_ANY)
         try:
@@ -267,7 +264,7 @@ class FixConnector:
         return replace(update, trades=tuple(found.trade for found in trades))
 
     async def open_orders(self) -> Sequence[VenueUpdate]:
-        """See `Connector.open_orders`. Where nobody tells, each order is asked after by itself."""
+        """Return the open orders. Empty if the venue cannot list them; each order is then queried separately."""
         if ORDERS not in self._party.questions:
             return []
         request_id = str(self._take_id())
@@ -277,7 +274,6 @@ class FixConnector:
             return [self._messages.update(report) for report in ours]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """See `Connector.trades_after`."""
         if TRADES not in self._party.questions:
             return []
         request_id = str(self._take_id())
@@ -294,7 +290,6 @@ class FixConnector:
             return [self._messages.account_trade(message) for message in messages if message.kind == "AE"]
 
     async def balances(self) -> Balances | None:
-        """See `Connector.balances`."""
         count = len(self._scale.instruments)
         if POSITIONS not in self._party.questions:
             return None
@@ -314,11 +309,11 @@ class FixConnector:
             return checked_balances(Balances(found.get(None, 0), tuple(found.get(at, 0) for at in range(count))))
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """See `Connector.cannot_arrive`: a session keeps its order, so what was sent before this question is there."""
+        """Wait for one round trip: FIX delivers in order, so all earlier messages have then arrived."""
         await self.open_orders()
 
     async def venue_time_ms(self) -> int:
-        """See `VenueClock.venue_time_ms`: the SendingTime of the venue's response to a status request."""
+        """Return the SendingTime of the venue's response to a status request."""
         request_id = str(self._take_id())
         first, *_ = await self._ask(request_id, "AF", [(584, request_id), (585, 7)], lambda m: m.get(912, "Y") == "Y")
         with reading("OrderMassStatusRequest"):
@@ -350,7 +345,7 @@ class FixConnector:
     async def _ask(
         self, request_id: str, kind: str, pairs: Pairs, is_last: Callable[[FixMessage], bool], order: str = ""
     ) -> list[FixMessage]:
-        """`order`: whose status it is about; not everybody repeats the id of such a request."""
+        """Send a request and return its responses. `order` matches them by ClOrdID if they omit the request id."""
         if self._connection is None or not self._connection.is_logged_on:
             raise ConnectorError(f"{kind}: no link to the venue")
         question = self._questions[request_id] = Question(is_last, self._store.next_out)
@@ -388,11 +383,11 @@ class FixConnector:
     # FixHandler
 
     def session_of(self, connection: FixConnection, first: FixMessage) -> FixSession | None:
-        """We initiate: nobody opens a session with us."""
+        """Accept no incoming session, because the gateway is always the initiator."""
         return None
 
     def logged_on(self, connection: FixConnection) -> None:
-        """The venue has answered our Logon."""
+        """Complete the connection attempt after the venue has accepted the Logon."""
         self._distrusts_numbers = self._must_reset = False
         if self._opened is not None and not self._opened.done():
             self._opened.set_result(None)
@@ -427,7 +422,7 @@ class FixConnector:
         if kind in PENDING:
             return
         if kind in CORRECTION:
-            # The fill stands in the journal. Connecting anew compares balances, and takes the venue's.
+            # The fill stays in the journal. Reconnecting compares the balances and adopts the venue's.
             raise FixError(
                 f"the venue corrected or cancelled trade {message.get(19)} of order {name}; reconciling balances"
             )
@@ -439,7 +434,7 @@ class FixConnector:
             return
         update = self._messages.update(message)
         if placed is not None and placed.ends_at_once and update.state not in FINAL:
-            # More is on its way at once: the answer is how the order ends.
+            # An IOC or FOK order ends at once, so wait for its final report.
             placed = None
         cancel = self._cancels.pop(message.get(11) or "", None)
         if cancel is not None:
@@ -451,7 +446,7 @@ class FixConnector:
             self._handler.updated(update)
 
     def _take_duplicate(self, message: FixMessage) -> None:
-        """The venue has that order already, on the same terms: ask it for all of it."""
+        """Handle a status report that says the venue already has the order: NoAnswer causes a full lookup."""
         placed = self._orders.pop(self._messages.client_order_id(message), None)
         if placed is not None:
             placed.answer(NoAnswer("the venue holds this order already"))
@@ -462,10 +457,10 @@ class FixConnector:
             cancel.answer(Refusal(*_code(message.get(58) or "refused")))
 
     def _take_refused(self, message: FixMessage) -> None:
-        """A reject of the session or of the application names our message by its number."""
+        """Fail the request that a Reject or BusinessMessageReject names by its sequence number."""
         number, text = message.integer(45, 0), message.get(58) or f"refused by {message.kind}"
         if message.kind == REJECT and message.integer(373, 0) in (COMP_ID_PROBLEM, SENDING_TIME):
-            return  # the session ends, and what became of its orders is asked
+            return  # the session ends, and its orders are then looked up
         for pending in (self._orders, self._cancels):
             for name in [name for name, placed in pending.items() if placed.number == number]:
                 pending.pop(name).answer(_rejection(message, text))
@@ -475,12 +470,11 @@ class FixConnector:
                 fail(question.future, Refused(f"refused: {text}", is_unknown))
 
     def drained(self, connection: FixConnection) -> None:
-        """Every message of one read was handed over."""
         if self._handler is not None and connection is self._connection:
             self._handler.drained()
 
     def closed(self, connection: FixConnection, reason: str) -> None:
-        """The link is gone; the session stays."""
+        """Handle a lost connection. The FIX session and its sequence numbers are kept."""
         if connection is not self._connection:
             return
         self._connection = None
@@ -515,13 +509,13 @@ def _rejection(message: FixMessage, text: str) -> Refusal | NoAnswer:
 
 
 def _is_last_trade(message: FixMessage) -> bool:
-    """The acknowledgement says how many follow: none ends it, else the last report does."""
+    """Return whether a message ends a trade query: an acknowledgement of zero reports, or the last report."""
     if message.kind == "AQ":
         return message.integer(748, 0) == 0
     return message.get(912) == "Y"
 
 
 def _code(text: str) -> tuple[int, str]:
-    """Our venue's code and words; another's text has no code."""
+    """Split our own venue's error text into code and message. Text without a leading code gets code 0."""
     first, _, rest = text.partition(" ")
     return (int(first), rest) if re.fullmatch(r"-?[0-9]{1,9}", first) else (0, text)

@@ -23,13 +23,14 @@ _ENDS: Final = {
     "C": OrderState.EXPIRED,
 }
 _FOR_THE_DAY: Final = "3B"
-"""Done for day, and calculated: an order that goes on another day has a quantity left."""
+"""OrdStatus values "done for day" and "calculated". Such an order is still open if it has a LeavesQty."""
 _LIVES: Final = "01579ADE"
-"""New, partially filled, replaced, stopped, suspended, pending new, accepted for bidding, pending replace."""
+"""OrdStatus values of a live order: new, partially filled, replaced, stopped, suspended, pending new, accepted for
+bidding, pending replace."""
 PENDING: Final = frozenset("6AE")
-"""ExecTypes (150) of what the venue has yet to decide: pending cancel, pending new, pending replace."""
+"""ExecTypes (150) of undecided requests: pending cancel, pending new, pending replace."""
 CORRECTION: Final = frozenset("GH")
-"""ExecTypes of a trade that the venue corrects or takes back."""
+"""ExecTypes of a trade correction and a trade cancel."""
 _TRADE: Final = frozenset("F12")
 """ExecTypes of a fill; 1 and 2 are those of FIX 4.2, which some parties still write."""
 _REASONS: Final = {"C": "not filled at once", "4": "cancelled", "3": "done for the day", "B": "done for the day"}
@@ -42,15 +43,15 @@ _TIME_IN_FORCE: Final = {
 
 
 class FixMessages:
-    """Builds bodies and reads reports. Readers raise FixError or ValueError on what is no such message."""
+    """Builds FIX message bodies and parses reports. A malformed report raises FixError or ValueError."""
 
     def __init__(self, scale: MarketScale, numbers_trades: bool = True) -> None:
-        """`numbers_trades`: the venue's trades have numbers that rise, so that they can be asked for by them."""
+        """`numbers_trades` is True if the venue's trade ids are increasing numbers, by which trades can be queried."""
         self._scale = scale
         self._numbers_trades = numbers_trades
 
     def new_order(self, request: OrderRequest, sent: str) -> Pairs:
-        """NewOrderSingle."""
+        """Return the body of a NewOrderSingle."""
         scale = self._scale
         pairs: Pairs = [
             (11, request.client_order_id),
@@ -68,13 +69,13 @@ class FixMessages:
         return pairs
 
     def cancel(self, request: OrderRequest, cancel_id: str, sent: str) -> Pairs:
-        """OrderCancelRequest."""
+        """Return the body of an OrderCancelRequest."""
         quantity = self._scale.lots[request.instrument].text(request.quantity_lots)
         pairs = [*self.names(request), (41, request.client_order_id), (60, sent), (38, quantity)]
         return [(tag, cancel_id if tag == 11 else value) for tag, value in pairs]
 
     def names(self, request: OrderRequest) -> Pairs:
-        """What names an order, as in OrderStatusRequest."""
+        """Return the fields that identify an order, as in an OrderStatusRequest."""
         return [
             (11, request.client_order_id),
             (55, self._scale.instruments[request.instrument]),
@@ -82,15 +83,15 @@ class FixMessages:
         ]
 
     def client_order_id(self, message: FixMessage) -> str:
-        """The order that an ExecutionReport is about: a cancel's report names it as OrigClOrdID."""
+        """Return the id of an ExecutionReport's order. A cancel's report has it in OrigClOrdID."""
         return message.get(41) or message.text(11)
 
     def is_ours(self, message: FixMessage) -> bool:
-        """Whether a report is of an instrument of this session; the account may trade others elsewhere."""
+        """Return whether a report is for an instrument of this session; the account may also trade others."""
         return message.get(55) in self._scale.index
 
     def update(self, message: FixMessage, trades: tuple[VenueTrade, ...] = ()) -> VenueUpdate:
-        """An ExecutionReport; `trades` those that were asked for apart."""
+        """Parse an ExecutionReport. `trades` are the order's trades, if fetched separately."""
         status, instrument = message.text(39), self._instrument(message)
         filled = self._count(self._scale.lots[instrument], message.text(14))
         if message.get(150) in _TRADE and message.get(32):
@@ -110,7 +111,7 @@ class FixMessages:
         )
 
     def value_quanta(self, message: FixMessage) -> int:
-        """What all fills of a report's order are worth, by their average price."""
+        """Return the total value of an order's fills, from the report's AvgPx and CumQty."""
         instrument = self._instrument(message)
         filled = self._count(self._scale.lots[instrument], message.text(14))
         average_ticks = decimal_of(message.text(6)) / self._scale.ticks[instrument].step
@@ -130,14 +131,14 @@ class FixMessages:
         return OrderState.PARTIALLY_FILLED if filled else OrderState.ACCEPTED
 
     def account_trade(self, message: FixMessage) -> AccountTrade:
-        """A TradeCaptureReport."""
+        """Parse a TradeCaptureReport."""
         side = 1 if message.text(54) == "1" else -1
         return checked_account_trade(
             AccountTrade(_order_number(message.get(37)), self._instrument(message), side, self._fill(message))
         )
 
     def position(self, message: FixMessage) -> tuple[int | None, int]:
-        """Instrument and lots of a PositionReport; None and cash quanta of the account's money."""
+        """Parse a PositionReport into (instrument, lots), or into (None, quanta) for the cash."""
         if message.get(707) == "CASH":
             return None, self._scale.quantum.count(message.text(708))
         instrument = self._instrument(message)
@@ -146,7 +147,7 @@ class FixMessages:
 
     @staticmethod
     def steps(message: FixMessage) -> dict[str, tuple[Decimal, Decimal]]:
-        """Tick and lot by symbol of a SecurityList that has such. Raises FixError for what are no steps."""
+        """Return (tick size, lot size) for each symbol that has both in a SecurityList. Raises FixError if invalid."""
         found: dict[str, dict[int, Decimal]] = {}
         name = ""
         for tag, value in body_of(message):
@@ -171,15 +172,15 @@ class FixMessages:
                 self._count(scale.lots[instrument], message.text(32)),
                 scale.ticks[instrument].count_nearest(
                     decimal_of(message.text(31))
-                ),  # some improve a price by less than a tick
+                ),  # some venues improve a price by less than a tick
                 scale.quantum.count_nearest(_fee(message)),
                 ts_ns,
             )
         )
 
     def _trade_number(self, message: FixMessage, ts_ns: int) -> int:
-        """SecondaryExecID (527) or TradeReportID (571) where they are such numbers; else by ExecID (17), which is
-        unique for a day."""
+        """Return SecondaryExecID (527) or TradeReportID (571) if it is a usable number. Otherwise number the trade by
+        its time and ExecID (17), which is unique within a day."""
         name = message.get(527) or message.get(571)
         if self._numbers_trades and name is not None and is_number(name):
             return int(name)
@@ -187,7 +188,7 @@ class FixMessages:
 
     @staticmethod
     def _count(scale: DecimalScale, text: str | None) -> int:
-        # QuickFIX writes 5.00 and 1E+2 for the same number as ours.
+        # QuickFIX may write numbers as 5.00 or 1E+2.
         return scale.count_decimal(decimal_of(text or "0"))
 
     def _instrument(self, message: FixMessage) -> int:
@@ -202,12 +203,12 @@ def _side(request: OrderRequest) -> str:
 
 
 def _order_number(text: str | None) -> int:
-    """OrderID (37) as a number; 0 for none, which is written so."""
+    """Return OrderID (37) as a number; 0 if it is missing or "NONE"."""
     return 0 if text in (None, "", "NONE") else number_of(text)
 
 
 def _fee(message: FixMessage) -> Decimal:
-    """Commission (12), which CommType (13) may say for each unit (1) or in per cent (2)."""
+    """Return a fill's total commission. Commission (12) is per unit if CommType (13) is 1, a percentage if it is 2."""
     fee, quantity = decimal_of(message.get(12) or "0"), decimal_of(message.text(32))
     factor = {"1": quantity, "2": quantity * decimal_of(message.text(31)) / 100}
     return fee * factor.get(message.get(13) or "3", Decimal(1))

@@ -12,21 +12,21 @@ from core.gateway.connector import Answer, ConnectorError, fail
 from core.protocols.fix_message import FixMessage
 
 ANSWER_BYTES_MAX: Final = 64 << 20
-"""Size of all messages that answer one request."""
+"""Maximum total size of the messages in one response."""
 ANSWER_FIELDS_MAX: Final = 3_000_000
-"""Fields in them: about 100,000 trade reports."""
+"""Maximum total number of fields in one response: about 100,000 trade reports."""
 
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """An order or a cancel."""
+    """An order or cancel request that awaits its response."""
 
     answered: Callable[[Answer], None]
     timer: asyncio.TimerHandle
     ends_at_once: bool
-    """It never rests."""
+    """True for an IOC or FOK order, which never rests in the book."""
     number: int
-    """MsgSeqNum of its message."""
+    """MsgSeqNum of the request."""
 
     def answer(self, answer: Answer) -> None:
         self.timer.cancel()
@@ -34,7 +34,7 @@ class Placed:
 
 
 class Refused(ConnectorError):
-    """A question that the venue does not answer; `is_unknown`: as it knows nothing of that name."""
+    """The venue rejected a query. `is_unknown` means that it does not know the requested id."""
 
     def __init__(self, text: str, is_unknown: bool) -> None:
         super().__init__(text)
@@ -42,7 +42,7 @@ class Refused(ConnectorError):
 
 
 class Question:
-    """A request whose answer is one message or several. Needs a running loop."""
+    """A pending query whose response is one or several messages. Needs a running loop."""
 
     def __init__(self, is_last: Callable[[FixMessage], bool], number: int) -> None:
         self.number = number

@@ -13,9 +13,10 @@ from core.protocols.fix_session import REJECT
 
 BUSINESS_REJECT: Final = "j"
 _SESSION_REASONS: Final = frozenset(map(str, range(18)))
-"""The defined faults of a message, which keep it from the application. 99 is "other"."""
+"""The SessionRejectReasons that prove a message never reached the application: all but 99, "other"."""
 _BUSINESS_REASONS: Final = frozenset("12356")
-"""Unknown id, unknown security, unsupported type, missing field, not authorised. Not "other" or "not available"."""
+"""The BusinessRejectReasons that prove a refusal: unknown id, unknown security, unsupported type, missing field, not
+authorised. "Other" and "not available" do not."""
 _DUPLICATES: Final = ("6", "7")
 
 
