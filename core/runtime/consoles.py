@@ -1,7 +1,7 @@
-"""Where output goes: results to standard output; progress, remarks and errors to standard error.
+"""Console output: results go to standard output; progress, remarks and errors go to standard error.
 
-Symbols, headlines, file names and what a venue answers are somebody else's text: nothing here takes text for markup,
-and no control character reaches a terminal or a log.
+Symbols, headlines, file names and venue responses are untrusted text. So nothing here interprets markup, and no control
+character reaches a terminal or a log.
 """
 
 from __future__ import annotations
@@ -23,24 +23,27 @@ from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 
 _GROUPED: Final = re.compile(r"[-+]?\d{1,3}(,\d{3})+(\.\d+)?")
-"""A number with thousands separators, which `awk` would read up to the first of them."""
+"""Matches a number with thousands separators, which `awk` would read only up to the first comma."""
 
 
 class PlainConsole(Console):
-    """Shows text as it is: brackets are no markup, colons no emoji, an escape sequence does nothing."""
+    """A console that prints text literally: it interprets no markup or emoji codes, and strips control characters."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**({"markup": False, "emoji": False} | options))
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         for segment in super().render(renderable, options):
-            # what moves the cursor is rich's own
+            # Control segments, such as cursor movements, come from rich itself and are kept.
             yield segment if segment.control else segment._replace(text=without_controls(segment.text))
 
 
 class ResultsConsole(PlainConsole):
-    """Standard output. On a terminal rich draws as always; a file or a pipe gets plain text, where a row of a table is
-    a line with tabs between its columns, and nothing is folded."""
+    """The console for standard output.
+
+    A terminal gets rich's usual rendering. A file or pipe gets plain, unwrapped text, with one tab-separated line per
+    table row.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,7 +51,7 @@ class ResultsConsole(PlainConsole):
         self._remarks.soft_wrap = not self._remarks.is_terminal
 
     def remarks(self) -> Console:
-        """For progress, remarks and errors."""
+        """Return the console for progress, remarks and errors."""
         # A progress bar of another console would be drawn over results on the same terminal.
         return self if sys.stdout.isatty() and sys.stderr.isatty() else self._remarks
 
@@ -84,7 +87,7 @@ class ResultsConsole(PlainConsole):
         return " ".join(text.split())
 
     def on_broken_pipe(self) -> None:
-        """The reader has what it wants, as `head` has: end as a program does that the signal ends."""
+        """Exit with the status of a process killed by SIGPIPE, because the reader (`head`, say) has closed the pipe."""
         try:
             super().on_broken_pipe()
         except SystemExit:
@@ -92,19 +95,19 @@ class ResultsConsole(PlainConsole):
 
 
 def remarks(console: Console) -> Console:
-    """Where progress, remarks and errors go when results go to `console`: beside them, where they are piped."""
+    """Return the console for progress, remarks and errors that accompany results printed to `console`."""
     return console.remarks() if isinstance(console, ResultsConsole) else console
 
 
 def print_error(error: object, console: Console) -> None:
-    """`tradetui: …` on standard error, or to whatever other console results go. URLs are masked."""
+    """Print `tradetui: ERROR`, with URLs masked, to the console that `remarks` chooses."""
     remarks(console).print(Text(mask_text(f"tradetui: {error}"), "bold red"))
 
 
 def show_every_character() -> None:
-    """Write UTF-8 whatever the locale says: terminals read it, and so do files' readers.
+    """Make standard output and standard error use UTF-8, whatever the locale.
 
-    Who sets PYTHONIOENCODING gets that encoding, with a question mark for what it lacks.
+    If PYTHONIOENCODING is set, that encoding is kept, and characters that it lacks become question marks.
     """
     encoding = None if os.environ.get("PYTHONIOENCODING") else "utf-8"
     for stream in (sys.stdout, sys.stderr):

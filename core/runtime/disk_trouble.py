@@ -1,4 +1,4 @@
-"""Explains errors of files and folders to the user: the cause, and what to do."""
+"""Explains file system errors to the user: the cause, and what to do."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ _WAYS_OUT: Final = {
 
 
 def explained(error: OSError) -> str:
-    """A sentence; without a way out where none is known."""
+    """Describe `error` in one sentence, with advice if any is known for its errno."""
     place = f"{error.filename}: " if error.filename is not None else ""
     advice = _WAYS_OUT.get(error.errno or 0, "")
     return f"{place}{error.strerror or error}{'; ' if advice else ''}{advice}"
 
 
 _ROOM_MIN_BYTES: Final = 1 << 20
-"""With less, a process that starts finds no room for its files."""
+"""Free space below which a starting process cannot create its files."""
 _FULL_DISK: Final = "the disk that holds "
 _NO_ROOM: Final = tuple(os.strerror(number) for number in (errno.ENOSPC, errno.EDQUOT))
 
 
 def is_full(folder: Path) -> bool:
-    """Whether the disk that holds `folder` has no room for a process's files, as far as the system tells."""
+    """Return whether the disk that holds `folder` is out of space or inodes; False if that cannot be determined."""
     try:
         disk = os.statvfs(folder)
     except OSError:
@@ -46,16 +46,16 @@ def is_full(folder: Path) -> bool:
 
 
 def full_disk(folder: Path) -> str:
-    """What to do about the full disk that holds `folder`; empty where there is room."""
+    """Return a message with advice if the disk that holds `folder` is full, or else an empty string."""
     return f"{_FULL_DISK}{folder} is full: free some space; stopped processes then restart" if is_full(folder) else ""
 
 
 def full_disk_in(phase: str) -> str:
-    """What a monitor's word on the whole swarm says of a full disk (`full_disk`); empty where it says nothing."""
+    """Extract the message of `full_disk` from a swarm's `phase` text; empty if it contains none."""
     _, found, rest = phase.partition(_FULL_DISK)
     return found + rest
 
 
 def names_full_disk(cause: str) -> bool:
-    """Whether the text of an error says that there was no room, or no more for this user."""
+    """Return whether an error message reports a full disk or an exceeded quota."""
     return any(words in cause for words in _NO_ROOM)

@@ -11,18 +11,18 @@ from net.transport.udp import parse_links
 
 
 def timer_scale(settings: Settings) -> float:
-    """Return how much longer heartbeat intervals and link timeouts are, because `election_timeout_ms` was raised."""
+    """Return the factor, at least 1, by which a raised `election_timeout_ms` stretches heartbeats and timeouts."""
     default_ms: float = Settings.model_fields["election_timeout_ms"].default
     return max(1.0, settings.election_timeout_ms / default_ms)
 
 
 def transport_settings(settings: Settings) -> TransportSettings:
-    """For nodes and the gateway. What the toggles say is set as they change.
+    """Return the transport settings of nodes and gateways. Toggles are applied separately, as they change.
 
-    On emulated links a peer counts as gone only after several round trips more. Raises ConfigError where the library
-    that `quic` names cannot be used.
+    On emulated links the timeouts grow by several round trips. Raises ConfigError if the library named by `quic` cannot
+    be used.
     """
-    from net.transport.fast_path import qh3_trouble  # it imports QUIC, which most users of this module do without
+    from net.transport.fast_path import qh3_trouble  # imports QUIC, which most users of this module do not need
 
     if settings.quic == "qh3" and (trouble := qh3_trouble()):
         raise ConfigError(f"quic = {settings.quic!r}: {trouble}")
@@ -42,16 +42,15 @@ def transport_settings(settings: Settings) -> TransportSettings:
 
 
 def monitor_transport_settings(push_interval_s: float) -> TransportSettings:
-    """For whoever looks on: it is pushed news each `push_interval_s`, so silence shows without frequent pings."""
+    """Return a monitor's transport settings. Pushes arrive every `push_interval_s`, so it needs few heartbeats."""
     return TransportSettings(heartbeat_s=1.0, dead_after_s=max(1.0, 2.5 * push_interval_s))
 
 
 def listen_address(entry: RosterEntry, listen: str | None, *, has_joined: bool = False) -> tuple[str, int]:
-    """Where a process listens: its roster's address, or `listen` (`host:port`).
+    """Return the address that a process listens on: `listen` (`host:port`) if given, or else its roster address.
 
-    Beyond loopback it must be asked for twice, so that nothing is opened to a network by accident: by `--listen`, and
-    by a roster that lists the member at an address which others can reach. A host that `has_joined` asked for its
-    address then. Raises SessionError.
+    So that no port is exposed by accident, a non-loopback address needs both `--listen` and a non-loopback address in
+    the roster. A host that `has_joined` chose its address when it joined, and needs no `--listen`. Raises SessionError.
     """
     if entry.address is None:
         raise SessionError(f"the roster gives {entry.name} no address to listen on")
@@ -83,8 +82,8 @@ def peer_name(peer: int) -> str:
 
 
 def refusal(event: PeerEvent, roster: Roster) -> str:
-    """A refused link in words. Who never proved an identity is told by the address, which may be a member's."""
-    from net.transport.link import HandshakeRefusal  # it brings QUIC, which most who ask for addresses do without
+    """Describe a refused link. An unauthenticated peer is named by its address, or by the member at that address."""
+    from net.transport.link import HandshakeRefusal  # imports QUIC, which most users of this module do not need
 
     if event.peer is not None:
         return f"link to {peer_name(event.peer)} refused: {event.reason}"

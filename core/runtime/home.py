@@ -18,7 +18,7 @@ def home_directory() -> Path:
 
 
 def sessions_root() -> Path:
-    """Where sessions live: `TRADETUI_HOME`, else the user's state directory; resolved, as a `Session` is."""
+    """Return the folder that holds the sessions, with links resolved as in `Session.directory`."""
     return (home_directory() / "sessions").resolve()
 
 
@@ -28,7 +28,7 @@ def unnamed_session_directory() -> Path:
 
 
 def trust_marker(directory: Path, evidence: bytes) -> Path:
-    """Return the file whose existence says that the session in `directory` is trusted while `evidence` is unchanged.
+    """Return the marker file whose existence means that a session is trusted as long as `evidence` is unchanged.
 
     The file is outside the session, so a session cannot vouch for itself.
     """
@@ -36,7 +36,7 @@ def trust_marker(directory: Path, evidence: bytes) -> Path:
 
 
 def set_trust_marker(directory: Path, evidence: bytes) -> None:
-    """Create the file of `trust_marker`, and drop the markers of sessions that are gone. Raises OSError."""
+    """Create the `trust_marker` file, and delete the markers of sessions that are gone. Raises OSError."""
     marker = trust_marker(directory, evidence)
     marker.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     for other in marker.parent.iterdir():

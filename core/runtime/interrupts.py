@@ -10,10 +10,10 @@ from contextlib import contextmanager
 
 @contextmanager
 def ended_by_interrupt() -> Iterator[None]:
-    """Let Ctrl-C end the process at once, without a word.
+    """Let Ctrl-C end the process immediately and silently while the block runs.
 
-    Python would raise KeyboardInterrupt wherever it is: in an import with a traceback, and DuckDB makes another error
-    of it. Who handles the signal already, or ignores it, goes on doing so.
+    KeyboardInterrupt would print a traceback during an import, and DuckDB turns it into another error. An existing
+    SIGINT handler is left in place.
     """
     is_main = threading.current_thread() is threading.main_thread()
     if not is_main or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:

@@ -1,5 +1,6 @@
-"""Lets trading start before the kernels are compiled: a separate process compiles them, numpy computes meanwhile, and
-each kernel is switched over once its compiled form is in the cache.
+"""Lets trading start before the kernels are compiled.
+
+A separate process compiles them while numpy stands in. Each kernel is switched over once it is in the cache.
 """
 
 from __future__ import annotations
@@ -12,25 +13,25 @@ from core.runtime.module_command import module_command
 from kernels import cache, readiness
 
 CAPTION: Final = "numpy kernels"
-"""How the caption begins that stands beside everything computed meanwhile."""
+"""Start of the caption shown with every result computed while some kernels are not compiled."""
 POLL_S: Final = 0.2
 LAST_WORDS: Final = 300
-"""Characters of what a compiler that failed said last."""
+"""Number of characters kept from the last output line of a failed compiler process."""
 
 
 class CompilerError(RuntimeError):
-    """The process that compiles failed; the text is its last line."""
+    """The compiler process failed. The message is its last line of output."""
 
 
 def all_compiled() -> bool:
-    """Whether the cache holds every kernel of the trading loop in its present state."""
+    """Return whether the cache holds an up-to-date version of every kernel of the trading loop."""
     return all(cache.is_compiled(name) for name in readiness.TRADING)
 
 
 async def compile_in_subprocess(say: Callable[[str], None]) -> None:
-    """Compile the kernels of the trading loop into the cache; `say` has its progress, `3 of 8: dtw_topk 1.93 s`.
+    """Compile the trading loop's kernels into the cache. Raises CompilerError.
 
-    The subprocess is killed where the caller is cancelled. Raises CompilerError.
+    `say` receives progress lines such as `3 of 8: dtw_topk 1.93 s`. Cancelling the call kills the subprocess.
     """
     process = await asyncio.create_subprocess_exec(
         *module_command("kernels.warm"),
@@ -53,11 +54,11 @@ async def compile_in_subprocess(say: Callable[[str], None]) -> None:
 
 
 class KernelSwitch:
-    """Has a process trade on numpy until each kernel is compiled. One a process: what it switches is the process's."""
+    """Runs each kernel on numpy until it is compiled. Create only one per process: the switches are global."""
 
     def __init__(self) -> None:
-        """Loads what the cache holds, before anything waits for this process, and postpones the rest."""
-        # here, so that the supervisor does not load numba for it
+        """Load the cached kernels now, before anything waits for this process, and postpone the others."""
+        # Imported here, so that the supervisor does not load numba.
         from kernels.warm import KERNELS
 
         self._missing = [kernel for kernel in KERNELS if not cache.is_compiled(kernel.name)]
@@ -68,19 +69,19 @@ class KernelSwitch:
 
     @property
     def missing(self) -> int:
-        """Kernels that answer from numpy."""
+        """Number of kernels that still run on numpy."""
         return len(self._missing)
 
     @property
     def captions(self) -> tuple[str, ...]:
-        """What must stand beside every figure made now."""
+        """The captions to show with every result computed now; empty once all kernels are compiled."""
         if not self._missing:
             return ()
         of = len(readiness.TRADING)
         return (f"{CAPTION}: {of - len(self._missing)} of {of} compiled",)
 
     async def run(self) -> None:
-        """Switch each kernel over once it is in the cache, loading it in a thread; returns after the last."""
+        """Load each kernel in a thread as soon as it is in the cache. Return when all are loaded."""
         while self._missing:
             for kernel in [kernel for kernel in self._missing if cache.is_compiled(kernel.name)]:
                 await asyncio.to_thread(readiness.load, kernel.name, kernel.warm)

@@ -1,8 +1,8 @@
-"""Which versions of aioquic, numba and Textual we know well enough to use their private parts.
+"""Lists the versions of aioquic, numba and Textual whose private APIs tradetui may use.
 
-With a known version, connections, kernels and screens use private parts of these libraries, which is faster. With any
-other version they use only the public ones, with the same results. TRADETUI_PLAIN_LIBRARIES=aioquic,numba,textual
-forces the public way for the libraries that it names.
+With a known version, connections, kernels and screens use private APIs of these libraries, which is faster. With any
+other version they use only the public APIs, with the same results. TRADETUI_PLAIN_LIBRARIES=aioquic,numba,textual
+forces the public APIs for the libraries that it names.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ KNOWN_VERSIONS: Final = {
 
 
 def fast_path(library: str) -> bool:
-    """Whether private parts of `library`, one of `KNOWN_VERSIONS`, are used."""
+    """Return whether the private APIs of `library`, a key of `KNOWN_VERSIONS`, are used."""
     return version(library) in KNOWN_VERSIONS[library] and not _asked_plain(library)
 
 
@@ -32,7 +32,7 @@ def _asked_plain(library: str) -> bool:
 
 
 def path_taken(library: str) -> str:
-    """The version and the path taken, and where that is the plain one, why and the way out."""
+    """Describe a library's installed version and whether its fast path is used, with the reason if it is not."""
     installed, known = version(library), ", ".join(KNOWN_VERSIONS[library])
     if fast_path(library):
         return f"{installed}, fast path"

@@ -18,7 +18,7 @@ _URL: Final = re.compile(
     re.DOTALL,
 )
 _SERVER_PAIR: Final = re.compile(r"https?://[\w.-]+(?::\d+)?/?,\s*wss?://[\w.-]+(?::\d+)?/?")
-"""A `market_address` with one server for requests and one for streams. It has no room for a secret."""
+"""Matches a `market_address` with separate servers for requests and streams. That form cannot contain a secret."""
 _URL_IN_TEXT: Final = re.compile(rf'{_SCHEME}[^\s"<>\\]+')
 _PUNCTUATION: Final = ".,;:)'`…"
 """Characters that end the sentence around a URL rather than the URL."""
@@ -28,7 +28,7 @@ _SECRET_FLAG: Final = re.compile(rf"-[\w.-]{{0,40}}{_SECRET_NAME}", re.IGNORECAS
 _SECRET_ASSIGNMENT: Final = re.compile(
     rf"""({_SECRET_NAME}(?:=|["']\s?:\s?)|(?<!\S)-[\w.-]{{0,40}}{_SECRET_NAME}\s).+""", re.IGNORECASE | re.DOTALL
 )
-"""Masks the rest of the word, which may be a whole script or JSON text: the end of the value is not known."""
+"""Matches a secret's name and the rest of the argument, because in a script or JSON the value's end is unknown."""
 _SHORT_CHARACTERS_MAX: Final = 7
 _SECRETS_MAX: Final = 32
 _SECRET_CHARACTERS_MIN: Final = 4
@@ -36,7 +36,7 @@ _SECRET_CHARACTERS_MIN: Final = 4
 
 
 def mask_url(url: str, *, whole_path: bool = False) -> str:
-    """Return `url` with its secrets replaced by `***`. Text that is no URL, such as a file name, is unchanged.
+    """Return `url` with its secrets replaced by `***`. Text that is not a URL, such as a file name, is unchanged.
 
     A path segment counts as a token unless it consists of words and short numbers. `whole_path` masks every segment:
     the path of a webhook is its password.
@@ -77,8 +77,9 @@ def mask_text(text: str, *urls: str) -> str:
 
 
 def mask_command(words: Sequence[str]) -> str:
-    """Return a command line as a shell would take it, with its URLs masked, and the values of arguments whose names
-    suggest a secret: `--api-key X`, `--password=X`, `TOKEN=X`.
+    """Return a shell-quoted command line with its secrets masked.
+
+    It masks URLs, and the values of arguments whose names suggest a secret: `--api-key X`, `--password=X`, `TOKEN=X`.
     """
     shown, is_secret = [], False
     for word in words:

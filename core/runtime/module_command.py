@@ -12,16 +12,16 @@ KEY_VARIABLE: Final = "TRADETUI_VENUE_API_KEY"
 SECRET_VARIABLE: Final = "TRADETUI_VENUE_API_SECRET"
 PASSPHRASE_VARIABLE: Final = "TRADETUI_VENUE_API_PASSPHRASE"
 KEY_VARIABLES: Final = (KEY_VARIABLE, SECRET_VARIABLE, PASSPHRASE_VARIABLE)
-"""A venue's keys: no process but the gateway is given them."""
+"""Environment variables with the venue's keys. Only the gateway process receives them."""
 ONE_THREAD: Final = {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"}
-"""A node's matrix products are small: threads of several nodes would only take the cores from one another."""
+"""Limits BLAS to one thread. A node's matrix products are small, so more threads would only compete for cores."""
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
-    """The command line that runs `module` in this Python.
+    """Return the command line that runs `module` in this Python interpreter.
 
-    `-P` keeps the current folder off the path: a project with a `core/` of its own would have that run in place of
-    ours. A checkout that is not installed is found by the current folder alone, and then it stays on the path.
+    `-P` keeps the current folder off `sys.path`, where another project's `core/` would shadow ours. It is omitted if
+    the current folder is our checkout, which may not be installed.
     """
     if needs_launcher():
         return [sys.executable, "-P", str(LAUNCHER), "-m", module, *arguments]

@@ -12,8 +12,7 @@ from core.runtime.masking import mask_values
 
 
 def output_file(text: str) -> Path:
-    """The type of an argument that names a file to write at the end. Raises argparse.ArgumentTypeError, which names
-    the argument, where nothing can be written there."""
+    """Parse the path of an output file, as an argparse type. Raises ArgumentTypeError if it is not writable."""
     path = Path(text)
     if path.is_dir():
         raise argparse.ArgumentTypeError(f"{path} is a folder; give the path of an output file instead")
@@ -25,7 +24,7 @@ def output_file(text: str) -> Path:
 
 
 def add_json_flag(parser: argparse.ArgumentParser) -> None:
-    """`--json FILE`, beside what the command prints."""
+    """Add `--json FILE`, which saves a command's result in addition to printing it."""
     parser.add_argument("--json", type=output_file, metavar="FILE", help="also write the result to this file as JSON")
 
 

@@ -24,7 +24,7 @@ def one_line(text: str) -> str:
 
 
 def plain(text: str) -> str:
-    """`text` from another process, made safe to draw: control and zero-width characters become `?`."""
+    """Make untrusted text safe to draw, by replacing control and zero-width characters with `?`."""
     if text.isascii() and text.isprintable():
         return text
     return "".join(c if c.isprintable() and not unicodedata.combining(c) else "?" for c in text)
@@ -45,7 +45,7 @@ def as_cell(value: Cell) -> str:
 
 
 def age(seconds: float) -> str:
-    """`12 s`, `3 min 20 s`, `3 h 15 min`."""
+    """Format an age: `12 s`, `3 min 20 s`, `3 h 15 min`."""
     whole = max(0, int(seconds))
     if whole >= 3_600:
         return f"{whole // 3_600} h {whole // 60 % 60:02d} min"

@@ -33,15 +33,15 @@ def _end_process_on_failure(task: asyncio.Task[None]) -> None:
 
 
 def end_process(error: BaseException) -> NoReturn:
-    """End this process with code 1, from a callback of the loop or a task; the supervisor shows the traceback's end."""
+    """Print the traceback and exit with code 1, also from a task or callback. The supervisor shows its last lines."""
     traceback.print_exception(error)
     raise SystemExit(1)
 
 
 def end_at_once() -> NoReturn:
-    """End this process, whose work is done and whose files are closed, with code 0.
+    """Exit with code 0, skipping interpreter shutdown. All work must be done and all files closed.
 
-    Python's own end frees every object, one by one: half a second of a core for what a swarm's process has imported.
+    A normal exit frees every object, which takes a swarm process half a second of CPU time.
     """
     sys.stdout.flush()
     sys.stderr.flush()
@@ -55,45 +55,46 @@ def end_at_once() -> NoReturn:
 # round. In the monitor it took a sixth of the time.
 
 SELDOM: Final = (50_000, 20, 50)
-"""For processes that create almost no reference cycles."""
+"""Collector thresholds for processes that create almost no reference cycles."""
 
 SCREENS: Final = (10_000, 5, 5)
-"""For the monitor: each change of the screen leaves thousands of objects in reference cycles. With `SELDOM` they grew
-to 100 MB and took a second to collect; with these thresholds at most a quarter of a million wait.
+"""Collector thresholds for the monitor, where each change of screen leaves thousands of objects in cycles.
+
+With `SELDOM` they grow to 100 MB and take a second to collect; with these, at most 250,000 await collection.
 """
 
 
 def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collect: bool = True) -> None:
-    """Call once, after all imports: existing objects are never examined again, and new ones less often.
+    """Exempt all existing objects from garbage collection, and collect less often. Call it once, after the imports.
 
-    thresholds: as of `gc.set_threshold`: young allocations, young collections, middle collections.
-    collect: whether to free the garbage first. After imports alone, that takes 0.1 s and frees next to nothing.
+    `thresholds` are the arguments of `gc.set_threshold`. If `collect`, existing garbage is freed first; after imports
+    alone, that takes 0.1 s and frees almost nothing.
     """
     if collect:
         gc.collect()
     gc.freeze()
-    # The last collection, as Python ends, is to see them again: what it misses, duckdb reports as leaked.
+    # The final collection at exit must see the frozen objects, or duckdb reports them as leaked.
     atexit.register(gc.unfreeze)
     gc.set_threshold(*thresholds)
 
 
 def give_way() -> None:
-    """Never interrupt another process from now on. For processes that only watch; call it before threads start.
+    """Stop this process from preempting others. Meant for processes that only observe; call it before starting threads.
 
-    The process then waits for an idle core or the scheduler's next tick (some milliseconds), with the same share of a
-    core as before (Linux, sched(7): SCHED_BATCH, which needs no privilege). Threads and child processes inherit this.
-    Other systems ignore it.
+    When it wakes, the process waits for an idle core or the scheduler's next tick (a few milliseconds), but keeps its
+    share of CPU time. This is Linux's SCHED_BATCH (sched(7)), which needs no privilege and is inherited by threads and
+    child processes. On other systems the call does nothing.
     """
     if not hasattr(os, "SCHED_BATCH"):
         return
     try:
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     except PermissionError:
-        return  # a sandbox that forbids the call: the monitor works as well, and interrupts
+        return  # a sandbox forbids the call; the process still works, but may preempt others
 
 
 def processor_s(pid: int) -> float:
-    """User and system time that a process has used, in steps of 10 ms. Raises OSError where it is gone."""
+    """Return a process's user and system CPU time, to the nearest 10 ms. Raises OSError if it has exited."""
     try:
         times = psutil.Process(pid).cpu_times()
     except psutil.Error as error:
@@ -102,7 +103,7 @@ def processor_s(pid: int) -> float:
 
 
 def resident_bytes(pid: int | None = None) -> int:
-    """Return the resident memory of a process, by default this one. Raises OSError where it is gone."""
+    """Return the resident memory of a process, by default this one. Raises OSError if it has exited."""
     try:
         return int(psutil.Process(pid).memory_info().rss)
     except psutil.Error as error:

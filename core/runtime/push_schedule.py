@@ -1,6 +1,6 @@
-"""Schedules pushed updates at tenths of a second of the wall clock, the same instants in every process.
+"""Schedules pushed updates on ticks of 0.1 s of the wall clock, so that all processes push at the same instants.
 
-So a monitor wakes once for the updates of the whole swarm, and reads and acknowledges them together.
+A monitor then wakes once for the updates of the whole swarm, and reads and acknowledges them together.
 """
 
 from __future__ import annotations
@@ -17,12 +17,11 @@ PUSH_INTERVAL_S = 0.1
 BESIDE_INTERVAL_S = 0.4
 """Minimum push interval of all other members; each push costs CPU time at both ends."""
 BYTES_A_TICK = 32_768
-"""A larger push, such as the positions of a large market, waits a tenth of a second longer for each time that it is
-this large."""
+"""The push interval grows by one tick for each multiple of this size in a push, as with a large market's positions."""
 LARGEST_INTERVAL_S = 0.8
-"""However large a push is: of whom a monitor hears nothing for longer it soon takes to be away."""
+"""Cap on the interval that large pushes cause. After a longer silence a monitor soon considers a member lost."""
 LAST_WORD_S = 1.0
-"""So long a process that stops waits until monitors and recorder have its last push."""
+"""How long a stopping process waits for the monitors and the recorder to acknowledge its last push."""
 
 
 class PushSchedule:
@@ -34,7 +33,7 @@ class PushSchedule:
         leads: Callable[[], bool] = lambda: False,
         push_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`leads`: whether this process has cycles to tell of now. `push_bytes`: the size of its last push."""
+        """`leads()` returns whether this process is reporting cycles, and `push_bytes()` the size of its last push."""
         self._push = push
         self._leads = leads
         self._push_bytes = push_bytes
@@ -46,7 +45,7 @@ class PushSchedule:
         self._task = essential(self._push_forever())
 
     async def close(self) -> None:
-        """Push to everybody for the last time."""
+        """Stop the schedule, and send a final push to every subscriber."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -54,8 +53,9 @@ class PushSchedule:
             self._push(operator)
 
     def add(self, operator: int, interval_s: float) -> None:
-        """At the next tenth of a second, and from then on each `interval_s`, rounded to tenths of a second. Raises
-        ValueError or OverflowError for what is no finite number.
+        """Push to `operator` at the next tick, and then every `interval_s`, rounded to whole ticks.
+
+        Raises ValueError or OverflowError if `interval_s` is not finite.
         """
         self._ticks_a_push[operator] = _ticks(interval_s)
         self._new.add(operator)
@@ -68,27 +68,30 @@ class PushSchedule:
         last = _tick_now()
         while True:
             until_next_s = (last + 1) * PUSH_INTERVAL_S - time.time()
-            await asyncio.sleep(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S))  # also where the clock was set back
+            # capped in case the clock was set back
+            await asyncio.sleep(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S))
             tick = _tick_now()
             by_size = min(1 + self._push_bytes() // BYTES_A_TICK, _ticks(LARGEST_INTERVAL_S))
             at_least = by_size if self._leads() else max(by_size, _ticks(BESIDE_INTERVAL_S))
             for operator, ticks in list(self._ticks_a_push.items()):
                 every = max(ticks, at_least)
-                if tick // every != last // every or operator in self._new:  # also where ticks were missed
+                if tick // every != last // every or operator in self._new:  # also true if ticks were missed
                     self._new.discard(operator)
                     self._push(operator)
             last = tick
 
 
 def last_heard(events: Iterable[tuple[int, EventRow]], heard_ns: int) -> int:
-    """The number of the event that a subscriber heard last, by the time in it; 0 where there is no such event: those
-    kept are newer then, or of a later process. Times are not compared, since a clock may be set back.
+    """Return the number of the event with timestamp `heard_ns`, the last one that a subscriber received.
+
+    Return 0 if there is none; the buffered events are then all newer, or from a restarted process. Timestamps are
+    matched exactly rather than ordered, because the clock may be set back.
     """
     return max((number for number, event in events if event.time_ns == heard_ns), default=0)
 
 
 def _tick_now() -> int:
-    """The nearest, since a timer may fire a moment early."""
+    """Return the nearest tick, because a timer may fire slightly early."""
     return round(time.time() / PUSH_INTERVAL_S)
 
 

@@ -1,7 +1,7 @@
 """Lists the sessions below the home directory, and removes old ones.
 
 Automatic removal never touches a session that is in use, or one that traded at an outside venue: its journal is the
-only local record of real orders. A session whose settings cannot be read may be such a one, so it is kept too.
+only local record of real orders. A session whose settings cannot be read may have done so, and is kept too.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ class StoredSession:
 
     directory: Path
     age_s: float
-    """Time since it last started or stopped. Negative if the clock was set back since."""
+    """Time since the session last started or stopped. Negative if the clock has been set back since."""
     state: State
-    """`running` has a supervisor; `in use` has none, but a process started by hand or a monitor."""
+    """`running` means that a supervisor runs it; `in use`, that only a monitor or a manually started process does."""
     venue: Venue
-    """`none` for a profiled program."""
+    """Where the session traded; `none` for a profiled program."""
 
     @property
     def is_active(self) -> bool:
@@ -40,12 +40,12 @@ class StoredSession:
 
     @property
     def is_disposable(self) -> bool:
-        """Whether it may be removed without the user naming it."""
+        """Whether the session may be removed automatically."""
         # A joined host's folder holds the only copy of its key.
         return not self.is_active and self.venue in ("embedded", "none") and not Session(self.directory).is_joined
 
     def size_bytes(self) -> int:
-        """Add up the sizes of its files."""
+        """Return the total size of the session's files."""
         total = 0
         for folder, _, files in os.walk(self.directory):
             for name in files:
@@ -55,7 +55,7 @@ class StoredSession:
 
 
 def _directories() -> list[Path]:
-    """A link points to a session that the user keeps elsewhere, so it does not count."""
+    """Return the session directories, skipping symbolic links to sessions that the user keeps elsewhere."""
     return [file.parent for file in sessions_root().glob("*/session.toml") if not file.parent.is_symlink()]
 
 
@@ -91,7 +91,7 @@ def _venue(session: Session) -> Venue:
         return "unknown"
     if settings.get("venue_address"):
         return "outside"
-    # The settings may have been edited or cut short since: a journal without a venue's folder was filled elsewhere.
+    # The settings may have been edited or truncated. A journal without a `venue` folder implies an outside venue.
     has_journal = any(session.directory.glob("gateway/*.sqlite"))
     return "unknown" if has_journal and not (session.directory / "venue").is_dir() else "embedded"
 
@@ -112,7 +112,7 @@ def remove_session(stored: StoredSession) -> None:
 
 
 def prune_sessions(kept: int, *, programs: bool = False) -> list[str]:
-    """Remove the disposable sessions beyond the newest `kept`; 0 keeps all. Return sentences that say what happened."""
+    """Remove the disposable sessions beyond the newest `kept` (0 keeps all), and return messages for the user."""
     if not kept or len(_directories()) <= kept:
         return []
     removed, sentences = [], []

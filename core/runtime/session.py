@@ -1,4 +1,4 @@
-"""A session is a directory with settings, keys, roster and each process's files; it also says which processes run."""
+"""The session directory, which holds a swarm's settings, keys, roster, process files and the supervisor's status."""
 
 from __future__ import annotations
 
@@ -51,22 +51,22 @@ GATEWAY_ID = 100
 OPERATOR_ID = 200
 
 NODES_MAX = 10
-"""Nodes that a session has keys and addresses for; those past its first members are admitted later, or never."""
+"""Number of nodes that a session has keys and addresses for. Those beyond the first members can be admitted later."""
 
 OPERATORS = 8
-"""Monitors in control, or ready to be, that can be attached at once; each takes one operator identity."""
+"""Maximum number of attached monitors that can take control. Each uses one operator identity."""
 
 OBSERVER_ID = 300
 
 OBSERVERS = 8
-"""Monitors that only look on, and the recorder; each takes one observer identity."""
+"""Number of observer identities. Each read-only monitor uses one, and so does the recorder."""
 
 LOOPBACK = "127.0.0.1"
 
 EVENTS_BYTES_MAX = 4_000_000
 
 EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder store no further events"
-"""The last event of a full file from an earlier release, which did not rotate it."""
+"""The event with which earlier releases ended a full event file, instead of rotating it."""
 
 KEPT_SESSIONS = 10
 """The default of the setting `kept_sessions`; kept for programs that import it."""
@@ -89,7 +89,7 @@ def gateway_name(gateway: int) -> str:
 
 
 class SessionError(RuntimeError):
-    """The session cannot be found, read or started; the text says what to do."""
+    """The session cannot be found, read or started. The message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,14 +104,13 @@ class ProcessState:
 
 @dataclass(frozen=True, slots=True)
 class SupervisorStatus:
-    """What the supervisor says of the whole swarm; written whole at every change."""
+    """The supervisor's status of the whole swarm. It is rewritten atomically on every change."""
 
     supervisor_pid: int
     started_ns: int
     phase: str
-    """In words: `starting nodes`, `running`, `stopping`, `failed: …`; while kernels are compiled beside it,
-    `running; compiling kernels 3 of 8: dtw_topk 1.93 s`.
-    """
+    """A text such as `starting nodes`, `running`, `stopping` or `failed: …`. While kernels are being compiled:
+    `running; compiling kernels 3 of 8: dtw_topk 1.93 s`."""
     ready: bool
     processes: tuple[ProcessState, ...] = field(default=())
 
@@ -130,10 +129,10 @@ class _StoredInstruments:
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """Paths of one session directory."""
+    """Access to the files of one session directory."""
 
     directory: Path
-    """Resolved: processes that serve it are known by this spelling on their command lines."""
+    """The resolved path. The session's processes are recognised by this exact string on their command lines."""
 
     @property
     def settings_file(self) -> Path:
@@ -141,12 +140,12 @@ class Session:
 
     @property
     def roster_file(self) -> Path:
-        """The first members; `roster` adds the changes since."""
+        """The file of the first members; `roster` adds the later changes."""
         return self.directory / "roster.toml"
 
     @property
     def founders_file(self) -> Path:
-        """Stands in for `roster_file` until a swarm on several hosts is founded."""
+        """The file that stands in for `roster_file` until a swarm on several hosts is founded."""
         return self.directory / "founders.toml"
 
     @property
@@ -180,9 +179,7 @@ class Session:
         return self.directory / "instruments.json"
 
     def instruments(self) -> Instruments | None:
-        """What the session trades, as its data said when it was created. None for a session of release 0.1, which
-        stored nothing about it.
-        """
+        """Return the instruments as they were when the session was created; None for a session of release 0.1."""
         stored = _read_json(self.instruments_file, _StoredInstruments)
         if stored is None:
             return None
@@ -196,7 +193,7 @@ class Session:
 
     @property
     def pause_file(self) -> Path:
-        """Until when the exchange of a live market wants to hear nothing of this machine."""
+        """The file that records until when this machine must send no requests to the live market's exchange."""
         return self.market_folder / "pause"
 
     @property
@@ -213,7 +210,7 @@ class Session:
 
     @property
     def http_token_file(self) -> Path:
-        """Who shows what is in it may read every node's pages."""
+        """The file with the bearer token for every node's HTTP routes."""
         return self.directory / "keys" / "http.token"
 
     @property
@@ -230,21 +227,21 @@ class Session:
 
     @property
     def live_file(self) -> Path:
-        """Holds the address of the outside venue that a person confirmed. It must outlast any gateway's folder."""
+        """The file with the outside venue's address that the user confirmed. It must outlive any gateway's folder."""
         return self.directory / "live-permission"
 
     def key_file(self, name: str) -> Path:
         return self.directory / "keys" / f"{name}.key"
 
     def was_created_here(self) -> bool:
-        """Whether this user created the session, in this directory (`core.runtime.trust`)."""
+        """Return whether this user created the session, in this directory (`core.runtime.trust`)."""
         try:
             return trust_marker(self.directory, self._birthmark()).exists()
         except (OSError, ValueError):
             return False
 
     def _birthmark(self) -> bytes:
-        """A secret that tells this session from another one that is later unpacked in the same directory."""
+        """Return a secret that distinguishes this session from any other later unpacked into the same directory."""
         return read_text(self.joined_file if self.is_joined else self.key_file("gateway"), MIB).encode()
 
     def mark_joined(self) -> None:
@@ -252,23 +249,24 @@ class Session:
         replace_file(self.joined_file, secrets.token_hex().encode(), durable=True)
 
     def mark_trusted(self) -> None:
-        """Record that this user created the session, so that starting it asks nothing."""
+        """Record that this user created the session, so that starting it needs no confirmation."""
         if not self.directory.is_relative_to(home_directory()):
             with contextlib.suppress(OSError):  # Without the marker, a restart asks first.
                 set_trust_marker(self.directory, self._birthmark())
 
     def started_file(self, name: str) -> Path:
-        """There once this process has run: it outlives a lost disk, beside the key."""
+        """Return the marker file that shows that process `name` has run. It is next to the key, to survive a lost
+        log."""
         return self.directory / "keys" / f"{name}.started"
 
     def folder(self, name: str) -> Path:
-        """The folder of one process (`node-0`, `gateway`, `venue`, `log`), made when missing."""
+        """Return the folder of one process (`node-0`, `gateway`, `venue`, `log`), creating it if needed."""
         path = self.directory / name
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
         return path
 
     def strategies(self) -> tuple[StrategySource, ...]:
-        """The user's own: of a file this session's copy, which stays as it was when the session began."""
+        """Return the user's strategies. A file refers to the copy that was made when the session was created."""
         return tuple(
             source if source.file is None else replace(source, file=self._strategy_copy(source.file))
             for source in strategy_sources(self.settings().strategy)
@@ -278,7 +276,7 @@ class Session:
         return self.directory / "strategy" / file.name
 
     def keep_strategy(self, file: Path, code: bytes) -> None:
-        """Store the copy that `strategies` names."""
+        """Store the session's copy of a strategy file."""
         self.folder("strategy")
         self._strategy_copy(file).write_bytes(code)
 
@@ -289,11 +287,11 @@ class Session:
         return read_settings(self.settings_file, to_run=to_run)
 
     def roster(self) -> Roster:
-        """Return the current members, as far as this host has heard. Raises SessionError as `first_roster`."""
+        """Return the current members as known to this host. Raises SessionError as `first_roster` does."""
         return self.roster_chain().roster
 
     def roster_chain(self) -> RosterChain:
-        """Return the first members and the changes since. Raises SessionError as `first_roster`."""
+        """Return the first members and the later changes. Raises SessionError as `first_roster` does."""
         return RosterChain(self.first_roster(), self.directory / "roster")
 
     def first_roster(self) -> Roster:
@@ -311,12 +309,12 @@ class Session:
             raise SessionError(f"{error}; {remedy}") from None
 
     def gateways(self) -> tuple[int, ...]:
-        """Return the roster ids of the gateways. Raises SessionError as `roster`."""
+        """Return the roster ids of the gateways. Raises SessionError as `first_roster` does."""
         return tuple(entry.id for entry in self.roster().of_role("gateway"))
 
     @property
     def experiments_file(self) -> Path:
-        """Finished experiments, a line of JSON each (`core.analysis.experiment_log`)."""
+        """The file of finished experiments, one JSON line each (`core.analysis.experiment_log`)."""
         return self.directory / "experiments.jsonl"
 
     @property
@@ -324,7 +322,7 @@ class Session:
         return self.directory / "machine.json"
 
     def machine(self) -> dict[str, Any]:
-        """What the session was made on (`core.runtime.session.machine`); empty for one that does not say."""
+        """Return the description of the machine on which the session was created; empty if none was stored."""
         return _read_json(self.machine_file, dict[str, Any]) or {}
 
     @property
@@ -332,12 +330,12 @@ class Session:
         return self.directory / "nodes.json"
 
     def wanted_nodes(self) -> tuple[int, ...]:
-        """The nodes that the supervisor keeps running: the first members, until somebody is admitted or removed."""
+        """Return the nodes that the supervisor keeps running: the first members, unless `want_nodes` changed them."""
         nodes = _read_json(self.nodes_file, list[int])
         return tuple(range(self.settings().nodes)) if nodes is None else tuple(sorted(set(nodes)))
 
     def want_nodes(self, nodes: tuple[int, ...]) -> None:
-        """Have the supervisor run these, each once. It looks when it is sent SIGUSR1."""
+        """Set the nodes that the supervisor runs. It rereads the list when it receives SIGUSR1."""
         replace_file(self.nodes_file, json.dumps(sorted(set(nodes))).encode())
 
     @property
@@ -345,26 +343,27 @@ class Session:
         return self.directory / "faults.json"
 
     def read_faults(self) -> dict[int, Fault]:
-        """The faults that operators switched on, by node."""
+        """Return the faults that operators have injected, by node."""
         return _read_json(self.faults_file, dict[int, Fault]) or {}
 
     def set_fault(self, node: int, fault: Fault) -> None:
-        """Note that a node does wrong on purpose, or no more: every monitor on this machine says so."""
+        """Record a node's injected fault, or clear it with `Fault.NONE`, so that all local monitors show it."""
         faults = self.read_faults() | {node: fault}
         kept = {node: each for node, each in faults.items() if each is not Fault.NONE}
         replace_file(self.faults_file, json.dumps(kept).encode())
 
     def forget_pauses(self) -> None:
-        """For a supervisor before it starts anything: what starts is not paused, and takes up its other faults."""
+        """Clear all `PAUSED` faults, since new processes start unpaused. A supervisor calls this before it starts
+        any."""
         for node, fault in self.read_faults().items():
             if fault is Fault.PAUSED:
                 self.set_fault(node, Fault.NONE)
 
     @contextlib.contextmanager
     def supervised(self) -> Iterator[None]:
-        """Hold the session for one supervisor: two would run every process twice. Raises SessionError where it is held.
+        """Hold the session's supervisor lock, because two supervisors would run every process twice.
 
-        The lock is the process's own: it is free again however that ends.
+        Raises SessionError if the lock is taken. The system releases it however the process ends.
         """
         with (self.directory / "supervisor.lock").open("w", encoding="utf-8") as lock:
             try:
@@ -380,7 +379,7 @@ class Session:
         replace_file(self.swarm_file, json.dumps(asdict(state)).encode())
 
     def read_swarm(self) -> SupervisorStatus | None:
-        """The supervisor's last word; None where none was written, or none that the machine's end has left whole."""
+        """Return the supervisor's last status; None if the file is missing, or damaged as by a power loss."""
         try:
             return _read_json(self.swarm_file, SupervisorStatus)
         except SessionError:
@@ -401,11 +400,11 @@ class Session:
             return False
 
     def is_remote(self) -> bool:
-        """Return whether only the members can tell if the swarm runs, because no supervisor here runs them all."""
+        """Return whether the swarm's state must be requested from its members, as no local supervisor runs them all."""
         return self.is_spread() or (is_in_use(self.directory) and self.running() is None and not self.is_program)
 
     def must_run(self) -> None:
-        """Raises SessionError if the swarm is known not to run. A remote one may run: `SwarmLink.must_reach` tells."""
+        """Raise SessionError if the swarm is known to be stopped. For a remote swarm, use `SwarmLink.must_reach`."""
         self.must_be_swarm()
         if self.running() is None and not self.is_remote():
             state = self.read_swarm()
@@ -437,9 +436,9 @@ class Session:
 
 
 def _read_json(path: Path, shape: type[Stored]) -> Stored | None:
-    """Return None if there is no such file. Fields that a later release added are ignored.
+    """Read a JSON file as `shape`; None if it is missing. Fields that a later release added are ignored.
 
-    Raises SessionError if the file was cut short, has another shape or exceeds a limit.
+    Raises SessionError if the file is truncated, has another shape or exceeds a limit.
     """
     try:
         values = parse_json(read_text(path, JSON_BYTES_MAX, "a session's file"), path)
@@ -458,7 +457,7 @@ def _line(severity: Severity, source: str, text: str) -> bytes:
 
 
 def _event(line: bytes) -> EventRow | None:
-    """None for a line that a full disk or a killed process cut short, with whatever was written behind it."""
+    """Parse one event line. Return None if it is damaged, for example by a full disk or a killed process."""
     try:
         r = parse_json(line)
         return msgspec.convert(r, EventRow)
@@ -467,7 +466,7 @@ def _event(line: bytes) -> EventRow | None:
 
 
 def is_alive(pid: int, marker: str) -> bool:
-    """Whether process `pid` runs and has `marker` on its command line (a recycled pid does not)."""
+    """Return whether process `pid` runs with `marker` on its command line, which rules out a recycled pid."""
     try:
         return marker in psutil.Process(pid).cmdline()
     except (psutil.Error, OSError, ValueError, OverflowError):
@@ -475,13 +474,13 @@ def is_alive(pid: int, marker: str) -> bool:
 
 
 _SESSION_PORTS = range(20_000, 32_768)
-"""Below those that Linux hands out by itself (`ip_local_port_range`)."""
+"""Ports for a session's members, below Linux's ephemeral range (`ip_local_port_range`)."""
 
 
 def free_udp_ports(count: int) -> list[int]:
-    """So many UDP ports of the loopback that were free just now. Raises SessionError where there are not so many.
+    """Return `count` loopback UDP ports that are currently free. Raises SessionError if there are too few.
 
-    Not of those that the system hands out by itself: a monitor would get one while its process is away for a moment.
+    They lie outside the ephemeral range, so that a monitor cannot be assigned the port of a member that is restarting.
     """
     sockets: list[socket.socket] = []
     ports: list[int] = []
@@ -506,12 +505,14 @@ def create_session(
     *,
     add_members: Callable[[Session], None] | None = None,
 ) -> Session:
-    """Make a session directory: settings, instruments, one key per process, the roster of public keys and addresses.
+    """Create a session directory with settings, instruments, one key per process, and the roster.
 
-    `traded`: the instruments of the data, or the live market, if it was asked for already
-    (`core.launch.start.check_data`). Raises SessionError where the directory already holds a session, or cannot be
-    written, and MarketDataError where the exchange of a live market does not answer. `add_members` writes keys and
-    roster in place of those of a single machine.
+    `traded` holds the recording's instruments or the opened live market, if the caller already has them
+    (`core.launch.start.check_data`). `add_members`, if given, writes the keys and the roster instead of the defaults
+    for a single machine.
+
+    Raises SessionError if the directory already holds a session or cannot be written, and MarketDataError if the
+    exchange of a live market does not respond.
     """
     if directory is None:
         directory = unnamed_session_directory()
@@ -527,7 +528,7 @@ def create_session(
             session.keep_strategy(file, code)
         copy_files(beside, session.directory / "strategy")
     except OSError as error:
-        if not was_there:  # half a session would be in the way of a whole one
+        if not was_there:  # a partial session would block the next attempt
             shutil.rmtree(directory, ignore_errors=True)
         raise SessionError(
             f"no session can be made in {directory}: {error.strerror}; choose a writable folder with"
@@ -547,7 +548,7 @@ def _strategy_code(settings: Settings) -> tuple[dict[Path, bytes], dict[Path, Pa
 
 
 def _market_of(settings: Settings) -> Instruments | OpenedMarket | None:
-    """None for data that cannot be read: starting the swarm then fails and says why."""
+    """Return the live market or the recording's instruments; None for unreadable data, which start-up then reports."""
     from core.market.errors import MarketDataError
     from core.market.load import load_market
 
@@ -599,7 +600,7 @@ def _fill(
 
 
 def running_sessions(*, programs: bool = False) -> list[Session]:
-    """Return the swarms under `sessions_root` whose supervisor is alive, newest first; or else the profiled programs.
+    """Return the running swarms under `sessions_root`, newest first; with `programs`, the profiled programs instead.
 
     The two are never mixed, so that `tradetui kill` cannot pick a program while a swarm trades.
     """
@@ -616,9 +617,10 @@ def active_sessions() -> list[Session]:
 
 
 def default_sessions() -> list[Session]:
-    """Return `active_sessions`, of which a command takes the first. Raises SessionError if that would be a guess.
+    """Return `active_sessions`, the first of which is a command's default. Raises SessionError if that is ambiguous.
 
-    A joined swarm is never the newest or the oldest, and `kill`, `stop` or `revoke` must not hit the wrong one.
+    It is ambiguous if one of several sessions is joined: a joined swarm cannot be ranked by age, and `kill`, `stop` or
+    `revoke` must not hit the wrong swarm.
     """
     found = active_sessions()
     if len(found) > 1 and any(session.is_joined for session in found):
@@ -650,7 +652,7 @@ PACKAGES = ("tradetui", "textual", "numpy", "numba", "aioquic", "msgpack", "pyca
 
 
 def machine() -> dict[str, object]:
-    """The machine that figures were measured on."""
+    """Describe this machine and the installed packages, to be stored with measurements."""
     described = _first_processor()
     return {
         "processor": described.get("model name") or platform.processor(),
@@ -663,7 +665,7 @@ def machine() -> dict[str, object]:
 
 
 def _first_processor() -> dict[str, str]:
-    """What Linux says of it; empty elsewhere."""
+    """Return the fields of the first processor in /proc/cpuinfo; empty on systems other than Linux."""
     try:
         first = Path("/proc/cpuinfo").read_text(encoding="utf-8").partition("\n\n")[0]
     except OSError:
@@ -672,7 +674,7 @@ def _first_processor() -> dict[str, str]:
 
 
 def _processor_kind(described: dict[str, str]) -> str:
-    """`family 25, model 17, AVX-512`: a virtual machine has one name for processors that are years apart."""
+    """Return a text like `family 25, model 17, AVX-512`. Virtual machines give different processors the same name."""
     flags = described.get("flags", "").split()
     vectors = [name for flag, name in (("avx512f", "AVX-512"), ("avx2", "AVX2")) if flag in flags]
     numbers = [
@@ -682,9 +684,9 @@ def _processor_kind(described: dict[str, str]) -> str:
 
 
 async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
-    """Stop a session's supervisor and everything under it. False when none was running.
+    """Stop a session's supervisor and its processes. Return False if none was running.
 
-    Raises SessionError when it is still there after `timeout_s`.
+    Raises SessionError if the supervisor is still running after `timeout_s`.
     """
     state = session.running()
     if state is None:

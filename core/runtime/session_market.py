@@ -22,7 +22,7 @@ _shared: dict[Path, MarketData] = {}
 
 
 def share_market(session: Session) -> None:
-    """Load a session's recorded market once, for this process and its forks. Raises as `market_data`."""
+    """Load a session's recorded market once, for this process and its forks. Raises MarketDataError."""
     settings = session.settings(to_run=True)
     if not settings.market:
         _shared[session.directory] = market_data(session, settings)
@@ -40,9 +40,9 @@ def live_market(session: Session) -> LiveMarket:
 
 
 def market_data(session: Session, settings: Settings, *, with_steps: bool = False) -> MarketData:
-    """What strategies look at. Of a live market the history before step 0; `with_steps`: and what was recorded since.
+    """Load the market data that strategies see. Raises MarketDataError.
 
-    Raises MarketDataError.
+    For a live market this is the history before step 0, followed by the recorded steps if `with_steps`.
     """
     if session.directory in _shared:
         return _shared[session.directory]
@@ -68,5 +68,5 @@ def starting_holdings(
 
 
 def market_spec(session: Session, settings: Settings) -> MarketSpec:
-    """Its instruments and units. Raises MarketDataError."""
+    """Return the instruments and units of a session's market. Raises MarketDataError."""
     return live_market(session).spec if settings.market else market_data(session, settings).spec

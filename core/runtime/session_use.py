@@ -36,7 +36,7 @@ def in_use(directory: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def exclusive(directory: Path) -> Iterator[bool]:
-    """Yield False if a process is within `in_use`. Otherwise yield True and keep such processes waiting."""
+    """Yield False if a process is inside `in_use`. Otherwise yield True, and block `in_use` until the block ends."""
     with _opened(directory) as descriptor:
         free = True
         try:
@@ -56,7 +56,7 @@ def is_in_use(directory: Path) -> bool:
 
 
 class OtherProcesses:
-    """The paths that other Python processes named on their command lines, or had open, when this object was made."""
+    """A snapshot of the paths that other Python processes name on their command lines or have open."""
 
     def __init__(self) -> None:
         self._names: set[str] = set()
@@ -72,5 +72,5 @@ class OtherProcesses:
                 self._folders.update(folder for file in process.open_files() for folder in Path(file.path).parents)
 
     def use(self, directory: Path) -> bool:
-        """Whether one of the processes refers to the session in `directory`."""
+        """Return whether any of the processes refers to the session in `directory`."""
         return directory in self._folders or directory.name in self._names

@@ -54,7 +54,7 @@ ENVIRONMENT_PREFIX = "TRADETUI_"
 
 FILE_BYTES_MAX: Final = bounded.MIB
 VALUE_CHARACTERS_MAX: Final = 128 * bounded.KIB
-"""Enough for the lot sizes of 5,000 instruments, and for any flag or environment variable that Linux accepts."""
+"""Longest value of a setting. Enough for 5,000 lot sizes, and for any flag or variable that Linux accepts."""
 NAMES_MAX: Final = 1_000
 PROBLEMS_SHOWN: Final = 10
 _INT64_MAX: Final = 2**63 - 1
@@ -79,7 +79,7 @@ class ConfigError(ValueError):
 
 
 class Settings(BaseSettings):
-    """Every setting of a swarm. A unit comes last in the name."""
+    """All settings of a swarm. A suffix such as `_ms` gives the unit."""
 
     model_config = SettingsConfigDict(
         env_prefix=ENVIRONMENT_PREFIX,
@@ -114,9 +114,9 @@ class Settings(BaseSettings):
     toggles: str = "baseline"
     """Initial toggles: `baseline`, `optimised` (or `optimized`), or keys and names: `b,s,consensus=raft`."""
     rules: Annotated[int, Field(ge=1, le=0xFFFF)] = NEWEST_RULES
-    """Version of the replicated rules for a new session; `tradetui members rules` upgrades a running session."""
+    """Log version of a new session; `tradetui members rules` upgrades a running session."""
     durability: Literal["strict", "none"] = "strict"
-    """`strict` syncs votes and log entries to disk before sending them; `none` does not, and results say so."""
+    """`strict` syncs votes and log entries to disk before sending them; `none` does not, and results note that."""
     pattern_count: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
     """Number of patterns in the library if `patterns` is empty; a million patterns of 64 steps take 1 GB per node, 2 GB
     at startup."""
@@ -147,9 +147,10 @@ class Settings(BaseSettings):
     batch_max: Annotated[int, Field(ge=1, le=256)] = 256
     """Maximum number of proposals per message and round when batching is on."""
     batch_wait_ms: Annotated[float, Field(ge=0, le=1_000)] = 5.0
-    """Maximum time that a batch waits for more proposals."""
+    """Time that an incomplete batch waits for more proposals if `batch_policy` is `timer`."""
     batch_policy: BatchPolicy = BatchPolicy.ADAPTIVE
-    """When a batch is sent if batching is on: `timer`, `adaptive` (like `timer`, but at once when idle), or `off`."""
+    """When a batch is sent if batching is on: `adaptive` (at once), `timer` (when full, or after `batch_wait_ms`), or
+    `off` (one proposal per batch)."""
     link: str = ""
     """Injected network faults between nodes and gateway: `delay=4ms,jitter=1ms,loss=0.5%`, or per pair
     `0-1:delay=40ms;1-2:loss=1%`."""
@@ -178,8 +179,8 @@ class Settings(BaseSettings):
     `ws://` or `tcp://` without encryption, `EXCHANGE` or `EXCHANGE:sandbox` (ccxt). A venue on another machine needs
     `--live` and must be a sandbox or the exchange of `market`."""
     venue_keys: str = ""
-    """JSON file of mode 0600 with the outside venue's keys (api_key, secret); empty: use the environment variables
-    TRADETUI_VENUE_API_KEY and TRADETUI_VENUE_API_SECRET."""
+    """JSON file of mode 0600 with the outside venue's keys (api_key, secret, and passphrase if needed); empty: use the
+    environment variables TRADETUI_VENUE_API_KEY, TRADETUI_VENUE_API_SECRET and TRADETUI_VENUE_API_PASSPHRASE."""
     fix_sender: Annotated[str, Field(pattern=r"^[!-~]{1,64}$")] = "GATEWAY"
     """SenderCompID of the FIX session."""
     fix_target: Annotated[str, Field(pattern=r"^[!-~]{1,64}$")] = "TRADETUI"
@@ -197,21 +198,21 @@ class Settings(BaseSettings):
     venue_latency_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
     """Injected delay of every venue response; shown with every result."""
     venue_jitter_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
-    """Injected: maximum random delay added to `venue_latency_ms`; shown with every result."""
+    """Maximum injected random delay, added to `venue_latency_ms`; shown with every result."""
     venue_reject_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of new orders that the venue rejects; shown with every result."""
+    """Injected fault: fraction of new orders that the venue rejects; shown with every result."""
     venue_drop_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of venue requests or responses that are lost; shown with every result."""
+    """Injected fault: fraction of venue requests or responses that are lost; shown with every result."""
     venue_disconnect_rate: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """Injected: fraction of requests on which the venue drops the connection; shown with every result."""
+    """Injected fault: fraction of requests on which the venue drops the connection; shown with every result."""
     venue_cancel_on_disconnect: bool = False
     """The venue cancels the gateway's open orders when the connection drops."""
     venue_halts: str = ""
-    """Market steps during which an instrument is halted: `AAPL:100-120,MSFT:300-310`."""
+    """Market steps during which the embedded venue halts an instrument: `AAPL:100-120,MSFT:300-310`."""
     venue_spread_bps: Annotated[float, Field(ge=0, le=1_000)] = 2.0
-    """Spread of the modelled liquidity, in basis points."""
+    """Spread of the embedded venue's modelled liquidity, in basis points; no effect if the market has order books."""
     venue_depth_notional: Annotated[float, Field(gt=0)] = 250_000.0
-    """Depth of each level of the modelled liquidity, in the quote currency."""
+    """Value of each price level of the embedded venue's modelled liquidity, in the quote currency."""
     reconcile_interval_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
     """Interval between reconciliations of journal and venue; 0: only after a reconnect or a change of leader."""
     order_rate_max_s: Annotated[int, Field(ge=1, le=1_000_000)] = 5_000
@@ -244,8 +245,8 @@ class Settings(BaseSettings):
     """Public names under which `tradetui serve` may be opened, such as a reverse proxy's:
     `https://monitor.example.org,desk.lan:8443`; see docs/serve.md."""
     venue_fee_bps: Annotated[float, Field(ge=-1, le=1_000)] = -1.0
-    """Fee of the embedded venue, in basis points of the traded value; -1: 10 on a recording, the exchange's own fee on
-    a live market."""
+    """Fee of the embedded venue, in basis points of the traded value; -1: 10 for takers and 5 for makers on a
+    recording, the exchange's own fees on a live market."""
     order_notional_max: Annotated[float, Field(ge=0)] = 0.0
     """Initial limit on the value of one order, in the quote currency; 0: 15 % of the starting equity."""
     position_notional_max: Annotated[float, Field(ge=0)] = 0.0

@@ -50,12 +50,12 @@ def overridden(path: Path, changes: Mapping[str, object]) -> tuple[str, ...]:
 
 
 def write_changes(path: Path, changes: Mapping[str, object]) -> None:
-    """Set these values in the file, which is made where it is missing; everything else in it stays as it is.
+    """Set these values in the file, creating it if needed and leaving the rest of its text unchanged.
 
-    A new file, and one that holds a secret, gets mode 0600; any other keeps its mode.
+    A new file, or one that holds a secret, gets mode 0600; any other keeps its mode.
 
-    Raises ConfigError where the result would not be valid, or the file is written in a way that cannot be edited here;
-    OSError where it cannot be written. The file is then as it was.
+    Raises ConfigError if the result would be invalid or the file's syntax cannot be edited, and OSError if it cannot be
+    written. In both cases the file is left unchanged.
     """
     before = read_text(path) if path.exists() else ""
     after = _edited(before, changes)
@@ -90,7 +90,7 @@ def _comment(line: str) -> str:
 
 
 def _check(path: Path, before: str, after: str, changes: Mapping[str, object]) -> None:
-    """Exactly the changes were made."""
+    """Raise ConfigError unless `after` differs from `before` by exactly `changes`."""
     try:
         old: dict[str, Any] = bounded.parse_toml(before, "it")
         new = bounded.parse_toml(after, "it")

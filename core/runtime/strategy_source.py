@@ -17,13 +17,13 @@ FORMS = "a file such as my_strategy.py (or my_strategy.py:CLASS), or MODULE:CLAS
 
 @dataclass(frozen=True, slots=True)
 class StrategySource:
-    """A file with one strategy, or of several the one in class `class_name`; or a class of an installed module."""
+    """The location of a user's strategy: a file, optionally with a class name, or a class of an installed module."""
 
     file: Path | None
     module: str
-    """Empty for a file."""
+    """The installed module's name; empty for a file."""
     class_name: str
-    """Empty where the file holds only one."""
+    """The strategy's class; may be empty for a file that defines only one strategy."""
 
     @property
     def text(self) -> str:
@@ -82,9 +82,7 @@ def absolute_path(text: str) -> Path:
 
 
 def strategy_sources(text: str) -> tuple[StrategySource, ...]:
-    """Reads the setting: one strategy, or several with commas between them. Raises ValueError for what is none, or
-    where two have one name.
-    """
+    """Parse the setting `strategy`, a comma-separated list. Raises ValueError for a bad entry or a duplicate name."""
     found = tuple(strategy_source(part.strip()) for part in text.split(",")) if text else ()
     labels = Counter(source.label for source in found)
     copies = Counter(file.name for file in {source.file for source in found} if file is not None)
@@ -95,7 +93,7 @@ def strategy_sources(text: str) -> tuple[StrategySource, ...]:
 
 
 def strategy_source(text: str) -> StrategySource:
-    """Reads the setting. Raises ValueError for what is neither a file nor a class of a module."""
+    """Parse one entry of the setting `strategy`. Raises ValueError unless it names a file or a module's class."""
     place, colon, class_name = text.rpartition(":")
     if not colon or text.endswith(".py"):
         place, class_name = text, ""
@@ -110,7 +108,7 @@ PARAMETER_CHARACTERS_MAX = 100
 
 
 def is_parameter(name: object) -> bool:
-    """Whether it can be the name of one: `steps`, or `my_strategy.steps` where several strategies trade."""
+    """Return whether `name` is a valid parameter name: `steps`, or `my_strategy.steps` with several strategies."""
     return (
         isinstance(name, str)
         and len(name) <= PARAMETER_CHARACTERS_MAX
@@ -119,7 +117,7 @@ def is_parameter(name: object) -> bool:
 
 
 def parse_parameters(text: str) -> dict[str, float]:
-    """`fast=20,slow=60` by name. Raises ValueError naming the bad part."""
+    """Parse `fast=20,slow=60` into values by name. Raises ValueError naming the bad part."""
     found = {}
     for part in filter(None, map(str.strip, text.split(","))):
         name, _, value = (each.strip() for each in part.partition("="))

@@ -1,6 +1,6 @@
 """Decides whether a session may be restarted without asking, and lists what a restart would run.
 
-A session directory names code, commands and addresses, so restarting one that somebody else made acts for that person.
+A session directory names code, commands and addresses, so restarting somebody else's session runs whatever they chose.
 Sessions created here and sessions below the home directory are trusted. For any other, the user's consent covers
 exactly what was listed: a changed strategy, command or address needs consent again.
 """
@@ -31,13 +31,13 @@ class Action:
     text: str
     """Completes the sentence "It would ...". Secrets in addresses are masked."""
     identity: str
-    """Changes whenever the action does, also in a part that `text` does not show."""
+    """A value that changes whenever the action does, even in a detail that `text` does not show."""
 
 
 def untrusted_actions(session: Session) -> tuple[Action, ...]:
-    """Return what the user must agree to before `session` is restarted; empty if there is nothing to ask.
+    """Return the actions that need the user's consent before `session` is restarted; empty if none do.
 
-    Nothing of the session is run and no address is contacted.
+    This runs none of the session's code and contacts no address.
     """
     if session.directory.is_relative_to(home_directory()) or session.was_created_here():
         return ()
@@ -76,7 +76,7 @@ def _code(session: Session, settings: Settings) -> Iterator[Action]:
 
 
 def _files_of_strategies(session: Session) -> Iterator[Action]:
-    """A strategy can import or unpickle anything in its folder, so consent covers all of it."""
+    """Yield an action for the other files in a strategy's folder, any of which it could import or unpickle."""
     strategies = {source.file for source in session.strategies() if source.file is not None}
     for folder in {file.parent for file in strategies}:
         if others := sorted(set(_files_in(folder, session.directory)) - strategies):
@@ -88,7 +88,7 @@ def _files_of_strategies(session: Session) -> Iterator[Action]:
 
 
 def _files_in(folder: Path, directory: Path) -> Iterator[Path]:
-    """Follow links to folders within the session's `directory`, each once. `_links` lists those that leave it."""
+    """Yield the files below `folder`, following links within `directory` once each. `_links` lists other links."""
     seen: set[Path] = set()
     for parent, folders, files in os.walk(folder, followlinks=True):
         real = Path(os.path.realpath(parent))
@@ -133,7 +133,7 @@ def _is_loopback(host: str) -> bool:
 
 
 def _links(directory: Path) -> Iterator[Action]:
-    """The processes write their logs and locks by name, so a link would let them overwrite any file of the user."""
+    """Yield an action for each symbolic link that leaves `directory`: a process could overwrite its target."""
     for folder, folders, files in os.walk(directory):
         folders.sort()
         for path in (Path(folder, name) for name in (*folders, *sorted(files))):

@@ -13,12 +13,12 @@ class WebOrigin(NamedTuple):
     """`[SCHEME://]NAME[:PORT]` in lower case. An IPv6 address keeps its brackets."""
 
     scheme: str
-    """Empty if not given."""
+    """`http` or `https`; empty if not given."""
     name: str
     port: int | None
 
     def covers(self, origin: WebOrigin) -> bool:
-        """Whether `origin`, which has a scheme, is this one. No scheme here means either; no port, the default one."""
+        """Return whether this pattern matches `origin`. A missing scheme matches both; a missing port, the default."""
         default = _DEFAULT_PORTS.get(origin.scheme)
         return (
             default is not None
@@ -31,7 +31,7 @@ class WebOrigin(NamedTuple):
 
 
 def parse_origin(text: str) -> WebOrigin | None:
-    """Return None for anything but `[SCHEME://]NAME[:PORT]`."""
+    """Parse `[SCHEME://]NAME[:PORT]`; return None for anything else."""
     found = _ORIGIN.fullmatch(text.lower())
     if found is None or not 0 < int(found[3] or 1) <= 0xFFFF:
         return None

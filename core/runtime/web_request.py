@@ -32,7 +32,7 @@ def post_request(url: str, body: bytes, content_type: str) -> urllib.request.Req
 
 
 class _NoRedirect(urllib.request.HTTPRedirectHandler):
-    """No response decides where our data goes. urllib would also repeat a POST as a GET without its body."""
+    """Refuses redirects, so that a server cannot send our data elsewhere. urllib would also turn a POST into a GET."""
 
     def redirect_request(
         self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: HTTPMessage, newurl: str

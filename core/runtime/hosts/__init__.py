@@ -1,1 +1,1 @@
-"""What a process needs on one of several hosts: its own keys, its admission, and the current members."""
+"""Support for a swarm on several hosts: a host's own keys, its invitation and its admission to the roster."""

@@ -1,4 +1,4 @@
-"""What a process does about its own place in the roster: wait for it, and end when it is revoked or moved."""
+"""Waits until a host's process is admitted to the roster, and stops the process if it is revoked or moved."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ QUIET_S: Final = 0.3
 
 
 async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Callable[[str], None]) -> str | None:
-    """Return the name of this host's member of `role`, once it has one; None if `stopping` is set first.
+    """Wait until this host has a member of `role` and return its name; None if `stopping` is set first.
 
-    `say` is told what is being waited for. Raises SessionError if the host has not asked to join, or was revoked.
+    `say` receives messages about the wait. Raises SessionError if the host never requested to join, or was revoked.
     """
     said = ""
     while not stopping.is_set():
@@ -45,7 +45,7 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
 
 
 def awaited(session: Session, role: str) -> str:
-    """Say what this host's process of `role` waits for before it is a member; empty if it waits for nothing."""
+    """Describe what this host's process of `role` is waiting for to become a member; empty if it is not waiting."""
     if not session.roster_file.exists():
         return "waiting for the first members: run `tradetui invite --found | ssh HOST tradetui join -`"
     is_waiting = joining_key_file(session, role).exists()
@@ -61,10 +61,10 @@ async def learn_of_admission(session: Session) -> None:
 
 
 async def stop_when_displaced(session: Session, name: str, listen: str | None, stopping: asyncio.Event) -> None:
-    """Set `stopping` when the member `name` is revoked or moved, and raise the reason.
+    """Set `stopping` and raise an exception when the member `name` is revoked or moved.
 
-    A revocation raises SessionError. A move raises ConnectionError, because a restart at the new address may succeed;
-    it is ignored while `listen` names another address than the roster did.
+    A revocation raises SessionError. A move raises ConnectionError, because a restart at the new address may succeed.
+    Moves are ignored if `listen` differs from the member's original roster address.
     """
     chain = session.roster_chain()
     before = next((entry for entry in chain.roster if entry.name == name), None)

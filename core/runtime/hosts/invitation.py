@@ -1,4 +1,4 @@
-"""The public file from which a host joins: settings without secrets, the files that they name, and the members."""
+"""The invitation file with which a host joins: the settings without secrets, their input files, and the members."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from net.transport.roster.chain import RosterChain, WitnessedChange
 INPUT_SETTINGS: Final = ("data", "patterns", "headlines")
 """Settings that may name a file or folder which must be the same on every host."""
 INPUT_BYTES_MAX: Final = 64 * MIB
-"""A larger input travels only as its hash, and must be copied to each host."""
+"""Size limit for an input in an invitation. A larger one is listed by its hash, and must be copied to each host."""
 INVITATION_BYTES_MAX: Final = 512 * MIB
 _MAGIC: Final = b"tradetui invitation 1\n"
 _BANNER_BYTES_MAX: Final = 65_536
-"""A login script may print before `ssh HOST tradetui invite` does."""
+"""Maximum length of text before the invitation, such as a login banner printed by `ssh HOST tradetui invite`."""
 _SESSION_FILES: Final = ("instruments.json", "strategy", "market")
 
 
@@ -50,10 +50,10 @@ class Invitation(msgspec.Struct, frozen=True):
     first: tuple[RosterEntry, ...]
     changes: tuple[WitnessedChange, ...]
     is_founded: bool
-    """Whether `first` is final. Until then it lists those who have been admitted so far."""
+    """Whether the list `first` is final. Until then it holds the members admitted so far."""
 
     def chain(self) -> RosterChain:
-        """Return the members. Raises SessionError if they do not prove themselves."""
+        """Return the verified roster chain. Raises SessionError if a change or a member's name is invalid."""
         try:
             chain = RosterChain(Roster(self.first))
             if all(map(chain.extend, self.changes)) and all(_is_file_name(each.name) for each in chain.history()):
@@ -64,7 +64,7 @@ class Invitation(msgspec.Struct, frozen=True):
 
 
 class Seal(msgspec.Struct, frozen=True, array_like=True):
-    """An operator's signature over an invitation. A request repeats it, which shows what its host has received."""
+    """An operator's signature over an invitation. A join request repeats it, to show which invitation it answers."""
 
     digest: bytes
     author: int
@@ -82,12 +82,12 @@ def fingerprint(digest: bytes) -> str:
 
 
 def private_settings() -> tuple[str, ...]:
-    """Return the settings that never leave their host."""
+    """Return the names of the settings that are never sent to another host."""
     return ("venue_keys", *(name for name, field in Settings.model_fields.items() if field.exclude))
 
 
 def invitation_to(session: Session, chain: RosterChain) -> Invitation:
-    """Describe `session` to another host. Raises SessionError and OSError."""
+    """Build the invitation to `session`. Raises SessionError or OSError."""
     values = session.settings(to_run=True).all_values()
     withheld = {name: mask_url(values[name]) for name in URL_SETTINGS if mask_url(values[name]) != values[name]}
     files = {
@@ -119,7 +119,7 @@ def input_path(name: str, value: str) -> Path | None:
 
 
 def included_files(name: str, path: Path) -> dict[str, Path]:
-    """Return the files of an input by their path in a session directory; none if it is too large to travel."""
+    """Return an input's files, keyed by their path in a session directory; empty if the input is too large."""
     files = {f"inputs/{name}/{file.relative_to(path.parent).as_posix()}": file for file in _files_of(path)}
     return files if sum(file.stat().st_size for file in files.values()) <= INPUT_BYTES_MAX else {}
 
@@ -140,7 +140,7 @@ def _files_of(path: Path) -> Iterator[Path]:
 
 
 def encode_invitation(invitation: Invitation, operator: Identity) -> tuple[bytes, Seal]:
-    """Return the file's contents, and the seal in it. Raises SessionError if it is too large."""
+    """Return the signed invitation file's contents, and its seal. Raises SessionError if it is too large."""
     body = msgspec.msgpack.encode(invitation)
     if len(body) > INVITATION_BYTES_MAX - MIB:
         raise SessionError(f"the invitation would be larger than {size_text(INVITATION_BYTES_MAX)}, its limit")
@@ -150,7 +150,7 @@ def encode_invitation(invitation: Invitation, operator: Identity) -> tuple[bytes
 
 
 def decode_invitation(data: bytes) -> tuple[Invitation, Seal]:
-    """Undo `encode_invitation`. Raises SessionError unless one of its operators signed it and its paths are safe."""
+    """Parse an invitation file. Raises SessionError unless one of its operators signed it and its paths are safe."""
     if (start := data.find(_MAGIC.strip(), 0, _BANNER_BYTES_MAX)) < 0:
         raise SessionError("this is not an invitation; an operator writes one with `tradetui invite`")
     try:

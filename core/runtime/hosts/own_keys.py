@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from core.runtime.settings import Settings
 
 HOST_ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
-"""What a host can join as. In the roster a recorder is an observer whose name starts with `recorder`."""
+"""The roles in which a host can join. In the roster a recorder is an observer whose name starts with `recorder`."""
 
 
 def role_of(entry: RosterEntry) -> str:
@@ -23,14 +23,14 @@ def role_of(entry: RosterEntry) -> str:
 
 
 def joining_key_file(session: Session, role: str) -> Path:
-    """Return where the key of a host that has asked to join is kept until it has a name."""
+    """Return the path of this host's key for `role` while it awaits admission, and so has no member name yet."""
     return session.key_file(f"joining-{role}")
 
 
 def own_identities(session: Session, role: str) -> list[tuple[Identity, RosterEntry]]:
-    """Return the current members of one of `HOST_ROLES` whose keys are here.
+    """Return the current members of `role` (one of `HOST_ROLES`) whose private keys are on this host.
 
-    A key that has been admitted gets its member's name. Raises SessionError and IdentityError.
+    The key file of a newly admitted member is renamed after that member. Raises SessionError or IdentityError.
     """
     found = []
     for entry in (each for each in session.roster() if role_of(each) == role):
@@ -69,7 +69,7 @@ def store_listen_address(session: Session, role: str, listen: str) -> None:
 
 
 def stored_listen_address(session: Session, name: str) -> str | None:
-    """Return what `store_listen_address` kept for the role of a process."""
+    """Return the address that `store_listen_address` saved for the role of process `name`, or None."""
     file = session.directory / f"listen-{name.partition('-')[0]}"
     return file.read_text(encoding="utf-8", errors="replace").strip() if file.exists() else None
 

@@ -1,4 +1,4 @@
-"""The line with which a host asks for admission. It is signed with the host's new key, which proves that it has it."""
+"""The one-line request with which a host applies to join. Its signature proves that the host holds the new key."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def encode_request(request: JoinRequest, identity: Identity) -> str:
 
 
 def decode_request(line: str) -> JoinRequest:
-    """Undo `encode_request`. Raises SessionError for a line that is damaged, or not signed with its own key."""
+    """Parse a request line. Raises SessionError if it is damaged or not signed with the key that it contains."""
     try:
         data = base64.urlsafe_b64decode(line.strip().removeprefix(PREFIX))
         request, signature = msgspec.msgpack.decode(data, type=tuple[JoinRequest, bytes])

@@ -1,1 +1,1 @@
-"""What every node, gateway and recorder does for commands that run on another host."""
+"""The service that every node, gateway and recorder offers to commands that run on another host."""

@@ -1,7 +1,7 @@
-"""The files that a member hands out, and a snapshot of them that can be read page by page while the member runs.
+"""The files that a member serves, and a snapshot of them that can be read page by page while the member runs.
 
 A request names a part, never a path. `FILES` lists the names in each part; neither side accepts any other name, so no
-key, setting or secret can be read, and no member can make the asker write elsewhere.
+key, setting or secret can be read, and no member can make the client write elsewhere.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from pathlib import Path
 from typing import Final
 
 PAGE_BYTES: Final = 32_768
-"""Sending one page occupies a member's event loop for a few milliseconds."""
+"""Size of a page. Sending one occupies a member's event loop for a few milliseconds."""
 PAGES_MAX: Final = 256
-"""Pages that one request may compare."""
+"""Maximum number of pages that one request may compare."""
 COPIES_MAX: Final = 3
 
 
 class Part(StrEnum):
-    """A group of files. `verify` needs the first three as of moments in this order."""
+    """A group of files. For `verify`, the first three must be copied in this order."""
 
     VENUE = "venue"
     LOG = "log"
@@ -46,12 +46,12 @@ def _copy_database(source: Path, target: Path) -> None:
 def _copy_retired_database(source: Path, target: Path) -> None:
     try:
         _copy_database(source, target)
-    except sqlite3.Error:  # it was set aside because of this damage
+    except sqlite3.Error:  # the database was retired because of this damage
         shutil.copyfile(source, target)
 
 
 def _copy_recording(source: Path, target: Path) -> None:
-    """Copy in another process: closing the file in the recorder's own would release DuckDB's lock on it."""
+    """Copy the recording with `cp`, because closing the file in the recorder's process would drop DuckDB's lock."""
     for _ in range(COPIES_MAX):
         written_ns = source.stat().st_mtime_ns
         copied = subprocess.run(["cp", source, target], capture_output=True, text=True, check=False)
@@ -67,7 +67,7 @@ def _copy_recording(source: Path, target: Path) -> None:
 
 
 def _copied_above(source: Path, target: Path) -> None:
-    """Leave in place what the copy of the previous file included."""
+    """Do nothing, because `_copy_recording` has already copied this file."""
 
 
 FILES: Final[dict[Part, tuple[tuple[str, Callable[[Path, Path], object] | None], ...]]] = {
@@ -102,7 +102,7 @@ def page_digest(page: bytes) -> bytes:
 
 
 class Snapshot:
-    """One asker's view of a member's files. The methods block, and raise OSError or sqlite3.Error."""
+    """A snapshot of a member's files for one client. The methods block, and raise OSError or sqlite3.Error."""
 
     def __init__(self, directory: Path, member: str) -> None:
         self._directory = directory

@@ -1,4 +1,4 @@
-"""Responds to the requests that every kind of member takes: its version, its records, and an operator's stop.
+"""Serves the requests that every kind of member accepts: for its version, for its records, and to stop.
 
 A recorder has no address. It registers with each node that it dials, and nodes relay requests to it.
 """
@@ -27,9 +27,9 @@ from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
 STOP_SIGNAL: Final = signal.SIGUSR2
-"""Ends a process for good (`core.launch.stopping`)."""
+"""The signal that stops a process permanently, without a restart (`core.launch.stopping`)."""
 BYTES_PER_S: Final = 2_000_000
-"""Limit for the compressed records that a member sends or relays to all askers together, so that trading goes on."""
+"""Rate limit for the compressed records that a member sends to all clients together, to protect trading."""
 SNAPSHOTS_MAX: Final = 4
 SNAPSHOT_IDLE_S: Final = 60.0
 
@@ -38,7 +38,7 @@ _PARTS_OF_ROLE: Final = {"node": (Part.LOG,), "gateway": (Part.VENUE, Part.JOURN
 
 
 def stop_order(member_key: bytes, nonce: bytes) -> bytes:
-    """Return what an operator signs to stop a process. Each process has its own nonce, so no order works twice."""
+    """Return the bytes that an operator signs to stop a process. The per-process nonce prevents replays."""
     return b"tradetui stop" + member_key + nonce
 
 
@@ -55,10 +55,10 @@ def own_version() -> str:
 
 
 class MemberService:
-    """Takes one request at a time from each asker, and does its file work in threads."""
+    """Serves one request at a time per client, and does its file work in threads."""
 
     def __init__(self, directory: Path, endpoint: Endpoint, stop: Callable[[], None] = stop_this_process) -> None:
-        """`directory` is the session's. `stop` is called for a valid order to stop."""
+        """`directory` is the session directory. `stop` is called on a valid stop request."""
         self._directory = directory
         self._endpoint = endpoint
         self._stop = stop
@@ -69,7 +69,7 @@ class MemberService:
         self._recorders: set[int] = set()
         self._notes = NoteBoard()
         self._relayed: dict[tuple[int, int], int] = {}
-        """The id of the request that awaits a response, by recorder and asker."""
+        """The id of each relayed request that awaits its response, keyed by recorder and client."""
 
     @cached_property
     def _own(self) -> RosterEntry:
@@ -86,7 +86,7 @@ class MemberService:
             self._drop_snapshot(asker)
 
     def register(self, node: int) -> None:
-        """Tell a node that this process is a recorder."""
+        """Register this process with a node as a recorder."""
         self._send(node, Control.RELAY, {}, 0)
 
     def take(self, sender: int, message: Application) -> bool:
@@ -134,7 +134,7 @@ class MemberService:
             raise ValueError(f"the recorder is not connected to {self._own.name}")
 
     def disconnected(self, peer: int) -> None:
-        """Release what was kept for a link that has ended."""
+        """Cancel the request and drop the snapshot of a peer that has disconnected."""
         self._recorders.discard(peer)
         if (request := self._requests.pop(peer, None)) is not None:
             request.cancel()
@@ -188,7 +188,7 @@ class MemberService:
         return {"text": "stopping"}
 
     def _snapshot(self, asker: int) -> Snapshot:
-        """Return the asker's snapshot, or a new one, and postpone its expiry."""
+        """Return the client's snapshot, creating it if needed, and postpone its expiry."""
         if asker in self._snapshots:
             snapshot, expiry = self._snapshots[asker]
             expiry.cancel()

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 
 class Health:
-    """Liveness means only that the event loop responds. Readiness is decided by the member that the process runs."""
+    """Serves health checks. Live means that the event loop responds; the process's member decides readiness."""
 
     def __init__(self) -> None:
         self.why_not_ready: Callable[[], str] = lambda: "starting"
-        """Returns an empty string while the member is ready."""
+        """Returns why the member is not ready, or an empty string if it is."""
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
         from net.transport.http import HttpAnswer
@@ -60,4 +60,4 @@ def health_address(text: str) -> tuple[str, int]:
 
 
 HEALTH = Health()
-"""A process runs one member, so there is one instance."""
+"""The single instance, because each process runs one member."""

@@ -1,4 +1,4 @@
-"""Where a node keeps the recorders' notes to each other (`core.client.notify.peers`). It does not read them."""
+"""A node's store for the notes that recorders exchange (`core.client.notify.peers`). The node never parses them."""
 
 from __future__ import annotations
 

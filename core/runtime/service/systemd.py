@@ -60,7 +60,7 @@ def journal(severity: Severity, text: str) -> bool:
 
 @functools.cache
 def _writes_to_journal() -> bool:
-    """The variable alone is not enough: terminals of a desktop session inherit it (systemd.exec(5))."""
+    """Return whether standard error is the journal. Desktop terminals also inherit JOURNAL_STREAM (systemd.exec(5))."""
     if "JOURNAL_STREAM" not in os.environ:
         return False
     stream = os.fstat(2)

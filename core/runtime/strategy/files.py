@@ -71,7 +71,7 @@ def copy_files(files: Mapping[Path, Path], folder: Path) -> None:
 def _used_by(file: Path) -> Iterator[Path]:
     for module, tree in _parsed_modules(file).items():
         yield module
-        # Only code that asks for its own location can reach a copy.
+        # Only code that uses `__file__` can find a copied data file.
         if any(isinstance(node, ast.Name) and node.id == "__file__" for node in ast.walk(tree)):
             for text in sorted(set(_texts(tree))):
                 for folder in dict.fromkeys((module.parent, file.parent)):
