@@ -1,4 +1,4 @@
-"""What trading is: market data, strategy, risk, orders, venue, cycle, telemetry and commands."""
+"""The trading system: market data, strategy, risk, orders, venue, cycle, telemetry and commands."""
 
 import importlib
 import importlib.util

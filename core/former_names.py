@@ -1,4 +1,4 @@
-"""Where the modules of release 0.1 went; `net.former_names` has the finder."""
+"""Forwarding tables that keep the import paths of release 0.1 working. `net.former_names` has the import hook."""
 
 from __future__ import annotations
 
@@ -200,7 +200,7 @@ MOVED: Final = {
     "core.vote_check": "core.state.vote_check",
     "core.what_if": "core.analysis.what_if",
 }
-"""Old path of a module, and its path of today."""
+"""The current path of each moved module, keyed by its old path."""
 
 ELSEWHERE: Final[dict[str, dict[str, str]]] = {
     "core.attach": {
@@ -302,7 +302,7 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
         "Verdict": "core.report.verify.Verification",
     },
 }
-"""Names that went elsewhere than their module."""
+"""For each old module, the current paths of names that were renamed or did not move with it."""
 
 READY_TIMEOUT_S: Final = 120.0
-"""How long a start could take in release 0.1; now it may take as long as it gets on."""
+"""The start-up timeout of release 0.1, kept for programs that import it. The supervisor does not use it."""

@@ -1,9 +1,9 @@
-"""Makes `core`, `net`, `tui` and `kernels` import our packages when somebody else uses the same names.
+"""Makes `core`, `net`, `tui` and `kernels` import our packages even if other code uses the same names.
 
 The wheel installs this file as `_tradetui/__init__.py` and the four packages inside that folder, so it overwrites no
 other distribution's files. `own_packages.pth` appends the folder to `sys.path`: a project's own `core/` and Hugging
-Face's `kernels` come first in their programs, and `import core` finds ours where the name is free. Our own processes
-move the folder to the front.
+Face's `kernels` come first in their programs, and `import core` finds ours if the name is free. Our own processes move
+the folder to the front.
 
 This file runs before the packages can be found, so it imports only the standard library.
 """
@@ -62,9 +62,9 @@ def prefer(names: Sequence[str] = NAMES) -> None:
 
 @contextmanager
 def borrowed_names() -> Iterator[None]:
-    """Import and call our packages inside the block, and leave the program's own packages as they were.
+    """Make our packages importable inside the block, and restore the program's own packages afterwards.
 
-    Where a name is taken, `sys.modules` is swapped for the duration: other threads must not import these names then.
+    If one of the names is taken, `sys.modules` is swapped during the block, so other threads must not import them.
     """
     with _borrowing:
         if all(map(_imports_ours, ("core", "kernels", "net"))):
@@ -102,7 +102,7 @@ def _imports_ours(name: str) -> bool:
 
 
 def _has_rival(entry: str, names: Sequence[str]) -> bool:
-    # A folder without `__init__.py` has no origin, and loses against ours wherever it is on the path.
+    # A folder without `__init__.py` has no origin, and never shadows our packages, wherever it is on the path.
     found = any((spec := PathFinder.find_spec(name, [entry])) and spec.origin for name in names)
     return found and Path(entry).resolve() != root()
 

@@ -1,14 +1,14 @@
 """Splits the time of `quic_coordination` into transport, remote work, the leader's work and waiting.
 
-The span's name suggests QUIC, but most of it passes in other nodes. Every node records when it moves packets and when
-it works, and each instant of the span goes to the first of these that applies:
+The span's name suggests QUIC, but most of its time is spent in other nodes. Every node records when it moves packets
+and when it works, and each instant of the span is assigned to the first of these that applies:
 
 1. remote work: another node judges proposals, or handles or applies entries;
 2. the leader's work: it builds or applies entries;
 3. transport: some node encodes, decodes, encrypts, sends or receives;
 4. waiting: no node does any of that. Packets are in flight, or nodes wait for the disk or a CPU core.
 
-In a turn of the replica only its CPU time counts as busy. The other intervals are short, and count whole.
+While the replica runs, only its CPU time counts as busy. The other intervals are short, and count in full.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _ENCODING: Final = INDEX["quic_message_serialization"], INDEX["quic_network_send
 
 
 def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Intervals]:
-    """Return the intervals of each of `PARTS`, in ns. Returns nothing unless the nodes' records cover the cycle."""
+    """Return the intervals of each of `PARTS`, in ns; empty unless the nodes' records cover the whole cycle."""
     spans = np.array(cycle.intervals, np.int64).reshape(-1, 3)
     whole = spans[spans[:, 0] == _COORDINATION, 1:]
     nodes = {each.node for each in trace.activity}

@@ -1,7 +1,7 @@
-"""When nodes, gateway and venue worked on a cycle, on one time axis.
+"""Collects the intervals in which nodes, gateway and venue worked on a cycle, on one time axis.
 
-All processes of one machine share its monotonic clock. A process on another machine sends its clock with its answer,
-and its times are converted by way of Unix time.
+All processes on one machine share its monotonic clock. A process on another machine includes a reading of its clock in
+its response, and its timestamps are converted through Unix time.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ WORK_KEPT = 4_096
 OFF_CPU: Final = -1
 """A kind of `Activity` interval, in addition to those of the transport."""
 APART_NS = 1_000_000_000
-"""Clocks that differ by less are one: two readings of it are microseconds apart, other machines booted long before."""
+"""Monotonic clocks that differ by less than this are taken to be the same. Other machines' differ by far more."""
 GATEWAY_PID, VENUE_PID = 100, 101
 """Process ids in the Chrome trace; a node uses its node number."""
 
 
 class Work(IntEnum):
-    """What a node does for others' cycles."""
+    """Kinds of work that a node does for the leader's cycles."""
 
     JUDGING = 0
     CONSENSUS = 1
@@ -42,16 +42,16 @@ WORK_NAMES = {Work.JUDGING: "judges proposals", Work.CONSENSUS: "handles message
 
 
 class Stage(IntEnum):
-    """What becomes of a cycle's orders beyond its node."""
+    """Stages of a cycle's orders at the gateway and the venue."""
 
     PREPARE = 0
     """The gateway builds the orders of a payload that is being voted on."""
     EXECUTE = 1
-    """The gateway checks a decided entry, journals its orders and lets them go."""
+    """The gateway checks a committed entry, journals its orders and queues them for sending."""
     PLACE = 2
-    """One order, from the gateway's wire to the venue's answer."""
+    """The time from the gateway sending one order until the venue's response."""
     MATCH = 3
-    """One order, from the venue's wire to its journal."""
+    """The time from the venue receiving one order until it is in the venue's journal."""
 
 
 STAGE_NAMES = {
@@ -64,7 +64,7 @@ STAGE_NAMES = {
 
 @dataclass(frozen=True, slots=True)
 class CycleTrace:
-    """One cycle as its leader ran it; `intervals` are (span index, start, end), ns, in the order of their ends."""
+    """The timing of one cycle on its leader. `intervals` holds (span index, start, end) in ns, ordered by end."""
 
     cycle: int
     leader: int
@@ -72,26 +72,26 @@ class CycleTrace:
     end_ns: int
     intervals: tuple[tuple[int, int, int], ...]
     step: int = -1
-    """The market step that its proposals name."""
+    """The market step of the cycle's proposals."""
     own: tuple[tuple[str, int, int], ...] = ()
-    """(name, start, end), ns, of the user's own strategy and, as `STRATEGY/PART`, of its parts."""
+    """(name, start, end) in ns for each call of a user's strategy, and for its parts, named `STRATEGY/PART`."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorkInterval:
-    """Something that node `node` did, ns."""
+    """An interval in which a node did one kind of `Work`."""
 
     node: int
     work: Work
     start_ns: int
     end_ns: int
     step: int = -1
-    """The step that the message named which asked for it; -1 where it named none."""
+    """The market step named by the request that caused the work, or -1."""
 
 
 @dataclass(frozen=True, slots=True)
 class OrderInterval:
-    """Something that gateway or venue did with orders, ns."""
+    """An interval in which the gateway or the venue handled orders."""
 
     stage: Stage
     start_ns: int
@@ -99,11 +99,11 @@ class OrderInterval:
     step: int
     """The market step of the decisions; -1 at the venue, which knows an order by its client order id alone."""
     orders: tuple[str, ...]
-    """Client order ids; none of PREPARE, whose orders may yet come to stand elsewhere, or of what was refused."""
+    """Client order ids. Empty for refused orders, and for PREPARE, where the log index and so the ids are not final."""
     error_type: str = ""
-    """What kind of failure, as the venue or the code names it; empty where there was none."""
+    """The kind of failure, as named by the venue or by our code; empty on success."""
     problem: str = ""
-    """The same in words."""
+    """A readable description of the failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class Activity:
 
     node: int
     since_ns: int
-    """Earlier intervals may be missing."""
+    """Start of the period that `intervals` covers completely."""
     intervals: bytes
     """int64[k, 3]: kind (`net.transport.settings.SENDING` and the following), start and end in ns."""
 
@@ -125,7 +125,7 @@ class SwarmTrace:
     work: tuple[WorkInterval, ...] = ()
     orders: tuple[OrderInterval, ...] = ()
     activity: tuple[Activity, ...] = ()
-    """Nodes of earlier releases report none."""
+    """The nodes' transport activity. Nodes of earlier releases report none."""
 
     def orders_of(self, cycle: CycleTrace) -> list[OrderInterval]:
         """Return a cycle's order intervals, matched by market step, or by order id for those of the venue."""
@@ -135,7 +135,7 @@ class SwarmTrace:
 
 @dataclass(slots=True)
 class TraceBuffer:
-    """One node's memory of its last cycles and of its work for others; bounded."""
+    """A node's bounded buffer of its latest cycles, its work for other leaders, and its transport activity."""
 
     node: int
     cycles: deque[CycleTrace] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
@@ -143,14 +143,14 @@ class TraceBuffer:
     activity: deque[tuple[int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
 
     def add_consensus(self, start_ns: int, end_ns: int, cpu_ns: int) -> None:
-        """Record one turn of the replica, and the part of it in which the node waited for the disk or a CPU core."""
+        """Record one run of the replica, and the part of it in which the node waited for the disk or a CPU core."""
         self.work.append((_CONSENSUS, start_ns, end_ns, -1))
         if cpu_ns < end_ns - start_ns:
-            # Only the length of the wait is known. A turn sends, syncs and then applies, so it goes in the middle.
+            # Only the wait's length is known. A run sends, syncs and then applies, so put the wait in the middle.
             self.activity.append((OFF_CPU, start_ns + cpu_ns // 2, end_ns - cpu_ns // 2))
 
     def timed(self, work: Work, act: Callable[..., Any], *, names_step: bool = False) -> Callable[..., Any]:
-        """`act`, with its time kept as `work`. `names_step`: its first argument is the market step that it is for."""
+        """Wrap `act` so that each call is recorded as `work`. If `names_step`, its first argument is the step."""
         append, clock, number = self.work.append, time.perf_counter_ns, int(work)
 
         def wrapped(*arguments: Any) -> Any:
@@ -163,7 +163,7 @@ class TraceBuffer:
         return wrapped
 
     def to_dict(self, after_ns: int = 0) -> dict[str, Any]:
-        """MessagePack-ready: what ended after `after_ns` of this machine's clock; if negative, counted from now."""
+        """Return the intervals that ended after `after_ns`, for MessagePack. A negative value is relative to now."""
         if after_ns < 0:
             after_ns += time.perf_counter_ns()
         cycles = [
@@ -182,21 +182,22 @@ class TraceBuffer:
 
 
 def clock_now() -> dict[str, int]:
-    """What an answer says of its clock: until when it tells, and what the clock is behind Unix time."""
+    """Return the clock fields of a trace response: the monotonic time, and its offset from Unix time."""
     until_ns = time.perf_counter_ns()
     return {"until_ns": until_ns, "behind_unix_ns": time.time_ns() - until_ns}
 
 
 def _shift_ns(answer: Mapping[str, Any]) -> int:
-    """From the answerer's clock to ours."""
+    """Return the offset that converts a response's timestamps to this machine's monotonic clock."""
     shift_ns = int(answer["behind_unix_ns"]) - clock_now()["behind_unix_ns"]
     return shift_ns if abs(shift_ns) > APART_NS else 0
 
 
 def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
-    """All that nodes (`TraceBuffer.to_dict`) and gateway (the same with `orders`) told, on this machine's clock.
+    """Combine the trace responses of nodes and gateways into one trace, on this machine's clock.
 
-    Raises KeyError, TypeError or ValueError on other values.
+    Each has the form of `TraceBuffer.to_dict`; a gateway adds `orders`. Raises KeyError, TypeError or ValueError if a
+    response is malformed.
     """
     cycles: list[CycleTrace] = []
     work: list[WorkInterval] = []
@@ -226,7 +227,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
 
 
 def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
-    """The latest cycles of `gathered`, and what was done since the first of them began. Raises as that."""
+    """Return `gathered(answers)`, cut to the latest `CYCLES_KEPT` cycles and the work done since they began."""
     trace = gathered(answers)
     newest = trace.cycles[-CYCLES_KEPT:]
     since_ns = newest[0].start_ns if newest else 0
@@ -241,12 +242,13 @@ def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
 _OWN_TRACK: Final = 90
 """Track of the user's strategy; the tracks of its parts follow."""
 _THREADS_MAX: Final = 1_000
-"""Kinds of spans in a process; the second thread of a kind has a number so much higher, and so on."""
+"""Offset in thread id between the lanes that show overlapping spans of one kind. Exceeds every track number."""
 
 
 def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:
-    """JSON in Chrome's trace event format, which Perfetto opens: a process a node, a thread a kind of span, and more of
-    them where spans of a kind run at the same time (a thread's may not overlap).
+    """Return the trace as JSON in Chrome's trace event format, which Perfetto opens.
+
+    Each node is a process, and each kind of span a thread. Overlapping spans of one kind get additional threads.
     """
     events: list[dict[str, Any]] = []
     origin_ns = trace.cycles[0].start_ns if trace.cycles else 0
@@ -273,7 +275,7 @@ def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:
 
 
 def _part_overlapping(events: Iterable[dict[str, Any]]) -> None:
-    """Move each span that begins before another of its thread has ended to the next thread that is free."""
+    """Move each span that overlaps an earlier one on its thread to the next free thread."""
     ends: dict[tuple[int, int], list[float]] = {}
     for event in sorted((each for each in events if each["ph"] == "X"), key=lambda each: each["ts"]):
         lanes = ends.setdefault((event["pid"], event["tid"]), [])

@@ -1,16 +1,16 @@
-"""Cycles as OpenTelemetry traces and metrics, for any collector that takes OTLP over HTTP.
+"""Encodes cycles as OpenTelemetry traces and metrics, for any collector that accepts OTLP over HTTP.
 
-One trace is one cycle. Its root is the leader's `trading_cycle_total`; the leader's other spans are nested in it, what
-the peers did for the cycle hangs below `quic_coordination` under each peer's own resource, and its orders go on at the
-gateway, below the `order_placement` that brought them there, and at the session's own venue, below the gateway's span
-of the same order. Another's venue makes no spans: the gateway's covers the way there and back.
+Each cycle is one trace, whose root is the leader's `trading_cycle_total`, with the leader's other spans nested in it.
+The peers' work is below `quic_coordination`, under each peer's own resource. The gateway's spans are below the
+`order_placement` that sent the orders, and the embedded venue's are below the gateway's span of the same order. An
+outside venue produces no spans; the gateway's span covers the round trip.
 
-The context travels in what every message carries, so that none grows when somebody traces: session and cycle make the
-identity of a trace; proposals, PREPARE and EXECUTE name the market step, which is the cycle's; an order's span has its
-identity of the client order id, which the venue is given as newClientOrderId or ClOrdID (11).
+The trace context is derived from fields that the messages already carry, so tracing makes none of them larger. The
+trace id comes from the session and the cycle. Proposals, PREPARE and EXECUTE name the market step, which identifies the
+cycle. An order's span id comes from its client order id, which the venue receives as newClientOrderId or ClOrdID (11).
 
-Source: opentelemetry-proto 1.x, trace/v1 and metrics/v1; names by the semantic conventions for services, RPC (a span is
-named SERVICE/METHOD), messaging and errors, units by UCUM.
+Source: opentelemetry-proto 1.x, trace/v1 and metrics/v1. Names follow the semantic conventions for services, RPC (a
+span is named SERVICE/METHOD), messaging and errors; units follow UCUM.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _COORDINATION = INDEX["quic_coordination"]
 
 
 class OtlpError(RuntimeError):
-    """The protobufs are not installed; the text says how to get them."""
+    """The OpenTelemetry protobuf package is not installed. The message says how to install it."""
 
 
 class SpanKind(IntEnum):
@@ -50,11 +50,11 @@ class SpanKind(IntEnum):
 
 
 _CLIENTS = {"quic_coordination", "order_placement"}
-"""The leader's spans that ask another process and wait for its answer."""
+"""The leader's spans that send a request to another process and wait for the response."""
 _WORK_KINDS = {Work.JUDGING: SpanKind.SERVER, Work.CONSENSUS: SpanKind.CONSUMER}
-"""A proposal is answered with an opinion; a message of consensus is one way."""
+"""Span kind of each kind of work: judging responds to a request, while consensus messages are one-way."""
 _CALLS = {
-    # stage: process, span kind, service and method that were asked
+    # stage: (process, span kind, called service, called method)
     Stage.PREPARE: (GATEWAY, SpanKind.CONSUMER, "gateway", "prepare"),
     Stage.EXECUTE: (GATEWAY, SpanKind.SERVER, "gateway", "execute"),
     Stage.PLACE: (GATEWAY, SpanKind.CLIENT, "venue", "order.place"),
@@ -65,12 +65,12 @@ _WAITED_IN = {
     Stage.EXECUTE: ("order_placement", "order_execution"),
     Stage.PLACE: ("order_placement", "order_execution"),
 }
-"""The leader's span below which each stage hangs; the first that had begun."""
+"""For each stage, the leader's spans that can be its parent. The first one listed that has begun is used."""
 
 
 @dataclass(frozen=True, slots=True)
 class SpanValues:
-    """One span, before it is a protobuf; times in Unix ns."""
+    """One span before it is encoded as a protobuf. Times are Unix nanoseconds."""
 
     process: int | str
     """A node's number, or GATEWAY or VENUE."""
@@ -82,7 +82,7 @@ class SpanValues:
     times: tuple[int, int]
     attributes: dict[str, str | int] = field(default_factory=dict)
     problem: str = ""
-    """What went wrong, where the attribute error.type says that something did."""
+    """A description of the error; used only if the attribute `error.type` is set."""
 
 
 def _protobufs() -> tuple[Any, Any, Any, Any, Any]:
@@ -103,7 +103,7 @@ def _protobufs() -> tuple[Any, Any, Any, Any, Any]:
 
 
 def trace_id(session: str, cycle: int) -> bytes:
-    """16 bytes: the same for everybody who knows the session's name and the cycle's number."""
+    """Return a cycle's 16-byte trace id, which any process can derive from the session name and cycle number."""
     return hashlib.sha256(f"{session}/{cycle}".encode()).digest()[:16]
 
 
@@ -119,7 +119,7 @@ def _order_id(trace: bytes, stage: Stage, interval: OrderInterval) -> bytes:
 
 
 def trace_request(session: str, cycles: Sequence[TracedCycle]) -> bytes:
-    """An ExportTraceServiceRequest of these cycles, a resource a process. Raises OtlpError."""
+    """Build an ExportTraceServiceRequest for these cycles, with one resource per process. Raises OtlpError."""
     service, _, spans_pb, _, common = _protobufs()
     request = service.ExportTraceServiceRequest()
     scopes: dict[int | str, Any] = {}
@@ -173,7 +173,7 @@ def _leader_spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
 
 
 def _places(trace: CycleTrace) -> dict[str, list[tuple[int, int, int]]]:
-    """By span, (start, end, place) of each of its intervals."""
+    """Return (start, end, index in `trace.intervals`) of each interval, grouped by span name."""
     found: dict[str, list[tuple[int, int, int]]] = {}
     for place, (span, start_ns, end_ns) in enumerate(trace.intervals):
         found.setdefault(NAMES[span], []).append((start_ns, end_ns, place))
@@ -181,7 +181,7 @@ def _places(trace: CycleTrace) -> dict[str, list[tuple[int, int, int]]]:
 
 
 def _parent(places: dict[str, list[tuple[int, int, int]]], span: int, start_ns: int, end_ns: int) -> int | None:
-    """The place of the interval that this one is nested in: the shortest of the nearest outer span that holds it."""
+    """Return the index of the shortest enclosing interval of the span's nearest ancestor; None for the root."""
     name = NAMES[span]
     while name != ROOT and (name := PARENT[name]) != ROOT:
         outer = [(b - a, place) for a, b, place in places.get(name, ()) if a <= start_ns and end_ns <= b]
@@ -207,13 +207,13 @@ def _peer_spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
 
 
 def _order_span(identity: bytes, cycle: TracedCycle, placed: PlacedInterval) -> SpanValues:
-    """What gateway or venue did with orders of this cycle; it may end after the cycle did."""
+    """Return the span of a gateway's or venue's work on the cycle's orders. It may end after the cycle."""
     each = placed.interval
     process, kind, service, method = _CALLS[each.stage]
     if kind is SpanKind.CONSUMER:
         attributes: dict[str, str | int] = {"messaging.operation.type": "process", "messaging.operation.name": method}
     else:
-        # conventions name the service in the method now; whoever reads these traces may still look for it by itself
+        # The conventions put the service into `rpc.method`, but readers may still look for `rpc.service`.
         attributes = {"rpc.system.name": SERVICE, "rpc.service": service, "rpc.method": f"{service}/{method}"}
     attributes["tradetui.step"] = cycle.trace.step
     if each.stage is Stage.EXECUTE:
@@ -262,7 +262,7 @@ def _fill(span: Any, spans_pb: Any, common: Any, values: SpanValues) -> None:
 
 
 def _resource(session: str, process: int | str) -> dict[str, str | int]:
-    """A service a kind of process: nodes are instances of one."""
+    """Return a process's resource attributes. Each kind of process is a service, and nodes are its instances."""
     if isinstance(process, int):
         return {"service.name": SERVICE, "service.namespace": session, "service.instance.id": f"node-{process}"}
     return {"service.name": f"{SERVICE}-{process}", "service.namespace": session, "service.instance.id": process}
@@ -276,11 +276,11 @@ def _attributes(common: Any, target: Any, values: dict[str, str | int]) -> None:
 
 @dataclass(slots=True)
 class CycleDurations:
-    """How long cycles took since somebody began to count: a histogram, as Prometheus wants it, never starts anew."""
+    """A histogram of cycle durations. It is cumulative and never reset, as Prometheus expects."""
 
     total_s: float = 0.0
     counts: list[int] = field(default_factory=lambda: [0] * (len(DURATION_BOUNDS_S) + 1))
-    """Up to each bound, it included, and above the last."""
+    """Count per bucket of `DURATION_BOUNDS_S` (upper bound included), followed by the count above the last bound."""
 
     def add(self, cycles: Iterable[CycleRecord]) -> None:
         for record in cycles:
@@ -353,13 +353,13 @@ def metrics_request(
 
 
 def left_out(answer: bytes) -> str:
-    """What a collector says of the part of a request that it did not take; empty where it took all."""
+    """Describe the part of a request that a collector's response rejects; empty if it accepted everything."""
     service, *_ = _protobufs()
     decode_error = importlib.import_module("google.protobuf.message").DecodeError
     try:
-        # The answers to traces and to metrics are encoded alike.
+        # The responses for traces and for metrics have the same encoding.
         partial = service.ExportTraceServiceResponse.FromString(answer).partial_success
-    except decode_error:  # whoever answers in another way has taken the request all the same
+    except decode_error:  # a collector that responds in another format has still accepted the request
         return ""
     if not partial.rejected_spans and not partial.error_message:
         return ""

@@ -1,8 +1,10 @@
-"""Cycle data received but not yet exported. A cycle ends before its orders do, so its trace is sent in parts: first the
-leader's spans with everything known so far, then late spans separately.
+"""Buffers trace data that has been received but not yet exported.
 
-Every row finds its cycle by what its message carried: the market step of proposals and decisions, the client order id
-at the venue. Handling of consensus messages, which name no step, belongs to the cycle that it ran in.
+A cycle ends before its orders do, so its trace is sent in parts: first the leader's spans with everything known so far,
+then late spans separately.
+
+An interval is matched to its cycle by the market step of its proposals or decisions, or at the venue by the client
+order id. Consensus messages name no step, so their handling is assigned to the cycle during which it ran.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ from core.tracing.cycle_trace import CycleTrace, OrderInterval, Stage, SwarmTrac
 CYCLES_KNOWN: Final = 512
 """Number of recent cycles for which late spans are still accepted."""
 UNSENT_MAX: Final = 40
-"""Cycles that wait for a collector which is away; older ones are lost, trading is not held up."""
+"""Maximum number of cycles kept while the collector is unreachable. Older ones are dropped."""
 ROWS_WAITING_MAX: Final = 16_384
 NAMES_KNOWN: Final = 16_384
 LATE_NS: Final = 2_000_000_000
-"""So long the venue's word on an order waits for the gateway's, which says of what step it is."""
+"""How long a venue's interval waits for the gateway's interval of the same order, which supplies the step."""
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -31,7 +33,7 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True)
 class PlacedInterval:
-    """Something that gateway or venue did, and below which of the gateway's releases, where that is known."""
+    """An interval of the gateway or venue, with the gateway's EXECUTE interval that is its parent, if known."""
 
     interval: OrderInterval
     release: OrderInterval | None = None
@@ -39,23 +41,26 @@ class PlacedInterval:
 
 @dataclass(frozen=True, slots=True)
 class TracedCycle:
-    """A cycle with its record, from which the moment in Unix time is known, and others' work for it."""
+    """A cycle's trace, its record (which gives the Unix time), and the work that other processes did for it."""
 
     trace: CycleTrace
     record: CycleRecord
     work: tuple[WorkInterval, ...] = ()
     orders: tuple[PlacedInterval, ...] = ()
     is_new: bool = True
-    """Its leader's spans were not sent before."""
+    """Whether the leader's spans of this cycle have yet to be sent."""
 
     @property
     def offset_ns(self) -> int:
-        """Unix time less the clock of the trace."""
+        """Offset to add to the trace's timestamps to get Unix time."""
         return self.record.started_ns - self.trace.start_ns
 
 
 class TraceBacklog:
-    """`hear` what there is, send what is `ready`, and say so by `sent`: what was not sent is ready again."""
+    """The export queue. Add data with `hear`, export what `ready` returns, and confirm with `sent`.
+
+    Whatever is not confirmed is returned by `ready` again.
+    """
 
     def __init__(self) -> None:
         self._unrecorded: dict[int, CycleTrace] = {}
@@ -69,7 +74,7 @@ class TraceBacklog:
         self._offered: list[int] = []
 
     def hear(self, trace: SwarmTrace, records: Sequence[CycleRecord]) -> None:
-        """Take what nodes, gateway and venue told since the last time, and the cycles' records as far as known."""
+        """Add the intervals reported since the last call, and the cycle records received so far."""
         self._unrecorded |= {cycle.cycle: cycle for cycle in trace.cycles}
         for record in records:
             cycle = self._unrecorded.pop(record.cycle, None)
@@ -83,7 +88,7 @@ class TraceBacklog:
             self._step_of |= dict.fromkeys(each.orders, each.step)
             if each.stage is Stage.EXECUTE:
                 for name in each.orders:
-                    # A later one, after a takeover, sends nothing a second time.
+                    # Keep the first: a later EXECUTE, after a takeover, does not send the order again.
                     self._releases.setdefault(name, each)
         for number in sorted(self._cycles.keys() - self._sent)[:-UNSENT_MAX]:
             del self._cycles[number]
@@ -94,7 +99,7 @@ class TraceBacklog:
         self._sent &= self._cycles.keys()
 
     def ready(self) -> list[TracedCycle]:
-        """Cycles not sent yet, and parts of others that came since; oldest first."""
+        """Return the unsent cycles, and the late spans of cycles already sent, oldest first."""
         work_of, work_left = self._assign_work()
         orders_of, orders_left = self._assign_orders()
         self._left = (work_left, orders_left)
@@ -106,7 +111,7 @@ class TraceBacklog:
         ]
 
     def sent(self) -> None:
-        """A collector took what was last `ready`."""
+        """Record that the collector accepted the last result of `ready`."""
         self._work, self._orders = self._left
         self._sent.update(self._offered)
 

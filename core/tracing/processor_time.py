@@ -8,7 +8,7 @@ import weakref
 from typing import Final
 
 _SCHEDULER_STATISTICS: Final = "/proc/thread-self/schedstat"
-"""Linux only, and psutil does not offer it: nanoseconds on a processor, nanoseconds in the run queue, time slices."""
+"""Linux's file of a thread's nanoseconds on a CPU, nanoseconds in the run queue, and time slices. Not in psutil."""
 
 
 class ProcessorClock:
@@ -26,7 +26,7 @@ class ProcessorClock:
         self.lap()
 
     def lap(self) -> tuple[float, float | None]:
-        """Return processor time and run-queue wait since the last call, in ms; None where the system hides the wait."""
+        """Return CPU time and run-queue wait since the last call, in ms. The wait is None if it is unavailable."""
         cpu_ns, waited_ns = time.process_time_ns(), None
         if self._descriptor is not None:
             _, waited, slices = os.pread(self._descriptor, 96, 0).split()

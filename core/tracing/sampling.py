@@ -26,7 +26,7 @@ SECONDS_MAX = 60.0
 _Sample: TypeAlias = tuple[list[str], float]
 """A stack, outermost frame first, and its seconds."""
 _IDLE_FILES: Final = ("asyncio/runners.py", "uvloop/__init__.py", "selectors.py")
-"""Where the innermost Python frame is while the event loop waits."""
+"""Files in which the innermost Python frame lies while the event loop is idle."""
 _PACKAGE: Final = re.compile(r".*-packages/[^/]+/?")
 """Matches the top-level package or module of an installed file."""
 _profiles: Final[list[list[_Sample]]] = []
@@ -53,7 +53,8 @@ def sampled_thread() -> Iterator[None]:
 async def profile_loop(seconds: float, description: str) -> ProfileSession:
     """Sample the thread of the running event loop, and all `sampled_thread` blocks, for `seconds`.
 
-    Starts and stops on that very thread, as pyinstrument asks. Raises ValueError for a duration out of bounds.
+    The profiler starts and stops on that thread, as pyinstrument requires. Raises ValueError for a duration out of
+    bounds.
     """
     if not 0 < seconds <= SECONDS_MAX:
         raise ValueError(
@@ -75,7 +76,7 @@ async def profile_loop(seconds: float, description: str) -> ProfileSession:
 
 
 def _merged(loop: list[_Sample], others: list[_Sample]) -> list[_Sample]:
-    """Put the other threads' samples in place of the time that the loop waited for them, so that none counts twice."""
+    """Merge in the other threads' samples, and deduct their time from the loop's idle time so that it counts once."""
     idle = [_is_idle(stack) for stack, _ in loop]
     idle_s = sum(seconds for (_, seconds), is_idle in zip(loop, idle, strict=True) if is_idle)
     left = max(0.0, 1.0 - sum(seconds for _, seconds in others) / idle_s) if idle_s else 0.0
@@ -112,10 +113,10 @@ def _without_wrappers(session: ProfileSession) -> ProfileSession:
 
 
 def _library_files(session: ProfileSession) -> list[str]:
-    """Return the sampled files that pyinstrument may fold away.
+    """Return the sampled files that pyinstrument may collapse as library code.
 
-    By default it folds all that is installed, which may include tradetui and the package of the user's strategy.
-    The paths are those of the sampled host, so both are recognised from the stacks.
+    By default it collapses all installed code, which may include tradetui and the package of the user's strategy. The
+    paths are those of the sampled host, so both are recognised from the stacks.
     """
     calls = {call for stack, _ in session.frame_records for call in pairwise(map(_file, ["", *stack]))}
     samplers = (frame for frame in session.start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))

@@ -1,4 +1,4 @@
-"""Sampled stacks as text: one line a stack, frames joined by `;` from the outermost, then its µs of self time.
+"""Folded stacks: one line per sampled stack, with its frames joined by `;`, outermost first, then its self time in µs.
 
 The format is Brendan Gregg's (FlameGraph, `stackcollapse`), which flame graph tools read.
 """
@@ -17,24 +17,24 @@ ATTRIBUTES = "\x01"
 
 @dataclass(frozen=True, slots=True)
 class FlameFrame:
-    """A function where it was called from: `total_us` with everything below it, `self_us` without."""
+    """A frame of a flame graph. `total_us` includes its callees, and `self_us` does not."""
 
     name: str
     total_us: int
     self_us: int
     below: tuple[FlameFrame, ...] = ()
-    """Largest first."""
+    """The callees, largest total time first."""
 
 
 def frame_name(identifier: str) -> str:
-    """`judge trader.py:120` of pyinstrument's `judge\\0/path/core/trader.py\\0120\\1…`: file names without folders."""
+    """Shorten a pyinstrument frame identifier (function, path and line) to the form `judge trader.py:120`."""
     function, file, line = (*identifier.partition(ATTRIBUTES)[0].split(SEPARATOR), "", "")[:3]
     place = f"{PurePath(file).name}:{line}" if file and not file.startswith("<") else ""
     return f"{function} {place}".strip().replace(";", ",")
 
 
 def fold(records: Sequence[tuple[Sequence[str], float]]) -> bytes:
-    """The samples of a pyinstrument session (`frame_records`: identifiers from the outermost, seconds) as text."""
+    """Convert pyinstrument's `frame_records` (frame identifiers, outermost first, and seconds) to folded stacks."""
     counts: Counter[str] = Counter()
     for stack, seconds in records:
         counts[";".join(frame_name(frame) for frame in stack[:FRAMES_MAX])] += round(seconds * 1e6)
@@ -42,7 +42,7 @@ def fold(records: Sequence[tuple[Sequence[str], float]]) -> bytes:
 
 
 def stacks(folded: bytes) -> list[tuple[list[str], int]]:
-    """Each stack with its µs. Raises ValueError for anything else."""
+    """Parse folded stacks into (frames, µs) pairs. Raises ValueError for a malformed line."""
     found = []
     for number, line in enumerate(folded.decode(errors="replace").splitlines(), 1):
         stack, _, us = line.rpartition(" ")
@@ -53,7 +53,7 @@ def stacks(folded: bytes) -> list[tuple[list[str], int]]:
 
 
 def self_times_us(folded: bytes) -> dict[str, int]:
-    """µs that each function spent by itself. Raises ValueError."""
+    """Return each function's self time in µs. Raises ValueError for malformed stacks."""
     found: Counter[str] = Counter()
     for stack, us in stacks(folded):
         found[stack[-1]] += us
@@ -61,7 +61,7 @@ def self_times_us(folded: bytes) -> dict[str, int]:
 
 
 def flame(folded: bytes) -> FlameFrame:
-    """All stacks as one tree under `all`. Raises ValueError."""
+    """Build the flame graph's tree, whose root is named `all`. Raises ValueError for malformed stacks."""
     return _grown("all", stacks(folded), 0)
 
 

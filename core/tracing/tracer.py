@@ -1,8 +1,8 @@
-"""Timing one trading cycle: intervals in, one `CycleRecord`'s arrays out.
+"""Times the spans of one trading cycle, and turns the intervals into the arrays of a `CycleRecord`.
 
-The tracer only appends (name, start, end) while a cycle runs; what they add up to is computed once, when it ends. Sends
-and encodings happen on the same thread while the engine waits for votes, so their intervals lie inside waiting spans
-of equal depth; see `kernels.timeline.exclusive_time` for who is given the time then.
+While a cycle runs, the tracer only appends (span, start, end); the totals are computed once, when it ends. Encoding and
+sending run on the same thread while the cycle waits for votes, so they overlap waiting spans of equal depth.
+`kernels.timeline.exclusive_time` describes which span such time is attributed to.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _COORDINATION: Final = INDEX["quic_coordination"]
 _SERIALIZATION: Final = INDEX["quic_message_serialization"]
 _SEND: Final = INDEX["quic_network_send"]
 _DEPTH_ARRAY: Final = np.array(DEPTH, np.int64)
-# Encoding and sending hold the processor while the spans beside them only wait, so they rank one level deeper.
+# Encoding and sending use the CPU while their sibling spans only wait, so they rank one level deeper.
 _DEPTH_ARRAY[[_SERIALIZATION, _SEND]] += 1
 
 
@@ -93,15 +93,15 @@ _UNTIMED: Final = _Untimed()
 
 
 class CycleTracer:
-    """Collects the intervals of the running cycle. One per node; not thread-safe (one event loop owns it).
+    """Collects the intervals of the running cycle. There is one per node; it is not thread-safe.
 
-    `timing` off leaves only the cycle's own start and end, so that what the timers cost can be measured.
+    With `timing` off it records only the cycle's start and end, so that the timers' overhead can be measured.
     """
 
     def __init__(self) -> None:
         self.timing = True
         self._intervals: list[int] = []
-        """Span index, start and end of each closed interval, one after another."""
+        """A flat list of the span index, start and end of each closed interval."""
         self._counts = [0] * len(NAMES)
         self._background_ns = [0] * len(NAMES)
         self._began_ns = 0
@@ -111,9 +111,9 @@ class CycleTracer:
         """(name, start, end) in ns of the spans given to `add_own` in the running or last finished cycle."""
 
     def begin(self, start_ns: int | None = None) -> int:
-        """Start a cycle at `start_ns` (perf_counter_ns; default now) and forget the last one. Returns the start.
+        """Start a cycle at `start_ns` (`perf_counter_ns`; default: now), discarding the last one. Return the start.
 
-        Starting where the last cycle ended puts what lies between two cycles into the next one's `untimed`.
+        If it starts at the last cycle's end, the gap between the two counts as this cycle's untimed time.
         """
         self._intervals.clear()
         self._counts = [0] * len(NAMES)
@@ -126,9 +126,9 @@ class CycleTracer:
         return Span(self, INDEX[name]) if self.timing else _UNTIMED
 
     def timed(self, name: str, start_ns: int, count: int = 1) -> int:
-        """Record a span that began at `start_ns` and ends now, and return its end, at which the next one may begin.
+        """Record a span from `start_ns` until now, and return its end for use as the next span's start.
 
-        This costs one call, where `span` costs four. A `count` of 0 marks a part of a call that is counted elsewhere.
+        This costs one call, whereas `span` costs four. A `count` of 0 marks a part of a call that is counted elsewhere.
         """
         if not self.timing:
             return start_ns
@@ -143,35 +143,35 @@ class CycleTracer:
         return _Coordination(self, _COORDINATION) if self.timing else _UNTIMED
 
     def add(self, index: int, start_ns: int, end_ns: int, count: int = 1) -> None:
-        """Record a closed interval; what began before the cycle did belongs to the last one and is left out."""
+        """Record a closed interval, unless it began before the current cycle."""
         if start_ns < self._began_ns:
             return
         self._intervals += index, start_ns, end_ns
         self._counts[index] += count
 
     def add_own(self, intervals: tuple[tuple[str, int, int], ...]) -> None:
-        """Record when the user's own strategy ran, and, as `STRATEGY/PART`, its parts."""
+        """Record the intervals of the user's strategy, and of its parts, which are named `STRATEGY/PART`."""
         if self.timing:
             self.last_own = intervals
 
     def serialized(self, start_ns: int, end_ns: int) -> None:
-        """Transport hook: a message was encoded or decoded."""
+        """Record that the transport encoded or decoded a message, if coordination is in progress."""
         if self._coordinating and start_ns >= self._began_ns:
             self._intervals += _SERIALIZATION, start_ns, end_ns
             self._counts[_SERIALIZATION] += 1
 
     def sent(self, start_ns: int, end_ns: int) -> None:
-        """Transport hook: messages were handed to QUIC and the socket."""
+        """Record that the transport passed messages to QUIC and the socket, if coordination is in progress."""
         if self._coordinating and start_ns >= self._began_ns:
             self._intervals += _SEND, start_ns, end_ns
             self._counts[_SEND] += 1
 
     def background(self, name: str, elapsed_ns: int) -> None:
-        """Work of an earlier cycle that ended in the background; no part of any cycle's wall time."""
+        """Record an earlier cycle's work that ended in the background. It counts towards no cycle's wall time."""
         self._background_ns[INDEX[name]] += elapsed_ns
 
     def finish(self, end_ns: int | None = None) -> tuple[int, CycleTimes]:
-        """End the cycle; returns its end (perf_counter_ns) and its times."""
+        """End the cycle, and return its end (`perf_counter_ns`) and its times."""
         if end_ns is None:
             end_ns = time.perf_counter_ns()
         from kernels.timeline import span_times  # commands that only measure the timer's cost must not load numba
@@ -196,12 +196,12 @@ class CycleTracer:
 
     @property
     def last_intervals(self) -> tuple[int, int, tuple[tuple[int, int, int], ...]]:
-        """Return the last finished cycle's start, end, and (span index, start, end) of each interval, in ns."""
+        """The last finished cycle's start, end, and (span index, start, end) of each interval, in ns."""
         return self._last
 
 
 def own_spans(intervals: tuple[tuple[str, int, int], ...]) -> tuple[OwnSpan, ...]:
-    """Each name's calls and times. A part may be nested in another one: the inner one's time is its own."""
+    """Return the call count and times of each name. A span's exclusive time omits the spans nested in it."""
     counts: dict[str, int] = {}
     inclusive: dict[str, int] = {}
     exclusive: dict[str, int] = {}
@@ -219,7 +219,7 @@ def own_spans(intervals: tuple[tuple[str, int, int], ...]) -> tuple[OwnSpan, ...
 
 
 def timer_cost_ns(repeats: int = 2000) -> float:
-    """Median cost of opening and closing one span on this machine, nanoseconds; printed beside every profile."""
+    """Return the median cost of opening and closing one span on this machine, which is shown with every profile."""
     tracer = CycleTracer()
     costs = []
     for _ in range(repeats // 100):
