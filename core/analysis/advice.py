@@ -14,8 +14,8 @@ from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 LOAD_CYCLES: Final = 30
 CONTENDED_SHARE_MIN: Final = 0.2
 CONTENDED_RATIO: Final = 1.25
-"""The leader's wait for a CPU divided by its CPU time. With four nodes on two cores this was 0.45 to 1.04 on an idle
-machine, and 1.3 to 2.8 beside two to eight busy processes."""
+"""Threshold for the leader's wait for a CPU divided by its CPU time. With four nodes on two cores the ratio was 0.45 to
+1.04 on an idle machine, and 1.3 to 2.8 with two to eight other busy processes."""
 LARGE_LIBRARY_PATTERNS: Final = 10_000
 """Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
 
@@ -63,7 +63,7 @@ def overload_share(cycles: Sequence[CycleRecord]) -> float | None:
 
 
 def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:
-    """Say why the toggle of `key` cannot save time in this swarm, and when it would; empty if it may."""
+    """Explain why the toggle of `key` cannot save time in this swarm, and when it would. Empty if it may save time."""
     toggles, recent = snapshot.toggles, snapshot.cycles[-LOAD_CYCLES:]
     patterns = snapshot.settings.get("pattern_count")
     if key == "z":

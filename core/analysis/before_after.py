@@ -1,9 +1,9 @@
 """Compares the cycles before and after a toggle change: the quick estimate shown when a key is pressed.
 
-From the first cycles on it is a rough ratio with what may be said of it so soon; from `CYCLES_NEEDED` cycles on either
-side a ratio of medians with a bootstrap interval. The first cycles of a run are dropped: they pay for the switch.
-A before/after comparison cannot tell the toggle from a machine that became slower meanwhile. So an effect is called
-sure only where it is larger than that may be; an experiment finds smaller ones.
+The estimate starts as a rough ratio with a wide interval. With `CYCLES_NEEDED` cycles on each side it becomes a ratio
+of medians with a bootstrap interval. The first cycles after a change are dropped, because they pay for the switch. A
+before/after comparison cannot distinguish the toggle's effect from a change in the machine's speed, so an effect counts
+as sure only if it exceeds that noise. An experiment detects smaller effects.
 """
 
 from __future__ import annotations
@@ -26,20 +26,22 @@ from core.model.records import CycleRecord
 from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, name_of, pressed, word_of
 
 WANDER = 0.5
-"""By so much, on the log scale, a busy machine's speed changes by itself while a toggle is looked at: of the recorded
-cycles under one setting, some 95 % of all stretches differed less from the one before."""
+"""Default allowance for changes in a busy machine's own speed, on the log scale. In recordings under one setting, about
+95 % of all stretches of cycles differed from the preceding stretch by less than this."""
 WANDER_CYCLES = 30
 WANDER_WINDOWS = 8
-"""With so many windows of so many cycles before the change, they say how much this machine's speed changes."""
+"""Windows of `WANDER_CYCLES` cycles needed to estimate the speed variation from the data instead of using `WANDER`."""
 EARLY_CYCLES = 3
-"""A run with fewer is none that a change can be compared with, unless there is no other."""
+"""Fewest cycles that a run needs to serve as the baseline of a change, unless no other run is available."""
 CYCLES_NEEDED = 30
 CYCLES_KEPT = 480
 """At most this many of the latest cycles of each side enter the comparison."""
 LOOKS = {CYCLES_NEEDED: 0.999, 60: 0.998, 120: 0.99, 240: 0.955}
-"""The confidence of the interval by the cycles after the change that it is made from. With 95 % at each look 14 % of
-the changes that did nothing were called faster or slower at one of them; so most of the 5 % is left to the last look,
-and the early ones tell of large effects only (as O'Brien and Fleming 1979 have it for clinical trials).
+"""Confidence level of the interval, keyed by the number of cycles after the change.
+
+With 95 % at every check, 14 % of changes without any effect were reported as faster or slower at least once. Most of
+the 5 % error rate is therefore spent on the last check, and early checks detect only large effects (O'Brien and Fleming
+1979).
 """
 WARM_UP_CYCLES = 3
 _RUNS_KEPT = 16
@@ -49,7 +51,7 @@ _LEAST_MS = 1e-6
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """Median cycle time before / after: 1.25 means that a cycle before took 1.25 times as long, so it is faster now."""
+    """The ratio of median cycle times, before / after, with its interval. 1.25 means 1.25 times as fast as before."""
 
     ratio: float
     low: float
@@ -62,7 +64,7 @@ class Effect:
 
     @property
     def verdict(self) -> str:
-        """`faster` or `slower` when the interval leaves out 1, else `no clear difference`."""
+        """`faster` or `slower` if the interval excludes 1, otherwise `no clear difference`."""
         if self.low > 1.0:
             return "faster"
         return "slower" if self.high < 1.0 else "no clear difference"
@@ -75,11 +77,11 @@ def effect(
     resamples: int = 2000,
     confidence: float = 0.95,
 ) -> Effect:
-    """Ratio of medians before / after with a percentile bootstrap interval; inputs are 1-D, ms, in time order.
+    """Return the ratio of medians, before / after, with a percentile bootstrap interval.
 
-    Consecutive cycles are not independent, so whole blocks of about n^(1/3) cycles are drawn, with wrap-around: the
-    circular block bootstrap (Politis and Romano 1992). The same seed gives the same interval.
-    Raises ValueError on fewer than 2 values, or values that are not finite and positive, on either side.
+    Inputs are 1-D, in ms and in time order. Consecutive cycles are not independent, so whole blocks of about n^(1/3)
+    cycles are drawn, with wrap-around: the circular block bootstrap (Politis and Romano 1992). The same seed gives the
+    same interval. Raises ValueError if either side has fewer than 2 values, or values that are not finite and positive.
     """
     before, after = _checked(before_ms, "before"), _checked(after_ms, "after")
     random = np.random.default_rng(seed)
@@ -117,7 +119,7 @@ def _resampled_medians(values: NDArray[np.float64], resamples: int, random: np.r
     n = len(values)
     block = max(1, round(n ** (1.0 / 3.0)))
     starts = random.integers(0, n, size=(resamples, -(-n // block)))
-    # A median is known by its rank: ranks are drawn block by block and parted four times as fast as values.
+    # Resample ranks instead of values: they determine the median too, and are four times as fast to partition.
     order = np.argsort(values)
     ranks = np.empty(n, np.int32)
     ranks[order] = np.arange(n)
@@ -131,7 +133,7 @@ def _resampled_medians(values: NDArray[np.float64], resamples: int, random: np.r
 
 
 def wander(before_ms: Sequence[float]) -> float:
-    """How much the machine's speed changes by itself, on the log scale: `WANDER`, or what these cycles say of it."""
+    """Estimate how much the machine's own speed varies, on the log scale. With too few cycles, return `WANDER`."""
     windows = len(before_ms) // WANDER_CYCLES
     if windows < WANDER_WINDOWS:
         return WANDER
@@ -140,10 +142,10 @@ def wander(before_ms: Sequence[float]) -> float:
 
 
 def early_ratio(before_ms: Sequence[float], after_ms: Sequence[float]) -> PairedRatio | None:
-    """Geometric means before / after, from however few cycles; None while they have no interval.
+    """Return the ratio of geometric means, before / after, or None if there are too few cycles for an interval.
 
-    The interval is of a confidence sequence, so it may be looked at with each new cycle, and has room for `wander`.
-    Inputs are above 0, in ms.
+    The interval comes from a confidence sequence, so it stays valid if checked after every cycle, and is widened by
+    `wander`. Inputs are positive, in ms.
     """
     if not before_ms or not after_ms:
         return None
@@ -196,7 +198,7 @@ def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int, con
 
 @dataclass(frozen=True, slots=True)
 class KeyFigures:
-    """What a change did to a swarm's counts, and to the stage that its keys act on."""
+    """The effect of a toggle change on a swarm's counts, and on the stage that the changed toggles act on."""
 
     before: TypicalCycle
     after: TypicalCycle
@@ -210,18 +212,18 @@ class KeyFigures:
 class Change:
     """The last change of toggles and what is known of its effect.
 
-    `effect` is None while cycles are still counted, and for good where fewer than `CYCLES_NEEDED` ran before it.
+    `effect` is None while cycles are being collected, and stays None if fewer than `CYCLES_NEEDED` preceded the change.
     """
 
     before: Toggles
     after: Toggles
     keys: tuple[str, ...]
     before_cycles: int
-    """Cycles kept of the run before, at most `CYCLES_KEPT`."""
+    """Number of cycles kept from the run before the change, at most `CYCLES_KEPT`."""
     measured_cycles: int
     effect: Effect | None
     early: PairedRatio | None = None
-    """What is known while there is no `effect`: see `early_ratio`."""
+    """The rough estimate from `early_ratio`, used while `effect` is None."""
     ended: str = ""
     """What ended the comparison, such as `the lead changed`. Empty while it continues."""
     wander: float = 0.0
@@ -246,20 +248,20 @@ class Change:
 
     @property
     def is_sure(self) -> bool:
-        """Whether the machine alone can hardly have done it."""
+        """Whether the effect is too large to be explained by a change in the machine's own speed."""
         found, room = self.effect, exp(self.wander)
         return found is not None and (found.low > room or found.high < 1.0 / room)
 
     @property
     def label(self) -> str:
-        """`b batching off→on, m consensus raft→bft`."""
+        """A description of the change, such as `b batching off→on, m consensus raft→bft`."""
         return ", ".join(
             f"{key} {name_of(key)} {word_of(self.before, key)}→{word_of(self.after, key)}" for key in self.keys
         )
 
 
 def changed_keys(before: Toggles, after: Toggles) -> tuple[str, ...]:
-    """The toggle keys whose values differ, in the order of the keys."""
+    """Return the keys of the toggles whose values differ, in the order of `ANY_FIELD_OF_KEY`."""
     return tuple(key for key, name in ANY_FIELD_OF_KEY.items() if getattr(before, name) != getattr(after, name))
 
 
@@ -280,7 +282,7 @@ class _Run:
     cycles: int = 0
     """Counts the cycles whose kernels were all compiled."""
     timed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
-    """The latest of those cycles, without the warm-up."""
+    """The latest cycles that ran with compiled kernels, excluding the warm-up."""
     untimed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_NEEDED))
     """The latest other cycles. Their counts are valid, so they are shown until a cycle is timed."""
 
@@ -294,11 +296,11 @@ class _Run:
 
 
 class EffectTracker:
-    """Follows the stream of cycle records and keeps the measured effect of the last change of toggles.
+    """Follows the stream of cycle records and keeps the measured effect of the last toggle change.
 
-    `before` is the run before the change. Where keys were pressed so quickly that it has hardly a cycle, it is the one
-    before that, and the joint effect is reported. The interval is computed at each of `LOOKS`, then stays; it holds
-    95 % over all of them. Another leader, a fault or a profile ends the comparison: what was found until then stays.
+    The baseline is the run before the change. If keys were pressed so quickly that this run has too few cycles, an
+    earlier run is used and the joint effect is reported. The interval is recomputed only at each of `LOOKS`, and has 95
+    % coverage over all of them. A new leader, a fault or a profile ends the comparison and freezes its result.
     """
 
     def __init__(self, seed: int = 0) -> None:
@@ -310,9 +312,9 @@ class EffectTracker:
         self._judged_cycle = 0
 
     def update(self, cycles: Sequence[CycleRecord], faults: tuple[str, ...] = ()) -> Change | None:
-        """Take the records newer than those seen before (oldest first) and return the last change, if there is one.
+        """Process the new records in `cycles` (oldest first) and return the last change, if there is one.
 
-        `faults` are those that were injected and are in force now.
+        `faults` are the injected faults that are currently active.
         """
         for record in newer_than(cycles, self._last_cycle):
             skipped = record.tree.is_swarm and 0 < self._last_cycle < record.cycle - 1  # a fast program is sampled
@@ -323,13 +325,13 @@ class EffectTracker:
         return self._judge()
 
     def forget(self, cycles: Sequence[CycleRecord]) -> None:
-        """Pass over these: an experiment sets the toggles, and compares them better."""
+        """Skip `cycles` and reset the comparison, because an experiment is setting the toggles."""
         self._last_cycle = cycles[-1].cycle if cycles else self._last_cycle
         self._runs.clear()
         self._change, self._milestone = None, 0
 
     def _end(self, ended: str, toggles: Toggles) -> None:
-        """Keep what is known of the last change, or that nothing is of one that came with the interruption."""
+        """Freeze the last change's result. A change that coincides with the interruption is recorded as unmeasured."""
         last = self._runs[-1]
         if toggles != last.toggles:
             keys = changed_keys(last.toggles, toggles)
@@ -347,7 +349,7 @@ class EffectTracker:
                     self._runs = deque([self._runs[-1]], maxlen=_RUNS_KEPT)
             self._runs.append(_Run(record.toggles, record.cycle, record.leader, faults))
         run = self._runs[-1]
-        run.cycles += not record.numpy_kernels  # what the compiler gains is no effect of a toggle
+        run.cycles += not record.numpy_kernels  # a speed-up from compilation is not the toggle's effect
         (run.timed if run.cycles > WARM_UP_CYCLES and not record.numpy_kernels else run.untimed).append(record)
 
     def _judge(self) -> Change | None:
@@ -393,8 +395,8 @@ def _figures(before: _Run, now: _Run, keys: Sequence[str], seed: int, confidence
 
 
 def _interruption(run: _Run, record: CycleRecord, faults: tuple[str, ...], skipped: bool) -> str:
-    """Return why `record` does not continue `run`, apart from other toggles; empty if it does."""
-    # Another protocol elects its own leader, which is part of what the key does.
+    """Return why `record` cannot continue `run`, ignoring toggle changes; empty if it can."""
+    # Switching the consensus protocol elects a new leader, which is part of that key's effect.
     if record.leader != run.leader and record.toggles.consensus is run.toggles.consensus:
         return "the lead changed"
     if faults != run.faults:

@@ -17,16 +17,16 @@ RESAMPLES = 1_000
 CONFIDENCE = 0.95
 
 _CHUNK = 100
-"""Resamples at once, so that long recordings fit in memory."""
+"""Resamples computed at a time, so that long recordings fit in memory."""
 
 
 def block_length(n: int) -> int:
-    """Cycles in a block of a series of `n`."""
+    """Return the number of cycles per block for a series of `n` cycles."""
     return max(1, int(n ** (1.0 / 3.0) + 0.5))
 
 
 def drawn_weights(n: int, resamples: int, random: np.random.Generator) -> Iterator[NDArray[np.float64]]:
-    """How often each of `n` cycles is drawn, float64 (up to 100, n) at a time, `resamples` rows in all."""
+    """Yield how often each of `n` cycles is drawn: `resamples` rows in all, in float64 chunks (up to 100, n)."""
     block = block_length(n)
     blocks = -(-n // block)
     for first in range(0, resamples, _CHUNK):
@@ -40,7 +40,7 @@ def drawn_weights(n: int, resamples: int, random: np.random.Generator) -> Iterat
 
 
 def drawn_indices(n: int, resamples: int, random: np.random.Generator) -> NDArray[np.int64]:
-    """int64 (resamples, n): the cycles of each resample, in blocks."""
+    """Return the cycle indices of each resample, drawn in blocks, as int64 (resamples, n)."""
     block = block_length(n)
     blocks = -(-n // block)
     starts = random.integers(0, n, size=(resamples, blocks, 1))
@@ -50,7 +50,7 @@ def drawn_indices(n: int, resamples: int, random: np.random.Generator) -> NDArra
 def quotient_intervals(
     parts: NDArray[np.float64], whole: NDArray[np.float64], seed: int, resamples: int = RESAMPLES
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """95 % percentile intervals of sum(parts) / sum(whole), float64 (k,) low and high.
+    """Return the bounds (low, high) of the 95 % percentile intervals of sum(parts) / sum(whole), each float64 (k,).
 
     parts: float64 (n, k), in time order; whole: float64 (n,). The same seed gives the same interval. Raises ValueError
     for fewer than 2 rows.
@@ -66,7 +66,8 @@ def quotient_intervals(
 
 
 def median_interval(values: NDArray[np.float64], seed: int, resamples: int = RESAMPLES) -> tuple[float, float]:
-    """95 % percentile interval of the median of `values`, float64 (n,), in time order. Raises ValueError as above."""
+    """Return the 95 % percentile interval of the median of `values`, float64 (n,) in time order. Raises ValueError for
+    fewer than 2 values."""
     n = len(values)
     if n < 2:
         raise ValueError(f"median_interval: an interval needs at least 2 cycles, got {n}")
@@ -80,23 +81,23 @@ def median_interval(values: NDArray[np.float64], seed: int, resamples: int = RES
     return float(low), float(high)
 
 
-# Paired ratios from replicates that each measured every setting once, on the log scale.
+# Paired ratios, on the log scale, from replicates that each measured every setting once.
 #
-# A ratio is the exponential of a mean difference of logarithms within replicates, so a drift of the machine that is
-# slower than a replicate cancels. Each replicate draws the order of its settings, so whatever else the machine does is
-# as likely to favour one as the other. The interval rests on this alone: drawn subsets of the replicates have means
-# that lie below the true value as often as above it (Hartigan 1969, typical values). So it keeps its coverage while
-# load comes and goes, when a few replicates are far from the others and neighbours are alike.
+# A ratio is the exponential of the mean difference of logarithms within replicates, so any drift of the machine that is
+# slower than a replicate cancels. Each replicate runs its settings in random order, so other disturbances are equally
+# likely to favour either setting. The interval assumes only this symmetry: the mean of a random subset of replicates is
+# as likely to lie below the true value as above it (Hartigan 1969, typical values). It therefore keeps its coverage
+# under changing load, with outliers and with correlated neighbouring replicates.
 
 RATIO_RESAMPLES = 2_000
 
 REPLICATES_MIN = 6
-"""Fewer have too few subsets for 95 %."""
+"""Fewest replicates that have enough subsets for a 95 % interval."""
 
 
 @dataclass(frozen=True, slots=True)
 class PairedRatio:
-    """1.25 means that the first setting took 1.25 times as long as the second."""
+    """A ratio of times with its interval. 1.25 means that the first setting took 1.25 times as long as the second."""
 
     ratio: float
     low: float
@@ -117,10 +118,9 @@ class PairedRatio:
 def paired_ratios(
     log_ratios: NDArray[np.float64], seed: int, resamples: int = RATIO_RESAMPLES, confidence: float = CONFIDENCE
 ) -> list[PairedRatio]:
-    """One `PairedRatio` a column of `log_ratios`, float64 (replicates, columns): log first - log second, same units.
+    """Return one `PairedRatio` per column of `log_ratios`, float64 (replicates, columns): log first - log second.
 
-    The same seed gives the same intervals. Raises ValueError on fewer than 6 replicates or on values that are not
-    finite.
+    The same seed gives the same intervals. Raises ValueError for fewer than 6 replicates or for non-finite values.
     """
     if log_ratios.ndim != 2 or log_ratios.shape[0] < REPLICATES_MIN:
         raise ValueError(
@@ -141,9 +141,10 @@ def paired_ratios(
 def p99_ratio(
     cycle_ms: NDArray[np.float64], seed: int, resamples: int = RATIO_RESAMPLES, confidence: float = CONFIDENCE
 ) -> tuple[tuple[float, float], PairedRatio]:
-    """The p99 of two settings, ms, and first / second with its percentile interval; whole replicates are drawn.
+    """Return the p99 of two settings in ms, and their ratio (first / second) with a percentile interval.
 
-    cycle_ms: float64 (replicates, 2, cycles), above 0. The p99 is the smallest time that 99 % of all do not pass.
+    cycle_ms: float64 (replicates, 2, cycles), positive. Whole replicates are resampled. The p99 is the smallest time
+    that 99 % of all cycles do not exceed.
     """
     replicates, _, cycles = cycle_ms.shape
     drawn = np.random.default_rng(seed).multinomial(replicates, np.full(replicates, 1.0 / replicates), size=resamples)

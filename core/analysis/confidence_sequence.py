@@ -1,9 +1,9 @@
 """Confidence sequences: intervals that keep 95 % coverage however often you check them and whenever you stop.
 
-An ordinary interval is right 95 times in 100 at one look; whoever watches it until it leaves out "no difference" is
-misled far more often. A confidence sequence (Robbins 1970) is a little wider and bears that. This one holds every mean
-against which the Bayes factor of a t-test has never passed 20 (Gönen et al. 2005). If the mean is the true one, that
-happens in at most 5 of 100 sequences (Hendriksen, de Heide and Grünwald 2021).
+An ordinary interval has 95 % coverage only if it is checked once. Watching it until it excludes "no difference" gives
+far more false positives. A confidence sequence (Robbins 1970) is slightly wider and stays valid under such use. This
+one contains every mean against which the Bayes factor of a t-test has never exceeded 20 (Gönen et al. 2005). The true
+mean is rejected in at most 5 % of all sequences (Hendriksen, de Heide and Grünwald 2021).
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ intervals for effects a few times the noise, which a few values can reveal.
 
 
 def standard_errors(size: float, freedom: int, confidence: float = CONFIDENCE) -> float:
-    """How many standard errors the interval reaches to either side; infinite while there are too few values for any.
+    """Return the interval's half-width in standard errors; infinite if there are too few values for an interval.
 
-    size: n for the mean of n values, n·m / (n + m) for the difference of two means. freedom: of the standard deviation,
-    n - 1 or n + m - 2. The values are about normal and independent.
+    `size` is n for the mean of n values, and n·m / (n + m) for the difference of two means. `freedom` is the degrees of
+    freedom of the standard deviation: n - 1 or n + m - 2. The values must be independent and roughly normal.
     """
     if freedom < 1:
         return inf
@@ -39,10 +39,10 @@ def standard_errors(size: float, freedom: int, confidence: float = CONFIDENCE) -
 
 
 def watched_ratios(log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
-    """One ratio a column of `log_ratios`, float64 (replicates, columns): log first - log second, same units.
+    """Return one ratio per column of `log_ratios`, float64 (replicates, columns): log first - log second.
 
-    As `core.analysis.bootstrap.paired_ratios`, for whoever looks after each replicate. Before the third one the
-    interval goes from 0 to infinity.
+    Unlike those of `core.analysis.bootstrap.paired_ratios`, the intervals stay valid if checked after every replicate.
+    With fewer than three replicates they range from 0 to infinity.
     """
     n = log_ratios.shape[0]
     mean = log_ratios.mean(axis=0)

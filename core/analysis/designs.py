@@ -1,8 +1,8 @@
-"""Which settings an experiment compares: A against B, or a factorial design over several toggles.
+"""The settings that an experiment compares: A against B, or a factorial design over several toggles.
 
-Up to three toggles every combination is run. From four on a fraction of resolution IV is (Box, Hunter and Hunter 2005,
-table 6.22): main effects stay clear of interactions of two toggles, and those are aliased with one another, which
-their names say. With nine toggles it is 32 combinations.
+With up to three toggles, every combination is run. With four or more, a fraction of resolution IV or higher is run
+(Box, Hunter and Hunter 2005, table 6.22): main effects are not aliased with two-toggle interactions, but those may be
+aliased with each other, as their names then show. Nine toggles need 32 combinations.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ _GENERATORS: dict[int, tuple[str, ...]] = {
     8: ("bcd", "acd", "abc", "abd"),
     9: ("bcde", "acde", "abde", "abce"),
 }
-"""For so many factors: each further factor's column is the product of these base columns."""
+"""Design generators by number of factors. Each word defines an added factor as the product of those base columns."""
 
 FACTORS_MAX = max(_GENERATORS)
 
 
 @dataclass(frozen=True, slots=True)
 class Contrast:
-    """What is estimated: `b`, or the interaction `b×p`; aliases share one estimate, `b×p = c×d`.
+    """An effect to estimate: a main effect `b`, an interaction `b×p`, or aliases that share an estimate, `b×p = c×d`.
 
-    The log ratio is the sum over cells of `weights` times the log time: weights are positive where the toggle is off,
-    so a ratio above 1 says that on is faster.
+    The log ratio is the sum over cells of `weights` times the log time. For a main effect the weights are positive in
+    cells with the toggle unchanged, so a ratio above 1 means that the change is faster.
     """
 
     name: str
@@ -45,31 +45,32 @@ class Contrast:
 
 @dataclass(frozen=True, slots=True)
 class Design:
-    """`cells` are the settings, the baseline first; `contrasts` has the main effects in the order of `keys` first."""
+    """An experiment's settings (`cells`, baseline first) and its `contrasts` (main effects first, in `keys` order)."""
 
     keys: tuple[str, ...]
     cells: tuple[Toggles, ...]
     contrasts: tuple[Contrast, ...]
 
     def visits(self, random: np.random.Generator) -> tuple[int, ...]:
-        """The cells of one replicate in order: through all as drawn and back, so that a linear drift cancels.
+        """Return the cell order of one replicate: a random permutation, then its reverse, so that linear drift cancels.
 
-        For two cells this is ABBA or BAAB; the draw keeps a rhythm of the machine from taking one side.
+        For two cells this is ABBA or BAAB. The random order keeps periodic load from favouring one cell.
         """
         there = tuple(random.permutation(len(self.cells)).tolist())
         return there + there[::-1]
 
 
 def pair_design(a: Toggles, b: Toggles) -> Design:
-    """A against B, whatever differs between them. Equal settings are an A/A test of the method itself."""
+    """Return the design that compares A with B. Equal settings give an A/A test of the method itself."""
     differ = tuple(key for key, name in ANY_FIELD_OF_KEY.items() if getattr(a, name) != getattr(b, name))
     return Design(differ, (a, b), (Contrast(" ".join(differ) or "A/A", (1.0, -1.0)),))
 
 
 def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
-    """Each of `keys` as it is in `base` against what pressing it once gives; presets (`0`, `9`) alone only.
+    """Return the design that compares each key's value in `base` with its value after one key press.
 
-    Raises ValueError for no key, a key twice, a key that is no toggle, or more than nine.
+    A preset key (`0`, `9`) must be the only key. Raises ValueError if `keys` is empty, has duplicates, has a key that
+    is not a toggle, or has more than nine keys.
     """
     if len(keys) == 1 and keys[0] in ("0", "9"):
         return pair_design(base, pressed(base, keys[0]))
@@ -88,7 +89,7 @@ def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
 
 
 def _signs(factors: int) -> NDArray[np.int64]:
-    """int64 (cells, factors): 1 where the toggle is changed, -1 where it is as it was; the baseline row first."""
+    """Return the design matrix, int64 (cells, factors): 1 for a changed toggle, otherwise -1. Row 0 is the baseline."""
     if factors <= FULL_FACTORS_MAX:
         return np.array(list(product((-1, 1), repeat=factors)))
     words = _GENERATORS[factors]
@@ -134,10 +135,10 @@ CONFIDENCE = 0.95
 
 @dataclass(frozen=True, slots=True)
 class EffectEstimate:
-    """`ratio` above 1: times as fast with the level as with the factor's first one.
+    """One estimated effect. `ratio` is the speed-up at this level relative to the factor's first level.
 
-    Of an interaction `b=on × p=on`: how many times larger the one's effect is with the other. Interval 95 %; None
-    without a degree of freedom left.
+    For an interaction such as `b=on × p=on`, `ratio` is the factor by which one level multiplies the other's effect.
+    `low` and `high` bound the 95 % interval, and are None if no degree of freedom is left.
     """
 
     name: str
@@ -147,9 +148,9 @@ class EffectEstimate:
 
 
 def student_t_quantile(probability: float, freedom: int) -> float:
-    """The quantile of Student's t for `probability` in (0.5, 1), by integrating its density; to about 1e-6 relative.
+    """Return the quantile of Student's t for `probability` in (0.5, 1), with a relative error of about 1e-6.
 
-    Raises ValueError outside that range or without a degree of freedom.
+    Integrates the density numerically. Raises ValueError outside that range, or if `freedom` is below 1.
     """
     if freedom < 1 or not 0.5 < probability < 1.0:
         raise ValueError(
@@ -170,10 +171,10 @@ def effects(
     times: NDArray[np.float64],
     factors: Sequence[tuple[str, Sequence[str]]],
 ) -> list[EffectEstimate]:
-    """Every main effect, then every interaction of two factors.
+    """Estimate every main effect, then every interaction of two factors.
 
-    cells: int64 (runs, factors), the place of each factor's level; blocks: int64 (runs,); times: float64 (runs,), above
-    0; factors: name and words of its levels. Raises ValueError where the runs do not determine the model.
+    cells: int64 (runs, factors), the index of each factor's level; blocks: int64 (runs,); times: float64 (runs,),
+    positive; factors: each factor's name and level names. Raises ValueError if the runs do not determine the model.
     """
     if not (np.isfinite(times).all() and (times > 0).all()):
         raise ValueError("cannot estimate the factors' effects: all measured cycle times must be finite and above 0")

@@ -1,7 +1,7 @@
 """Presents an experiment of two settings as off to on, whichever direction it ran in.
 
-Where a toggle was on already, an experiment goes from on to off, and its ratio says what is lost. A person wants to
-know what the toggle brings. What is stored stays as it was measured.
+If a toggle was already on, the experiment runs from on to off and its ratio measures a loss, but the user wants to know
+what the toggle gains. Stored results keep the direction in which they were measured.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _OPPOSITE: Final = {SpeedVerdict.FASTER: SpeedVerdict.SLOWER, SpeedVerdict.SLOWE
 
 
 def goes_back(first: Toggles, second: Toggles) -> bool:
-    """Whether all that differs goes to what is meant to be slower, as when a toggle is switched off."""
+    """Return whether at least one toggle changes, and all changes go to a nominally slower value, such as on to off."""
     changed = [key for key, name in ANY_FIELD_OF_KEY.items() if getattr(first, name) != getattr(second, name)]
     return bool(changed) and all(rank(second, key) < rank(first, key) for key in changed)
 
@@ -35,8 +35,10 @@ def inverse(ratio: PairedRatio) -> PairedRatio:
 
 
 def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -> ExperimentState:
-    """`state` as if it had run the other way, where it went back. `switches`: those of the user's own strategy; without
-    them, an experiment on one stays as it is, for nobody knows its words.
+    """Return `state` reversed if the experiment ran from on to off, otherwise unchanged.
+
+    `switches` are those of the user's strategy. An experiment on a switch that is missing from them is not reversed,
+    because its label could not be rebuilt.
     """
     if len(state.cells) != 2 or not goes_back(*state.cells):
         return state
@@ -51,14 +53,14 @@ def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -
         cells=(first, second),
         place=None if place is None else Place(tuple(1 - cell for cell in place.visits), place.block),
         result=None if state.result is None else _turned(state.result),
-        # made from a profile with the toggle on, which cannot say what it brings
+        # the projection came from a profile with the toggle on, so it cannot predict the gain
         projection=Projection(nan, state.projection.assumption),
     )
 
 
 def stored_from_off_to_on(values: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The same of a stored one (`core.analysis.experiment_log.to_dict`), as far as its cells, its contrast and the own
-    times of its spans go."""
+    """Reverse a stored experiment (`core.analysis.experiment_log.to_dict`) if it ran from on to off. Only its cells,
+    its contrast and its spans' exclusive times are converted."""
     cells = values.get("cells", ())
     if len(cells) != 2 or not values["contrasts"] or not goes_back(*(from_dict(each["toggles"]) for each in cells)):
         return values

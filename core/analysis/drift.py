@@ -1,8 +1,8 @@
-"""Drift of a running swarm: has the cycle time moved away from what it was, under the same toggles and leader?
+"""Detects drift: a change in a running swarm's cycle time under the same toggles and leader.
 
-The reference is the first 150 cycles after the warm-up; each further 150 are compared with it as a whole, by the ratio
-of medians with a block bootstrap interval at 99 %. It is called a drift when two windows in a row say so on the same
-side, by 10 % or more. Windows do not overlap, so that one slow spell counts once and is no drift.
+The reference is the first 150 cycles after the warm-up. Each further window of 150 cycles is compared with it by the
+ratio of medians, with a 99 % block bootstrap interval. Drift is reported when two consecutive windows differ
+significantly in the same direction, by 10 % or more. Windows do not overlap, so one short slow spell counts only once.
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ IN_A_ROW = 2
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """One window against the reference. `shift` is the ratio of medians now / then: 1.2 is 20 % slower."""
+    """The comparison of one window with the reference. `shift` is the ratio of their medians: 1.2 is 20 % slower."""
 
     cycle: int
-    """The last of the window."""
+    """Number of the window's last cycle."""
     shift: Effect
     drifting: bool
     moved: tuple[tuple[str, float], ...]
-    """Up to three spans whose median own time moved most in the shift's direction, with ms a cycle."""
+    """Up to three spans whose median exclusive time moved most in the shift's direction, with the ms per cycle."""
     toggles: Toggles
     leader: int
 
     @property
     def slower(self) -> bool:
-        """A drift that a person should know of: a swarm that became faster is no trouble."""
+        """Whether the swarm drifts towards slower cycles, the only direction worth an alert."""
         return self.drifting and self.shift.ratio > 1.0
 
     @property
     def text(self) -> str:
-        """One sentence for a person."""
+        """A one-line description for the user."""
         effect = self.shift
         percent = (effect.ratio - 1.0) * 100.0
         interval = f"{(effect.low - 1.0) * 100.0:+.0f} to {(effect.high - 1.0) * 100.0:+.0f} %"
@@ -55,10 +55,10 @@ class Look:
 
 
 class DriftTracker:
-    """Follows the cycles of a swarm. A change of toggles or leader starts it again: that is no drift."""
+    """Watches a swarm's cycles for drift. A change of toggles or leader is not drift, and resets the reference."""
 
     def __init__(self, window_cycles: int = WINDOW_CYCLES, seed: int = 0, since_ns: int = 0) -> None:
-        """Cycles that began before `since_ns`, Unix time, are passed over."""
+        """Ignore cycles that began before `since_ns`, a Unix timestamp."""
         self._window_cycles = window_cycles
         self._since_ns = since_ns
         self._seed = seed
@@ -69,12 +69,12 @@ class DriftTracker:
         self._window: list[CycleRecord] = []
         self._sides: list[int] = []
         self.look: Look | None = None
-        """The latest; None until there are a reference and a window."""
+        """The latest comparison; None until the reference and one window are complete."""
         self.looks = 0
-        """Since the reference was taken."""
+        """Number of comparisons since the reference was taken."""
 
     def update(self, cycles: Sequence[CycleRecord]) -> Look | None:
-        """Take the records newer than those seen before (oldest first) and return the latest look."""
+        """Process the new records in `cycles` (oldest first) and return the latest comparison."""
         for record in newer_than(cycles, self._last_cycle):
             self._last_cycle = record.cycle
             self._take(record)
@@ -83,9 +83,9 @@ class DriftTracker:
     def _take(self, record: CycleRecord) -> None:
         if record.started_ns < self._since_ns:
             return
-        self._since_ns = 0  # later ones are newer, even where the clock is set back
+        self._since_ns = 0  # later records are newer, even if the clock is set back
         if record.numpy_kernels:
-            # Before the kernels are compiled a cycle is another machine's, as it were: their end is no drift.
+            # Cycles with uncompiled kernels are not comparable, and the end of compilation is not drift.
             return
         place = (record.toggles, record.leader)
         if place != self._place:
@@ -131,7 +131,7 @@ class DriftTracker:
 
 
 class SlowdownTracker(DriftTracker):
-    """Finds only what an alert needs, and so saves the bootstrap of every window that is not much slower."""
+    """A `DriftTracker` for alerts: it detects only slowdowns, and skips the bootstrap for all other windows."""
 
     def _judge(self) -> None:
         now, then = (median(record.wall_ms for record in records) for records in (self._window, self._reference))

@@ -1,7 +1,7 @@
 """Drawdown and Sharpe ratio of an equity curve. The monitor, `run`, `pnl`, `report` and `backtest` all use these.
 
-An equity curve has one value per market step: cash plus positions at that step's close, before the orders that were
-decided on it. One more value ends the curve: the same at the last close, after the last orders.
+An equity curve has one value per market step: cash plus positions at that step's close, before that step's orders. A
+final value follows: the equity at the last close, after the last orders.
 """
 
 from __future__ import annotations

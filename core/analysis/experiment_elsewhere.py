@@ -8,13 +8,13 @@ from core.analysis.interleaved import BLOCK_CYCLES
 from core.model.records import CycleRecord
 
 RUNS_MIN = 5
-"""So many times in a row the toggles must have changed at an experiment's pace: nobody presses keys like that."""
+"""Consecutive toggle changes at an experiment's pace that rule out a person pressing keys."""
 RUN_CYCLES_MAX = 40
-"""Two blocks of the same setting may follow one another, and a switch takes some cycles until it is obeyed."""
+"""Longest run under one setting in an experiment: two blocks may be adjacent, and a switch takes some cycles."""
 
 
 def is_switched_in_turn(cycles: Sequence[CycleRecord]) -> bool:
-    """`cycles`: the latest, oldest first."""
+    """Return whether the toggles of the latest `cycles` (oldest first) alternate as in an experiment."""
     runs, length = 0, 0
     toggles = cycles[-1].toggles if cycles else None
     for record in reversed(cycles):

@@ -1,4 +1,4 @@
-"""Finished experiments: one line of JSON each in the session's folder, and the figures that screens show of them."""
+"""The log of finished experiments, one JSON line each in the session's folder, and the state that screens show."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LINES_MAX = 10_000
 
 @dataclass(frozen=True, slots=True)
 class ExperimentState:
-    """An experiment as of one moment; immutable, so that a screen can draw it."""
+    """An immutable snapshot of an experiment, for screens to draw."""
 
     keys: tuple[str, ...]
     label: str
@@ -44,22 +44,21 @@ class ExperimentState:
     result: Result | None
     failure: str
     projection: Projection
-    """By Amdahl's law, made before the first cycle of the experiment."""
+    """The gain predicted by Amdahl's law before the experiment's first cycle."""
     started_ns: int
     ended_ns: int
-    """0 while it runs."""
+    """0 while the experiment runs."""
     captions: tuple[str, ...]
-    """Settings that it was made under."""
+    """The notable settings and faults under which the experiment ran."""
     cells: tuple[Toggles, ...] = ()
-    """The settings that are compared."""
     place: Place | None = None
-    """While it runs."""
+    """Position in the current replicate; None after the experiment has ended."""
     replicates_expected: int = 0
-    """Until it ends by itself, as far as can be told."""
+    """Estimated total number of replicates that the experiment needs."""
     certain: Toggles | None = None
-    """While it runs: the setting that is certainly faster, and may be accepted."""
+    """While the experiment runs, the setting that is significantly faster and may be accepted early."""
     accepted: Toggles | None = None
-    """The setting that was accepted, and kept, before the experiment had ended by itself."""
+    """The setting that the user accepted and kept, ending the experiment early."""
 
     @property
     def faster(self) -> Toggles | None:
@@ -74,11 +73,11 @@ class ExperimentState:
         return next((each for each in self.captions if each.startswith(OVERLOAD_CAPTION)), "")
 
     def offers(self, toggles: Toggles) -> Toggles | None:
-        """The `faster` setting, where the swarm's `toggles` are the slower one."""
+        """Return the faster setting if `toggles` is the slower one, otherwise None."""
         return self.faster if toggles in self.cells and toggles != self.faster else None
 
     def remaining_s(self, now_ns: int) -> float | None:
-        """Until it ends by itself, at the pace so far; None while no block is over."""
+        """Estimate the seconds until the experiment ends, from its pace so far; None before the first block ends."""
         if self.place is None:
             return None
         blocks = len(self.place.visits)
@@ -87,7 +86,8 @@ class ExperimentState:
 
 
 def label_of(keys: tuple[str, ...], first: Toggles, second: Toggles | None, switches: Sequence[OwnSwitch] = ()) -> str:
-    """`b batching off→on`, or, for a factorial design (`second` None), `b × p`. `switches`: of the user's strategy."""
+    """Return a label: `b batching off→on`, or `b × p` for a factorial design (`second` is None). `switches` are those
+    of the user's strategy."""
     if second is None:
         return " × ".join(keys)
     words = []
@@ -99,9 +99,9 @@ def label_of(keys: tuple[str, ...], first: Toggles, second: Toggles | None, swit
 
 
 def with_captions(known: tuple[str, ...], now: tuple[str, ...]) -> tuple[str, ...]:
-    """All named settings and faults under which an experiment ran, in the order in which they came.
+    """Return the distinct captions of `known` and `now`, in order of appearance.
 
-    Not how many kernels were compiled by then: cycles without them enter no experiment.
+    Captions about uncompiled kernels are omitted, because experiments discard those cycles.
     """
     return tuple(dict.fromkeys(each for each in known + now if not each.startswith("numpy kernels")))
 
@@ -114,13 +114,12 @@ def state_of(
     ended_ns: int = 0,
     switches: Sequence[OwnSwitch] = (),
 ) -> ExperimentState:
-    """What `experiment` is at this moment."""
     design = experiment.design
     two = len(design.cells) == 2
     by_itself = experiment.finished and not experiment.failure and experiment.accepted is None
     found = experiment.result if by_itself else experiment.watched
     if ended_ns and found is not None and isinf(found.main.ratio.high):
-        found = None  # so few replicates have no interval
+        found = None  # too few replicates for an interval
     if found is not None and found.processor is not None and found.processor.warning:
         captions = (*captions, found.processor.warning)  # captions accompany a result wherever it is shown
     return ExperimentState(
@@ -147,10 +146,10 @@ def state_of(
 
 
 def to_dict(state: ExperimentState) -> dict[str, Any]:
-    """JSON-ready; times in ms, ratios first / second: above 1 the second is faster.
+    """Return `state` as JSON-ready values. Times are in ms; a ratio is first / second, so above 1 the second is faster.
 
-    `…_ms_p50` are the `block_statistic` of each block, averaged over the replicates as
-    `core.analysis.interleaved.SpanResult` says.
+    The `…_ms_p50` values are each block's `block_statistic`, averaged over the replicates as described in
+    `core.analysis.interleaved.SpanResult`.
     """
     result = state.result
     values: dict[str, Any] = {
@@ -198,9 +197,9 @@ def to_dict(state: ExperimentState) -> dict[str, Any]:
 
 
 def from_dict(values: Mapping[str, Any]) -> ExperimentState:
-    """Undo `to_dict`, but for what it leaves out: spans know their own times, not those with all nested in them.
+    """Rebuild a state from the output of `to_dict`. The spans' `whole` times are not stored, and are restored as 0.
 
-    Raises KeyError, TypeError or ValueError for other values.
+    Raises KeyError, TypeError or ValueError for malformed values.
     """
     found, cells = values["projection"], values.get("cells", ())
     toggles = [toggles_from_dict(cell["toggles"]) for cell in cells]

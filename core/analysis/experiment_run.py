@@ -13,10 +13,10 @@ from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles
 
-# After an experiment: restore the toggles that the swarm had, and say so if that fails.
+# After an experiment: restore the swarm's previous toggles, and report a failure to do so.
 
 PUT_BACK_S = 10.0
-"""A node tells of its toggles two to ten times a second, and of a change at the next cycle's start."""
+"""Timeout for restoring the toggles. Nodes report them 2 to 10 times per second, and a change at the next cycle."""
 
 PUT_BACK_AGAIN_S = 2.0
 
@@ -24,7 +24,7 @@ PUT_BACK_POLL_S = 0.05
 
 
 class ToggledSwarm(Protocol):
-    """What the way back needs of the link to a swarm."""
+    """The part of a swarm client that `put_back` needs."""
 
     def snapshot(self) -> SwarmSnapshot: ...
 
@@ -32,16 +32,16 @@ class ToggledSwarm(Protocol):
 
 
 async def put_back(swarm: ToggledSwarm, toggles: Toggles, tell: Callable[[str], None]) -> None:
-    """Have the swarm run under `toggles` again. Where it does not say so within `PUT_BACK_S` after its first answer,
-    although it was asked again and again meanwhile, `tell` gets a sentence with its last response.
+    """Restore the swarm's toggles to `toggles`, repeating the request until the swarm confirms it.
 
-    Cancelled, it goes to its end all the same, however often, and raises the cancellation then.
+    If there is no confirmation within `PUT_BACK_S` of the first response, call `tell` with an error message.
+    Cancellation, even if repeated, is deferred until this has finished.
     """
     going = asyncio.ensure_future(_go_back(swarm, toggles))
     cancelled: asyncio.CancelledError | None = None
     while not going.done():
         try:
-            await asyncio.wait({going})  # which leaves `going` alone when it is cancelled
+            await asyncio.wait({going})  # cancelling this wait does not cancel `going`
         except asyncio.CancelledError as error:
             cancelled = error
     if sentence := going.result():
@@ -51,7 +51,7 @@ async def put_back(swarm: ToggledSwarm, toggles: Toggles, tell: Callable[[str], 
 
 
 async def _go_back(swarm: ToggledSwarm, toggles: Toggles) -> str:
-    """Empty once the swarm says that it runs under `toggles`."""
+    """Request `toggles` until the swarm confirms them. Return an empty string, or an error message on timeout."""
     answer = await _ask(swarm, toggles)
     noun = "swarm"
     try:
@@ -78,7 +78,7 @@ async def _go_back(swarm: ToggledSwarm, toggles: Toggles) -> str:
 async def _ask(swarm: ToggledSwarm, toggles: Toggles) -> str:
     try:
         return await swarm.set_toggles(toggles)
-    except Exception as error:  # whatever broke, there is time to ask again; the person is told the last of it
+    except Exception as error:  # the caller retries after any error, and reports the last one
         return f"{type(error).__name__}: {error}"
 
 
@@ -91,7 +91,7 @@ ASK_AGAIN_S = 15.0
 
 
 class Swarm(ToggledSwarm, Protocol):
-    """What an experiment needs of the link to a swarm."""
+    """The part of a swarm client that an experiment needs."""
 
     @property
     def cycles(self) -> Sequence[CycleRecord]: ...
@@ -100,14 +100,14 @@ class Swarm(ToggledSwarm, Protocol):
 async def run_experiment(
     swarm: Swarm, experiment: InterleavedExperiment, tell: Callable[[str], None], poll_s: float = POLL_S
 ) -> None:
-    """Drive `experiment` to its end, then restore its first setting, however it ended; one that was accepted is kept.
+    """Run `experiment` to its end, then restore its first setting, or keep the setting that was accepted.
 
-    Cancelling it restores too, and however often it is cancelled, it ends only then. What went wrong stands in
-    `experiment.failure`; `tell` gets a sentence where the swarm does not go back.
+    The toggles are restored on cancellation too, even if it is repeated. A failure is stored in `experiment.failure`.
+    `tell` is called with an error message if the toggles cannot be restored.
     """
     asked: Toggles | None = None
     asked_at = heard_at = time.monotonic()
-    # Whoever has just attached is still being told of thousands of cycles that ran before.
+    # A newly attached client may still be receiving thousands of earlier cycles; skip them.
     first = swarm.snapshot()
     last_cycle = max(first.cycles_total, swarm.cycles[-1].cycle if swarm.cycles else 0)
     try:

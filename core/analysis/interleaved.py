@@ -1,14 +1,15 @@
 """The interleaved experiment: blocks of cycles under each setting in turn, until the interval is tight.
 
-A comparison before/after cannot tell a toggle from a drift of the machine. Here the settings alternate in blocks of a
-few cycles, A B B A or B A A B as drawn; each replicate gives one log ratio in which a linear drift cancels. It stops by
-itself when the interval is tight: the rule looks at the interval's width only, never at what side of 1 it lies on,
-so that looking often does not favour a verdict (a fixed-width sequential interval, Chow and Robbins 1965).
+A before/after comparison cannot distinguish a toggle's effect from drift in the machine's speed. Here the settings
+alternate in blocks of a few cycles, randomly A B B A or B A A B, and each replicate gives one log ratio in which linear
+drift cancels. The stopping rule uses the interval's width, never which side of 1 it lies on, so frequent checks do not
+bias the verdict (a fixed-width sequential interval, Chow and Robbins 1965).
 
-Whoever watches it sees other intervals, which hold however often one looks (`core.analysis.confidence_sequence`): so it
-may be ended as soon as one setting has been shown to be the faster one.
+While the experiment runs, the user sees different intervals, which stay valid however often they are checked
+(`core.analysis.confidence_sequence`). The user may therefore stop as soon as one setting is significantly faster.
 
-Sans-I/O: records go in, the settings to have next come out. `core.analysis.experiment_run` gives it a swarm.
+This module does no I/O: it takes cycle records and says which setting is needed next. `core.analysis.experiment_run`
+connects it to a swarm.
 """
 
 from __future__ import annotations
@@ -36,26 +37,26 @@ from core.model.toggles import Toggles
 BLOCK_CYCLES = 8
 """On recorded noise, blocks of 8 to 10 cycles gave the narrowest interval per cycle spent, including switches."""
 WARM_UP_CYCLES = 2
-"""The first cycles of a block pay for the switch itself; they are counted, and enter nothing."""
+"""Cycles discarded at the start of a block, because they pay for the switch."""
 REPLICATES_MIN = 12
 REPLICATES_MAX = 300
 HALF_WIDTH_MAX = 0.025
-"""The interval is tight when it is at most about ±2.5 %, ..."""
+"""An interval is tight if its half-width on the log scale is at most this: about ±2.5 %."""
 HALF_WIDTH_OF_EFFECT = 0.15
-"""... or ± this part of the (log) effect: a factor of three need not be known to 2 %."""
+"""An interval is also tight within this fraction of the log effect: a factor of three need not be known to 2 %."""
 LOOKS_APART = 1.04
-"""The next look comes after so many times the replicates: a look at each would cost more and tell no more."""
+"""Factor by which the replicate count grows between checks; checking after every replicate would gain nothing."""
 UNCOMPILED_CYCLES_MAX = 5_000
-"""Cycles on numpy, in a row, until the experiment gives up: compiling takes a minute, unless it failed."""
+"""Consecutive cycles with uncompiled kernels before the experiment gives up. Compiling normally takes a minute."""
 P99_LOOKS = (12, 24, 48, 96, 192)
 P99_CONFIDENCE = 0.99
-"""A running experiment compares the p99 after so many replicates. Five looks at 99 % hold 95 % together."""
+"""Confidence of the p99 comparison made at each of `P99_LOOKS` replicates. Five checks at 99 % give 95 % overall."""
 STRAY_CYCLES_MAX = 400
-"""Cycles under other settings than asked for, in a row, until the experiment gives up."""
+"""Consecutive cycles under a setting other than the requested one before the experiment gives up."""
 
 
 RatiosOf = Callable[[NDArray[np.float64]], list[PairedRatio]]
-"""From logs of ratios, (replicates, columns)."""
+"""Computes one ratio with its interval per column of log ratios, shape (replicates, columns)."""
 
 
 @lru_cache(maxsize=2)
@@ -71,14 +72,14 @@ class SpeedVerdict(StrEnum):
     FASTER = "faster"
     SLOWER = "slower"
     NO_DIFFERENCE = "no difference"
-    """The interval is tight and holds 1."""
+    """The interval is tight and contains 1."""
     CANNOT_TELL = "cannot tell"
-    """The replicates ran out before the interval was tight, and it holds 1."""
+    """The interval contains 1, and the replicates ran out before it was tight."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How much is measured. `half_width_max` is on the log scale."""
+    """An experiment's block sizes and stopping rule. `half_width_max` is on the log scale."""
 
     block_cycles: int = BLOCK_CYCLES
     warm_up_cycles: int = WARM_UP_CYCLES
@@ -88,7 +89,7 @@ class Plan:
     by_means: bool = False
     """Summarise each block by its means instead of its medians, so that rare heavy cycles count."""
     stray_cycles_max: int | None = None
-    """In place of `STRAY_CYCLES_MAX`."""
+    """Overrides `STRAY_CYCLES_MAX` if set."""
 
     def __post_init__(self) -> None:
         if (
@@ -104,7 +105,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class ContrastResult:
-    """A main effect or an interaction; `ratio` above 1: with the toggle changed a cycle takes less time."""
+    """The estimate of a main effect or an interaction. A `ratio` above 1 means that changing the toggle is faster."""
 
     contrast: Contrast
     ratio: PairedRatio
@@ -119,12 +120,14 @@ class ContrastResult:
 
 @dataclass(frozen=True, slots=True)
 class SpanResult:
-    """One span in the comparison of two settings: inclusive ms a cycle, and the ratio where both ran it.
+    """One span's times under two settings, in ms per cycle, and their ratio if the span ran under both.
 
-    Times are geometric means over the replicates of their blocks' medians, so that first / second is the ratio; where
-    there is none, and of own times, medians over the replicates. Own times are exclusive. `whole` is the span's own
-    time with that of all nested in it: its part of the cycle's critical path, which inclusive time is not where calls
-    overlap.
+    `first_ms` and `second_ms` are inclusive times, and `own` times are exclusive. `whole` times are the sum of the
+    exclusive times of the span and its nested spans: its part of the cycle's critical path, which differs from
+    inclusive time if calls overlap.
+
+    Times with a ratio are geometric means of the block medians over all replicates, so that first / second equals the
+    ratio. Exclusive times, and times without a ratio, are medians over the replicates.
     """
 
     name: str
@@ -140,8 +143,11 @@ class SpanResult:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What is known so far, or at the end. `cell_ms` is the cycle time under each setting of the design: the geometric
-    mean over the replicates of the blocks' medians, which the ratios are quotients of."""
+    """An experiment's interim or final result.
+
+    `cell_ms` is the cycle time under each setting: the geometric mean of the block medians over all replicates. The
+    ratios are quotients of these times.
+    """
 
     design: Design
     contrasts: tuple[ContrastResult, ...]
@@ -168,18 +174,18 @@ class Result:
 
     @property
     def main_effects(self) -> tuple[ContrastResult, ...]:
-        """One a key; a comparison of two settings has one in all."""
+        """One main effect per key, or a single one if only two settings are compared."""
         return self.contrasts[:1] if len(self.design.cells) == 2 else self.contrasts[: len(self.design.keys)]
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where an experiment is in the replicate that runs."""
+    """An experiment's position in its current replicate."""
 
     visits: tuple[int, ...]
-    """The settings of its blocks in order, each by its place in `Design.cells`."""
+    """The setting of each block in running order, as an index into `Design.cells`."""
     block: int
-    """Which of them runs now."""
+    """Index of the running block in `visits`."""
 
 
 @dataclass(slots=True)
@@ -206,16 +212,16 @@ class InterleavedExperiment:
         self._answer = ""
         self._leader: int | None = None
         self._log_ms: list[NDArray[np.float64]] = []
-        """A replicate each, (cells, columns): the logs that `_block_times` returns."""
+        """Per replicate, the log times from `_block_times`, shape (cells, columns)."""
         self._own_ms: list[NDArray[np.float64]] = []
         self._own_names: tuple[str, ...] | None = None
-        """The spans of the user's own strategy, as the first replicate had them."""
+        """The spans of the user's strategy, fixed by the first replicate."""
         self._tree = SWARM_SPANS
-        """The loop's spans, as the first replicate had them."""
+        """The loop's spans, fixed by the first replicate."""
         self.started_again = 0
-        """Replicates that were thrown away, because the lead changed hands or somebody else changed the toggles."""
+        """Number of replicates restarted because of a new leader, a foreign toggle change or uncompiled kernels."""
         self.discarded = 0
-        """Cycles that enter nothing: warm-up, between two blocks, of replicates thrown away."""
+        """Number of unused cycles: warm-up cycles, cycles between blocks, and cycles of restarted replicates."""
         self._uncompiled = 0
         self._next_look = ANALYSED_MIN
         self._contrasts: tuple[ContrastResult, ...] = ()
@@ -226,7 +232,7 @@ class InterleavedExperiment:
         self._p99: tuple[tuple[float, ...], PairedRatio | None] = (), None
         self._processor = ProcessorLog(design, plan.by_means)
         self.accepted: Toggles | None = None
-        """What `accept` ended it with."""
+        """The setting chosen by `accept`, if the experiment ended that way."""
         self.finished = False
         self.failure = ""
 
@@ -241,7 +247,7 @@ class InterleavedExperiment:
 
     @property
     def progress(self) -> float:
-        """Blocks done of the most that there can be, 0 to 1."""
+        """Finished blocks as a fraction of the maximum number, 0 to 1."""
         blocks = self.replicates * len(self._visits) + len(self._done)
         return blocks / (self.plan.replicates_max * len(self._visits))
 
@@ -251,7 +257,7 @@ class InterleavedExperiment:
 
     @property
     def replicates_expected(self) -> int:
-        """How many it will take until the intervals are tight, by the spread so far."""
+        """The estimated number of replicates needed for tight intervals, based on the spread so far."""
         least = min(max(self.plan.replicates_min, self.replicates + 1), self.plan.replicates_max)
         if self.replicates < 3:
             return least
@@ -262,16 +268,16 @@ class InterleavedExperiment:
 
     @property
     def result(self) -> Result | None:
-        """What the last look found; None before the sixth replicate. The intervals are right for whoever looks once,
-        at the end, or at a time that no result has chosen."""
+        """The result of the last check; None before the sixth replicate. Its intervals are valid only if read once: at
+        the end, or at a time chosen independently of the results."""
         if self._contrasts and (self._result is None or self._result.contrasts is not self._contrasts):
             self._result = self._analyse(self._contrasts, self._paired_ratios)
         return self._result
 
     @property
     def watched(self) -> Result | None:
-        """What is known now; None before the first replicate. Its intervals hold however often one looks, and whenever
-        one ends the experiment; they reach from 0 to infinity before the third replicate."""
+        """The interim result; None before the first replicate. Its intervals stay valid however often they are read and
+        whenever the experiment is stopped. Before the third replicate they range from 0 to infinity."""
         if self.replicates and (self._watched is None or self._watched.replicates != self.replicates):
             self._watched = self._analyse(self._judged(watched_ratios), watched_ratios)
         return self._watched
@@ -286,7 +292,7 @@ class InterleavedExperiment:
         return second if watched.main.verdict is SpeedVerdict.FASTER else first
 
     def accept(self) -> bool:
-        """End now with what is `certain`. Where nothing is, or it has ended, nothing happens: False."""
+        """End the experiment and keep the `certain` setting. Return False if there is none or it has already ended."""
         if self.finished or self.certain is None:
             return False
         self.finished, self.accepted = True, self.certain
@@ -294,16 +300,16 @@ class InterleavedExperiment:
 
     @property
     def toggles_after(self) -> Toggles:
-        """What the swarm is to run under once it has ended: what was accepted, else what it ran under before."""
+        """The toggles to set after the experiment: the accepted setting, otherwise the original one."""
         return self.accepted or self.design.cells[0]
 
     def observe(self, record: CycleRecord) -> None:
-        """Take the next cycle; records that were seen before are passed over."""
+        """Process the next cycle, ignoring a record that was already seen."""
         if self.finished or record.cycle <= self._last_cycle:
             return
         self._last_cycle = record.cycle
         if record.numpy_kernels:
-            # another machine, as it were: the leader has just started, and its kernels are not compiled yet
+            # Not comparable: the leader has just started, and its kernels are not compiled yet.
             self.discarded += 1
             self._uncompiled += 1
             if self._block.records or self._done:
@@ -320,7 +326,7 @@ class InterleavedExperiment:
         self._stray = 0
         block = self._block
         if self._leader is not None and record.leader != self._leader:
-            # Another machine or another place of the quorum: nothing of before is paired with what comes.
+            # A new leader has another machine or position in the quorum, so do not pair its cycles with earlier ones.
             self._leader = record.leader
             self._start_replicate_again()
             return
@@ -334,7 +340,7 @@ class InterleavedExperiment:
             self._finish_block()
 
     def answered(self, answer: str) -> None:
-        """Take what the swarm said to the last switch: it may be why cycles run under other toggles."""
+        """Store the swarm's response to the last switch, which may explain why cycles run under other toggles."""
         self._answer = answer
 
     def give_up(self, reason: str) -> None:
@@ -367,7 +373,7 @@ class InterleavedExperiment:
         if len(self._done) == len(self._visits):
             self._finish_replicate()
         cell = self._visits[len(self._done)]
-        # The same setting once more needs no switch, so there is nothing to warm up.
+        # Repeating the same setting needs no switch, and therefore no warm-up.
         self._block = _Block(cell, warm_up=self.plan.warm_up_cycles if cell == before else 0)
 
     def _finish_replicate(self) -> None:
@@ -407,7 +413,7 @@ class InterleavedExperiment:
             self._p99 = p99_ratio(np.array(self._cycle_ms), self._seed)
 
     def _log_ratios(self) -> NDArray[np.float64]:
-        """(replicates, contrasts)"""
+        """Return the log ratios, shape (replicates, contrasts)."""
         walls = np.array([replicate[:, 0] for replicate in self._log_ms])
         return np.asarray(walls @ np.array([contrast.weights for contrast in self.design.contrasts]).T)
 
@@ -439,16 +445,16 @@ class InterleavedExperiment:
         return ratio.half_width <= max(self.plan.half_width_max, HALF_WIDTH_OF_EFFECT * effect)
 
     def _spans(self, table: NDArray[np.float64], ratios_of: RatiosOf) -> tuple[SpanResult, ...]:
-        """`table` (replicates, 2, columns), log ms; -inf where a span took no time."""
+        """Return each span's result from `table`: log ms, shape (replicates, 2, columns), -inf for a time of 0."""
         measured = np.asarray(np.isfinite(table).all(axis=(0, 1)))
         found = iter(ratios_of(table[:, 0, measured] - table[:, 1, measured]))
         ratios = [next(found) if each else None for each in measured]
-        # the estimator of the ratio, so that the two times divide to it; a time of 0 in some replicate has no logarithm
+        # Use geometric means, so that first / second equals the ratio; use medians if some replicate has a time of 0.
         first_ms, second_ms = np.exp(np.where(measured, table.mean(axis=0), np.median(table, axis=0))).tolist()
         first_own, second_own = np.median(np.array(self._own_ms), axis=0).tolist()
         own, spans = self._own_names or (), len(self._tree)
         names = (*self._tree.names, UNTIMED, *own)
-        # untimed has nothing nested in it; what is nested in a strategy's span is in its inclusive time
+        # `untimed` has no nested spans, and a strategy span's inclusive time already covers its nested spans.
         first = table.shape[2] - len(own)
         places = [*range(spans + 1), *range(first, table.shape[2])]
         whole = [*range(spans + 1, first), *places[spans:]]

@@ -24,9 +24,9 @@ class LoadLimits:
     """The load beyond which a result is not trusted."""
 
     waiting_share_max: float
-    """Share of run-queue wait in any setting. One busy rival per core causes 0.5."""
+    """Largest trusted share of run-queue wait under any setting. One competing busy process per core causes 0.5."""
     distortion_max: float
-    """Factor by which removing the wait may change the ratio, if that also moves it out of its interval."""
+    """Largest trusted factor by which subtracting the wait changes the ratio, if the ratio then leaves its interval."""
 
 
 PROGRAM_LIMITS: Final = LoadLimits(0.35, 1.15)
@@ -87,7 +87,8 @@ class ProcessorLog:
     def result(
         self, wall_ratios: Sequence[PairedRatio], ratios_of: Callable[[NDArray[np.float64]], list[PairedRatio]]
     ) -> ProcessorUse | None:
-        """Judge `wall_ratios`, one per contrast. Returns None if neither figure was measured."""
+        """Return the processor use, and whether load distorts `wall_ratios` (one per contrast); None if not
+        measured."""
         cpu, unhindered = np.array(self._log_ms).transpose(2, 0, 1)
         has_cpu = not np.isnan(cpu).any()  # a cycle that awaits has only its run-queue wait
         if not has_cpu and np.isnan(unhindered).any():

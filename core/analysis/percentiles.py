@@ -1,7 +1,7 @@
 """Percentiles of a whole session from HDR histograms: one per span and node, merged by adding counts.
 
-Percentiles of nodes are never averaged: a histogram of all is the sum of the histograms. Values are counted in
-microseconds to two digits, so a percentile is at most 1 % from the value that it stands for; 0 is counted apart.
+Percentiles of different nodes are never averaged. Values are counted in microseconds with two significant digits, so a
+percentile has an error of at most 1 %. Zero has its own bucket.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _BITS: Final[int] = (2 * 10**DIGITS).bit_length()
 """Leading bits of a value that select its bucket."""
 
 SETTINGS_KEPT = 8
-"""Values of the toggles with histograms of their own; the one that ran longest ago goes first."""
+"""Number of toggle settings whose histograms are kept; the least recently used setting is evicted first."""
 
 SPANS = (*NAMES, "untimed")
 
@@ -50,17 +50,17 @@ class Percentiles:
 
 
 class SpanHistograms:
-    """Counts every cycle once; cycles in which a span did not run count as 0 ms for it.
+    """Latency histograms per toggle setting, node and span. A span that did not run in a cycle counts as 0 ms.
 
-    Cycles in numpy beside the compiler are counted apart, and told of only while there are no others.
+    Cycles with uncompiled kernels are counted separately, and reported only if there are no others.
     """
 
     def __init__(self) -> None:
         self._by_setting: OrderedDict[tuple[Toggles, bool], dict[int, dict[str, Counter[int]]]] = OrderedDict()
-        """Counts by `_buckets_us`, keyed by toggles and whether in numpy, then by node, then by span."""
+        """Counts per bucket of `_buckets_us`, keyed by (toggles, kernels uncompiled), then by node, then by span."""
 
     def add(self, record: CycleRecord) -> None:
-        """Count one cycle, to the node that led it."""
+        """Count one cycle for the node that led it."""
         self.add_all((record,))
 
     def add_all(self, records: Sequence[CycleRecord]) -> None:
@@ -77,7 +77,7 @@ class SpanHistograms:
             _count(nodes[leader], list(run))
 
     def merged(self, toggles: Toggles) -> tuple[int, dict[str, Percentiles]]:
-        """Cycles counted under `toggles` and the percentiles over all nodes by span; empty where none ran."""
+        """Return the cycle count under `toggles` and each span's percentiles over all nodes; (0, {}) if none ran."""
         by_node = self._by_setting.get((toggles, False)) or self._by_setting.get((toggles, True), {})
         nodes = list(by_node.values())
         if not nodes:
@@ -138,13 +138,13 @@ COUNT_MAX: Final = 255
 
 
 def bucket_ms(bucket: int) -> float:
-    """The lower end of a bucket; the lowest also holds what is faster, the highest what is slower."""
+    """Return a bucket's lower bound. The first and last buckets also hold all times outside the range."""
     return float(SMALLEST_MS * 10 ** (bucket / BUCKETS_A_DECADE))
 
 
 @dataclass(frozen=True, slots=True)
 class SpanHeat:
-    """One span's last seconds. `counts` is uint8 [seconds, BUCKETS], the oldest second first, capped at `COUNT_MAX`."""
+    """One span's latency histogram per second. `counts` is uint8 [seconds, BUCKETS], oldest first, at most 255."""
 
     span: str
     last_second: int
@@ -153,9 +153,9 @@ class SpanHeat:
 
 
 class LatencyHeat:
-    """Counts every cycle once; a cycle in which a span did not run does not count for it.
+    """A latency histogram per span for each recent second. A span is counted only in cycles in which it ran.
 
-    Cycles in numpy beside the compiler are counted apart, and shown only while no others are kept.
+    Cycles with uncompiled kernels are counted separately, and shown only if there are no others.
     """
 
     def __init__(self) -> None:
@@ -165,7 +165,7 @@ class LatencyHeat:
         self._spans = np.arange(len(NAMES))
 
     def add(self, record: CycleRecord) -> None:
-        """Count one cycle in the second in which it began; one that is older than all that is kept is left out."""
+        """Count one cycle in the second in which it began, unless that second is older than all retained ones."""
         self.add_all((record,))
 
     def add_all(self, records: Sequence[CycleRecord]) -> None:
@@ -185,13 +185,13 @@ class LatencyHeat:
             )
 
     def _advance(self, second: int) -> None:
-        """Empty the rows of the seconds that begin."""
+        """Advance to `second`, clearing the rows that are reused for new seconds."""
         for fresh in range(max(self._last_second + 1, second - SECONDS_KEPT + 1), second + 1):
             self._counts[:, fresh % SECONDS_KEPT] = 0
         self._last_second = max(self._last_second, second)
 
     def of(self, span: str) -> SpanHeat:
-        """A copy of one span's seconds. Raises KeyError for a name that is no span."""
+        """Return a copy of one span's histograms. Raises KeyError for an unknown span."""
         if span not in NAMES:
             raise KeyError(span)
         order = (np.arange(SECONDS_KEPT) + self._last_second + 1) % SECONDS_KEPT

@@ -1,7 +1,7 @@
 """The rhythm of a program's loop: its rate, its rare heavy cycles, and the experiment plan that suits both.
 
-A candle bot does its work in one cycle of twelve, so medians are blind to it. Programs are therefore judged by total
-time, and a block of an experiment lasts from one heavy cycle to the next.
+A candle bot may do its work in one cycle out of twelve, which a median misses. Programs are therefore compared by total
+time, and an experiment's block spans a whole number of periods between heavy cycles.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ BLOCK_S: Final = 0.25
 """The shortest block worth switching for: a switch takes about 0.1 s to reach the program and show in its cycles."""
 BLOCK_CYCLES_MAX: Final = 100
 SLOW_S: Final = 2.0
-"""A block of even cycles lasts no longer than this, or one cycle."""
+"""Longest duration of a block in a loop without heavy cycles, unless a single cycle takes longer."""
 LONG_REPLICATE_S: Final = 30.0
 LONG_REPLICATES_MIN: Final = 8
 STRAY_CYCLES_MAX: Final = 10_000
-"""A fast loop hands over hundreds of cycles before a switch takes effect."""
+"""Stray cycles allowed for a program: a fast loop reports hundreds of cycles before a switch takes effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class HeavyCycles:
     period: int
     """The mean number of timed cycles from one heavy cycle to the next."""
     share: float
-    """Their share of the total time, 0 to 1."""
+    """The heavy cycles' share of the total time, 0 to 1."""
 
 
 def heavy_cycles(cycles: Sequence[CycleRecord]) -> HeavyCycles | None:
@@ -78,7 +78,7 @@ def cycles_per_s(cycles: Sequence[CycleRecord], now_ns: int) -> float:
 
 
 def counted_cycles(cycles: Sequence[CycleRecord], toggles: Toggles, from_cycle: int) -> list[CycleRecord]:
-    """Return the cycles that ran under `toggles`, from `from_cycle` on unless none of those has ended yet."""
+    """Return the cycles under `toggles` from `from_cycle` on; if there are none yet, all cycles under `toggles`."""
     found = under(cycles, toggles, len(cycles))
     return [record for record in found if record.cycle >= from_cycle] or found
 

@@ -83,7 +83,7 @@ def stage_times_ms(stage: Stage, cycles: Sequence[CycleRecord]) -> list[float]:
 
 @dataclass(frozen=True, slots=True)
 class TypicalCycle:
-    """The medians of some cycles. Messages and bytes are those that the leader sent and received."""
+    """Median figures of a set of cycles. Messages and bytes count what the leader sent and received."""
 
     cycles: int
     wall_ms: float

@@ -1,9 +1,9 @@
 """Exact statistics over cycle records: percentiles per span, and the three ways to account for time.
 
-*Exclusive* times sum, with `untimed`, to wall time: decide by them. *Inclusive* counts a span with its children.
-*Flat-sum share* divides a span's inclusive total by the sum of all 29, as the reference profile did, and counts nested
-time more than once: it is there for comparison only. No figure here mixes two toggle values; the callers see to it with
-`under` or `by_toggles`.
+*Exclusive* times and `untimed` add up to wall time, so base decisions on them. *Inclusive* time counts a span with its
+children. *Flat-sum share* divides a span's inclusive total by the sum of all inclusive totals, as the reference profile
+does; it counts nested time more than once, and exists only for comparison. Callers must not mix cycles of different
+toggles: select them with `under` or `by_toggles`.
 """
 
 from __future__ import annotations
@@ -52,9 +52,8 @@ class SpanRow:
 
 @dataclass(frozen=True, slots=True)
 class SpanTable:
-    """`rows` has the spans of `tree` in display order, then those of the user's own strategy and, last, `untimed`:
-    the time that no span covers.
-    """
+    """Statistics of all spans over a set of cycles. `rows` has the spans of `tree` in display order, then the spans of
+    the user's strategy, and last `untimed`: the time that no span covers."""
 
     cycles: int
     wall_ms: float
@@ -79,9 +78,9 @@ class SpanTable:
 
 
 def under(cycles: Sequence[CycleRecord], toggles: Toggles, limit: int) -> list[CycleRecord]:
-    """The last `limit` records that ran under `toggles`, oldest first.
+    """Return the last `limit` records that ran under `toggles`, oldest first.
 
-    Cycles in numpy beside the compiler say nothing of a kernel: they are left out, unless there are no others yet.
+    Cycles with uncompiled kernels are not representative, so they are returned only if there are no others.
     """
     found: list[CycleRecord] = []
     uncompiled: list[CycleRecord] = []
@@ -94,7 +93,7 @@ def under(cycles: Sequence[CycleRecord], toggles: Toggles, limit: int) -> list[C
 
 
 def newer_than(cycles: Sequence[CycleRecord], cycle: int) -> list[CycleRecord]:
-    """The records whose number is above `cycle`, oldest first; costs only what it returns."""
+    """Return the records numbered above `cycle`, oldest first, in time proportional to the result's length."""
     found: list[CycleRecord] = []
     for record in reversed(cycles):
         if record.cycle <= cycle:
@@ -105,7 +104,7 @@ def newer_than(cycles: Sequence[CycleRecord], cycle: int) -> list[CycleRecord]:
 
 
 def by_toggles(cycles: Sequence[CycleRecord]) -> dict[Toggles, list[CycleRecord]]:
-    """Records grouped by the toggles that they ran under, each group in its order, groups by first appearance."""
+    """Group the records by their toggles, keeping their order. Groups are ordered by first appearance."""
     groups: dict[Toggles, list[CycleRecord]] = {}
     for record in cycles:
         groups.setdefault(record.toggles, []).append(record)
@@ -113,9 +112,9 @@ def by_toggles(cycles: Sequence[CycleRecord]) -> dict[Toggles, list[CycleRecord]
 
 
 def percentiles(values: NDArray[np.float64]) -> NDArray[np.float64]:
-    """p50, p95 and p99 along axis 0 of `values` (n, ...), float64; zeros where n is 0.
+    """Return p50, p95 and p99 along axis 0 of `values`, float64 (n, ...); zeros if n is 0.
 
-    Exact, from all values, with linear interpolation between order statistics (Hyndman and Fan 1996, definition 7).
+    The result is exact, with linear interpolation between order statistics (Hyndman and Fan 1996, definition 7).
     """
     if values.shape[0] == 0:
         return np.zeros((len(PERCENTILES), *values.shape[1:]))
@@ -133,7 +132,7 @@ def tree_of(cycles: Sequence[CycleRecord]) -> SpanTree:
 
 
 def span_columns(cycles: Sequence[CycleRecord], array: str, tree: SpanTree) -> NDArray[np.float64]:
-    """Return one of the records' arrays as float64 (cycles, spans), by the index of `tree`, filled up with zeros."""
+    """Stack the records' attribute `array` as float64 (cycles, spans), indexed like `tree` and padded with zeros."""
     rows = [getattr(record, array) for record in cycles]
     if rows and len(rows[0]) == len(rows[-1]) == len(tree):
         return np.concatenate(rows, dtype=np.float64).reshape(len(rows), -1)
@@ -154,14 +153,14 @@ OWN_PARENT: Final = "strategy_signal_generation"
 
 
 def own_span_names(cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
-    """The spans of the user's own strategy that ran in `cycles`, each followed by its parts."""
+    """Return the names of the user's strategy spans that ran in `cycles`, each followed by its nested spans."""
     names = dict.fromkeys(span.name for record in cycles for span in record.own_spans)
     wholes = dict.fromkeys(name.partition("/")[0] for name in names)
     return tuple(name for whole in wholes for name in names if name.partition("/")[0] == whole)
 
 
 def own_span_times(cycles: Sequence[CycleRecord], names: Sequence[str]) -> NDArray[np.float64]:
-    """float64 (cycles, names, 3): count, inclusive ms and exclusive ms of the user's own strategy; 0 where none ran."""
+    """Return count, inclusive ms and exclusive ms of the strategy spans `names`: float64 (cycles, names, 3)."""
     place = {name: k for k, name in enumerate(names)}
     table = np.zeros((len(cycles), len(names), 3))
     for row, record in zip(table, cycles, strict=True):
@@ -174,7 +173,7 @@ def own_span_times(cycles: Sequence[CycleRecord], names: Sequence[str]) -> NDArr
 def exclusive_times(
     cycles: Sequence[CycleRecord], names: Sequence[str], tree: SpanTree | None = None
 ) -> NDArray[np.float64]:
-    """float64 (cycles, rows), ms, with a column for each row of their `span_table`; `names` are `own_span_names`."""
+    """Return exclusive ms as float64 (cycles, rows of `span_table`). `names` is the result of `own_span_names`."""
     spans, own = _table(cycles, "exclusive_ms", tree or tree_of(cycles)), own_span_times(cycles, names)[:, :, 2]
     if names:
         spans[:, INDEX[OWN_PARENT]] -= own.sum(axis=1)
@@ -182,7 +181,7 @@ def exclusive_times(
 
 
 def span_table(cycles: Sequence[CycleRecord], tree: SpanTree | None = None) -> SpanTable:
-    """Every span and `untimed` over `cycles`; all figures 0 when there are none. Times in ms.
+    """Return statistics in ms for every span and `untimed` over `cycles`; all zeros if there are no cycles.
 
     A cycle in which a span did not run counts as 0 ms for its percentiles. `tree` defaults to that of the last cycle.
     """
@@ -241,11 +240,10 @@ def cycle_parts(record: CycleRecord) -> list[tuple[str, float]]:
 
 
 def span_summary(cycles: Sequence[CycleRecord], tree: SpanTree | None = None) -> dict[str, dict[str, float]]:
-    """The `spans` object of `tradetui run --json`: each span's name with its figures, times in ms, and what ran of
-    the user's own strategy.
+    """Return the `spans` object of `tradetui run --json`: figures by span name, including the user's strategy spans.
 
-    `total_ms` and `inclusive_ms` are the same inclusive total over all calls and cycles (the first is the reference
-    profile's name for it); percentiles are of inclusive time per cycle. `untimed` is not among them: see `untimed_ms`.
+    `total_ms` (the reference profile's name) and `inclusive_ms` are the same inclusive total over all calls and cycles.
+    Percentiles are of inclusive time per cycle. `untimed` is omitted; it is reported as `untimed_ms`.
     """
     return {
         row.name: {
@@ -263,13 +261,13 @@ def span_summary(cycles: Sequence[CycleRecord], tree: SpanTree | None = None) ->
 
 
 def round_latency_ms(cycles: Sequence[CycleRecord], consensus_index: int) -> tuple[float, float]:
-    """p50 and p99 over cycles of the time of a consensus round, ms: of those that run together, until the last is over.
+    """Return p50 and p99 of the time per consensus round, in ms. Concurrent rounds are timed until the last one ends.
 
-    `consensus_index` is `core.model.spans.INDEX["quic_consensus"]`. Cycles without a round are left out; 0, 0 if none
-    has.
+    `consensus_index` is `core.model.spans.INDEX["quic_consensus"]`. Cycles without a round are ignored; if no cycle has
+    one, the result is (0, 0).
     """
     means = [
-        # batches are put to the vote together, single decisions one after another
+        # batches are voted on concurrently, single decisions one after another
         record.inclusive_ms.item(consensus_index) / (1 if record.toggles.batching else rounds)
         for record in cycles
         if (rounds := record.count.item(consensus_index))

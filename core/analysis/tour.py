@@ -102,9 +102,9 @@ class Tour:
         self.caveats: dict[str, None] = {}
 
     async def run(self, tell: Callable[[str], None]) -> None:
-        """Run all steps, then restore the toggles, even if cancelled; `tell` gets a sentence if that fails.
+        """Run all steps, then restore the toggles, even if cancelled. A failure to restore them is reported to `tell`.
 
-        Raises TourError, or what the swarm raises, if a step cannot be completed.
+        Raises TourError, or the swarm client's exception, if a step cannot be completed.
         """
         original = self._swarm.snapshot().toggles
         try:

@@ -20,8 +20,8 @@ GROUPS = 32
 TIMED_CALLS_MIN = 3
 """The fewest timed calls that give an interval."""
 LAYOUT_ERROR = 0.03
-"""The least half-width of the interval. Two copies of one function differ in speed by where they lie in memory, and
-more calls do not average that out."""
+"""Minimum half-width of the interval. Two copies of a function differ in speed because of their memory layout, and more
+calls do not average that out."""
 REASONS_MAX = 8
 TEXT_MAX = 600
 TIME_MAX_NS = 1e15

@@ -28,14 +28,14 @@ ACTS_ON: dict[str, tuple[str, ...]] = {
     "c": ("order_placement", "order_confirmation"),
     "d": ("pattern_matching_dtw_single",),
 }
-"""The spans, each with what is nested in it, in which a toggle saves time. 0-RTT saves only at a reconnect."""
+"""The spans, including their nested spans, in which each toggle saves time. 0-RTT (`z`) helps only on reconnect."""
 
 _RANK: dict[str, int] = {
     Serialization.MSGPACK: 0,
     Serialization.CAPNP: 1,
     Serialization.MSGPACK_COLUMNS: 1,
     Consensus.BFT: 0,
-    # the text of `DtwKernel.AUTO` too, which is never faster than the one that it takes
+    # Also matches `DtwKernel.AUTO`, which has the same string and is never faster than the kernel that it selects.
     Consensus.AUTO: 1,
     Consensus.RAFT: 2,
     DtwKernel.PYTHON: 0,
@@ -43,45 +43,45 @@ _RANK: dict[str, int] = {
     DtwKernel.BATCH: 2,
     DtwKernel.TOPK: 3,
 }
-"""What is meant to be the faster of two values of a toggle; equal where neither is. Others count as 1."""
+"""Rank of each toggle value by intended speed; higher is faster. Unlisted values have rank 1."""
 
 
 @dataclass(frozen=True, slots=True)
 class Projection:
-    """`ratio` times as fast at most; `assumption` says what was taken for granted."""
+    """An upper bound on a speed-up (`ratio`), and the assumption behind it."""
 
     ratio: float
     assumption: str
 
 
 def family(name: str) -> tuple[str, ...]:
-    """The span and everything nested in it; of one that a strategy has, itself."""
+    """Return the span and all its nested spans. For a span of the user's strategy, return only that span."""
     return SWARM_SPANS.family(name)
 
 
 def acts_on(key: str, spans: Iterable[str]) -> tuple[str, ...]:
-    """`ACTS_ON`; a switch of a strategy acts on that strategy, whose spans are among `spans`."""
+    """Return the spans that `key` acts on. A strategy's switch acts on those of `spans` that the strategy defines."""
     if key not in SWITCH_OF_KEY:
         return ACTS_ON[key]
     return tuple(name for name in spans if name not in NAMES and name != UNTIMED)
 
 
 def amdahl(share: float, speedup: float) -> float:
-    """Whole / remaining time when the part `share` (0 to 1) of it is `speedup` times as fast (Amdahl 1967)."""
+    """Return the overall speed-up if `share` (0 to 1) of the time becomes `speedup` times as fast (Amdahl 1967)."""
     remaining = 1.0 - share + share / speedup
     return 1.0 / remaining if remaining > 0.0 else inf
 
 
 def shares(table: SpanTable) -> dict[str, float]:
-    """Share of wall time by span name, with everything nested in it, from exclusive times."""
+    """Return each span's share of wall time, summing the exclusive times of the span and its nested spans."""
     own = {row.name: row.exclusive_share for row in table.rows}
     return {name: sum(own[each] for each in table.tree.family(name)) for name in table.tree.names}
 
 
 def is_sequential(tree: SpanTree, name: str) -> bool:
-    """Return whether Amdahl's law holds for a span: neither it nor a span around it runs concurrently with another.
+    """Return whether Amdahl's law holds for a span: neither it nor an enclosing span runs concurrently with another.
 
-    Beside an almost equal wait, halving a span gains nearly nothing, whatever its own time suggests.
+    Halving a span gains almost nothing if a wait of similar length runs concurrently.
     """
     return name not in tree or not any(tree[each].overlaps for each in (name, *tree.ancestors(name)))
 
@@ -107,11 +107,11 @@ def limit_without(table: SpanTable, names: Sequence[str]) -> Projection:
 def remaining(
     own: Mapping[str, float], toggles: Toggles, keys: Sequence[str], batch_max: int, orders_in_flight: int
 ) -> tuple[dict[str, float], str]:
-    """What the projection leaves of each span's own time, in the unit of `own`, and what it takes for granted.
+    """Return each span's projected exclusive time after pressing `keys`, in the unit of `own`, and the assumptions.
 
-    Batching divides coordination by `batch_max` and parallel orders divide placement by `orders_in_flight`; the other
-    toggles are credited with all the time of their spans. Keys that go to a slower value when pressed, as those that
-    are on already do, save nothing.
+    Batching divides coordination by `batch_max`, and parallel orders divide placement by `orders_in_flight`. Other
+    toggles are assumed to save all the time of their spans. A key that selects a slower value, such as that of a toggle
+    that is already on, saves nothing.
     """
     factor = {"b": (float(batch_max), f"÷{batch_max}"), "p": (float(orders_in_flight), f"÷{orders_in_flight}")}
     left = dict(own)
@@ -128,7 +128,7 @@ def remaining(
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
             said.append("no wait for the peers, which run it too")
-    # Of a span that is gone it says nothing that it is divided, too.
+    # Do not list a span as divided if it is also listed as gone.
     said = [each for each in said if " ÷" not in each or f"{each.partition(' ')[0]} gone" not in said]
     return left, ", ".join(dict.fromkeys(said)) or "nothing in a cycle"
 
@@ -140,7 +140,7 @@ def rank(toggles: Toggles, key: str) -> int:
 
 
 def batch_of(batch_max: int, snapshot: SwarmSnapshot) -> int:
-    """How many proposals travel together with batching on: all of a cycle, where they fit."""
+    """Return the number of proposals per batch with batching on: all those of a cycle, up to `batch_max`."""
     decisions = snapshot.cycles[-1].decisions_committed if snapshot.cycles else 0
     return min(batch_max, decisions or batch_max)
 
@@ -148,7 +148,7 @@ def batch_of(batch_max: int, snapshot: SwarmSnapshot) -> int:
 def what_if(
     table: SpanTable, toggles: Toggles, keys: Sequence[str], batch_max: int, orders_in_flight: int
 ) -> Projection:
-    """The limit for `keys` all together, from a profile that ran under `toggles`; see `remaining`."""
+    """Return the largest speed-up from pressing all `keys`, given a profile taken under `toggles`; see `remaining`."""
     own = {row.name: row.exclusive_share for row in table.rows}
     left, said = remaining(own, toggles, keys, batch_max, orders_in_flight)
     rest = sum(left.values()) / (sum(own.values()) or 1.0)
