@@ -1,4 +1,4 @@
-"""The monitor: takes one snapshot a tick, draws it, and sends keys to the swarm. It owns nothing."""
+"""The monitor app: takes one snapshot per tick, draws it, and sends keys to the swarm. It owns no trading state."""
 
 from __future__ import annotations
 
@@ -71,9 +71,9 @@ SEEK_NS = 1_000_000_000
 FIRST_CYCLE_CHECK_S = 0.03
 FIRST_CYCLE_CHECKS = 300
 COVERED_INTERVAL_NS = 1_000_000_000
-"""A screen under a dialog is drawn less often: Textual then composes both anew."""
+"""Redraw interval of a screen under a dialog, where each redraw makes Textual compose both again."""
 STARVED_TRACE_NS = 15_000_000_000
-"""Polling interval for traces with little CPU time: decoding one costs as much as five frames."""
+"""Polling interval for traces while the monitor gets little CPU time: decoding one costs as much as five frames."""
 
 
 class MonitorApp(
@@ -104,14 +104,17 @@ class MonitorApp(
         read_experiments: Callable[[], Iterable[Mapping[str, Any]]] = tuple,
         session_file: Path | None = None,
     ) -> None:
-        """`config_file` is what the settings screen writes; `tour`: explain the screen once it has figures;
-        `theme_file` has the theme that was chosen last, and the folder `themes` beside it those of one's own;
-        `table_directory` gets saved tables, by default the folder of profiles; `keymap`: keys of one's own
-        (`tui.keys.parse_keys`); `keys_file` keeps those that are bound here for the next monitor;
-        `experiments`: those that the session has kept (`core.analysis.experiment_log.to_dict`);
-        `read_experiments` gives them anew when somebody else's has ended, and may raise OSError;
-        `session_file` has the settings of a swarm on this machine, whose alerts the settings screen changes too.
-        `tick_s` 0 leaves drawing to calls of `tick`, for tests and screenshots.
+        """Create a monitor for `client`.
+
+        - `tick_s`: the frame interval. With 0, only calls of `tick` draw, for tests and screenshots.
+        - `config_file`: the file that the settings screen writes.
+        - `tour`: show the introduction once the screen has figures.
+        - `experiments`: the session's stored experiments (`core.analysis.experiment_log.to_dict`).
+        - `theme_file`: stores the last chosen theme. User themes are in the folder `themes` next to it.
+        - `table_directory`: the folder for saved tables; defaults to `export_directory`.
+        - `keymap`: the user's key overrides (`tui.keys.parse_keys`). `keys_file` saves new ones for later monitors.
+        - `read_experiments`: reloads `experiments` after another operator's experiment ends; may raise OSError.
+        - `session_file`: a local swarm's settings file, to which the settings screen also writes alert settings.
         """
         super().__init__(client, export_directory, clock_ns)
         self._experiments = Experiments(experiments)
@@ -149,7 +152,7 @@ class MonitorApp(
             self.theme_changed_signal.subscribe(self, lambda theme: remember(file, theme.name))
         for problem in self._theme_problems:
             self.notify(problem, title="theme not loaded", severity="warning", timeout=15, markup=False)
-        # Keys and the palette ask what is live, and may come before anything is drawn.
+        # Key handlers and the palette read the live view, and may run before the first frame.
         self.tick(at_once=True)
         self.call_after_refresh(self.redraw)
         if self._pacer is not None:
@@ -198,19 +201,19 @@ class MonitorApp(
 
     @property
     def monitor(self) -> MonitorScreen | None:
-        """The main screen while it is the one that is shown."""
+        """The main screen if it is the current one, otherwise None."""
         front = self.front
         return front if isinstance(front, MonitorScreen) else None
 
     def redraw(self) -> None:
-        """Request a frame, which follows the input that is waiting. With `tick_s` 0 it is drawn by this call."""
+        """Request a frame, to be drawn after pending input. With `tick_s` 0, draw it immediately."""
         if self._pacer is None:
             self.tick()
         else:
             self._pacer.request()
 
     def tick(self, at_once: bool = True) -> None:
-        """Take one snapshot and draw every panel from it; history goes on while frozen or under a dialog.
+        """Take one snapshot and draw every panel from it. History is recorded even while frozen or under a dialog.
 
         A screen under a dialog is drawn only once per second, unless `at_once`.
         """
@@ -252,7 +255,7 @@ class MonitorApp(
                 screen.draw(live, replace(self._frozen, tour=live.tour) if self._frozen else live, mode, at_once)
             self._warn_over_dialogs(screen, live)
             if explain and not is_covered:
-                self._tour = False  # not before: the page explains figures
+                self._tour = False  # only now, because the introduction explains the figures on screen
                 self.call_after_refresh(self.action_tour)
         self._live = live
         self._notice_control(snapshot.in_control)
@@ -286,7 +289,7 @@ class MonitorApp(
                 self._say(f"cannot read the experiment's result: {error}")
 
     def _warn_over_dialogs(self, screen: PanelScreen, live: View) -> None:
-        """What needs a person is read above a dialog too, which covers or dims the screen."""
+        """Show alerts on open dialogs too, because a dialog covers or dims the screen's own banner."""
         for dialog in self.screen_stack:
             if isinstance(dialog, PanelScreen) or not dialog.is_mounted:
                 continue
@@ -345,7 +348,7 @@ class MonitorApp(
         return self._toggles_unknown()
 
     def _is_touring(self) -> bool:
-        """Return whether a tour is running, and if so, say that the key is ignored."""
+        """Return whether a tour is running, and if so, show a note that the key is ignored."""
         if self.guide.is_running:
             self._say("ignored: the tour is running; escape stops it")
         return self.guide.is_running
@@ -390,7 +393,7 @@ class MonitorApp(
             super().delay_update(delay)
 
     def action_show(self, mode: str) -> None:
-        """Show a screen. With little CPU time it first gets the last view, because a new one would delay it."""
+        """Show a screen. While short of CPU time, draw the last view first, because building a new one is slow."""
         super().action_show(mode)
         if self._was_starved and (screen := self.front) is not None and screen.is_mounted:
             screen.draw(self._live, self.shown(), self._mode(screen, self._live.now_ns, self._live), at_once=True)
@@ -409,7 +412,7 @@ class MonitorApp(
         self.redraw()
 
     def action_scrub(self, steps: int) -> None:
-        """Show an earlier or later view of this sitting; past the last one the view goes on."""
+        """Move `steps` views forward or back in the history, or seek in a replay. Past the newest view, go live."""
         if isinstance(self._client, Seekable):
             shown_ns = self._frozen.now_ns if self._frozen is not None else self._client.now_ns
             self._seek(self._client, shown_ns + steps * SEEK_NS)
@@ -427,7 +430,7 @@ class MonitorApp(
         self.redraw()
 
     def _seek(self, recording: Seekable, at_ns: int) -> None:
-        """Show another moment of a recording; what was derived from the one before is forgotten."""
+        """Move a replay to `at_ns`, and discard the figures derived from the previous position."""
         recording.seek(at_ns)
         self._builder = ViewBuilder()
         self._frozen = None
@@ -463,7 +466,7 @@ class MonitorApp(
             self._say("no pane is hidden here: l goes to the next panel")
 
     def action_settings(self, name: str = "") -> None:
-        """`name`: the setting to begin at."""
+        """Open the settings screen, with the cursor on the setting `name` if given."""
         if self._client.read_only:
             self._say("cannot edit settings: read-only monitor")
         elif not isinstance(self.screen, SettingsScreen):
@@ -550,12 +553,12 @@ class MonitorApp(
             self.exit(answer == "stop")
 
     def _key(self, action: str, usual: str) -> str:
-        """`key f`, or the one that a person has put in its place."""
+        """Return the palette's hint for `action`, such as `key f`, using the user's binding if there is one."""
         key = self.own_keys.get(f"app.{action}", usual)
         return key if key == shown(UNBOUND) else f"key {key}"
 
     def get_system_commands(self, screen: Screen[object]) -> Iterable[SystemCommand]:
-        """The palette finds the words of their titles only."""
+        """Yield the palette's commands. The palette searches only their titles."""
         toggles, loop = self._live.snapshot.toggles, self._live.snapshot.loop
         own = loop.switches
         for key in loop.keys:

@@ -24,9 +24,9 @@ KEPT = 50
 
 @dataclass(slots=True)
 class Started:
-    """An experiment under way, with what was known when it began.
+    """A running experiment, with the projection made at its start.
 
-    `captions` grow by what comes while it runs: a fault that was over before its end is in the result all the same.
+    `captions` accumulate while it runs, so the result also names a fault that ended before the experiment did.
     """
 
     experiment: InterleavedExperiment
@@ -43,7 +43,7 @@ class Started:
 
 
 def project(view: View, keys: tuple[str, ...]) -> Projection:
-    """The limit by Amdahl's law for `keys`, from the present profile."""
+    """Return the largest speed-up that Amdahl's law allows for `keys`, given the current profile."""
     if (program := view.snapshot.program) is not None:
         old = {
             each.key: each.old
@@ -72,25 +72,25 @@ def _whole(value: object, default: int) -> int:
 
 
 class Experiments:
-    """At most one runs at a time."""
+    """The finished experiments of a session, and at most one running experiment."""
 
     def __init__(self, kept: Iterable[Mapping[str, Any]] = ()) -> None:
-        """`kept`: those of earlier sittings, as `core.analysis.experiment_log.to_dict` wrote them."""
+        """`kept` are the session's stored experiments, in the format of `core.analysis.experiment_log.to_dict`."""
         self.running: Started | None = None
         self._ended: deque[ExperimentState] = deque(maxlen=KEPT)
         self.take(kept)
 
     def take(self, kept: Iterable[Mapping[str, Any]]) -> None:
-        """Add those of `kept` that ended after the last one that is known."""
+        """Add the stored experiments in `kept` that ended after the newest known one."""
         known_ns = self._ended[-1].ended_ns if self._ended else -1
         for values in kept:
-            # what another release wrote in another form is left aside, not the whole sitting
+            # Skip an entry in another release's format, but keep the other entries.
             with contextlib.suppress(KeyError, TypeError, ValueError):
                 if values["ended_ns"] > known_ns:
                     self._ended.append(from_off_to_on(from_dict(values)))
 
     def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
-        """Raises ValueError for keys that are no toggles."""
+        """Create an experiment on `keys` and make it the running one. Raises ValueError if a key is not a toggle."""
         design = toggle_design(view.snapshot.toggles, keys)
         loop = view.snapshot.loop
         plan = Plan() if loop.is_swarm else plan_for(view.snapshot.cycles)
@@ -100,7 +100,7 @@ class Experiments:
         return self.running
 
     def end(self, now_ns: int) -> ExperimentState:
-        """What the running one came to, as it was measured; it is kept."""
+        """Move the running experiment to the finished ones, and return its state in the direction that was measured."""
         assert self.running is not None
         state = self.running.state(now_ns)
         self._ended.append(from_off_to_on(state, self.running.switches))
@@ -108,7 +108,7 @@ class Experiments:
         return state
 
     def states(self) -> tuple[ExperimentState, ...]:
-        """Oldest first, the running one last; each told from off to on."""
+        """Return all experiments, oldest first and the running one last, each presented from off to on."""
         if self.running is None:
             return tuple(self._ended)
         return (*self._ended, from_off_to_on(self.running.state(), self.running.switches))

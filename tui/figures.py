@@ -15,7 +15,7 @@ EIGHTHS = " ▏▎▍▌▋▊▉█"
 
 
 def milliseconds(value_ms: float) -> str:
-    """At most five characters below 10 s: `0.62`, `17.2`, `172`, `2,130`."""
+    """Format milliseconds without a unit, in at most five characters below 10 s: `0.62`, `17.2`, `172`, `2,130`."""
     if value_ms < 10.0:
         return f"{value_ms:.2f}" if value_ms < 9.995 else f"{value_ms:.1f}"
     if value_ms < 99.95:
@@ -36,26 +36,26 @@ def with_mode_names(text: str) -> str:
 
 
 def rate(per_second: float) -> str:
-    """`0`, `0.82`, `58.2`, `412`."""
+    """Format a rate without a unit: `0`, `0.82`, `58.2`, `412`."""
     if per_second == 0.0:
         return "0"
     return milliseconds(per_second)
 
 
 def percent(share: float) -> str:
-    """Whole percent; `<1%` for what is there but small."""
+    """Format a fraction as a whole percentage; a positive share that would round to 0 is `<1%`."""
     if share <= 0.0:
         return "0%"
     return "<1%" if share < 0.005 else f"{100.0 * share:.0f}%"
 
 
 def money(value: float) -> str:
-    """Signed, two decimals: profit and loss are told apart without colour."""
+    """Format an amount with two decimals and a sign, so that profit and loss differ without colour."""
     return f"{value:+,.2f}"
 
 
 def quantity(value: float) -> str:
-    """Units without idle zeros: `40`, `0.125`."""
+    """Format a quantity without trailing zeros: `40`, `0.125`."""
     return f"{value:,.6f}".rstrip("0").rstrip(".")
 
 
@@ -66,21 +66,20 @@ def decimal_places(prices: Iterable[float]) -> int:
 
 
 def shortened(text: str, width: int) -> str:
-    """`text` in exactly `width` cells, ended with `…` where it is longer."""
+    """Pad `text` to exactly `width` characters, or truncate it with `…`."""
     return f"{text:<{width}}" if len(text) <= width else f"{text[: width - 1]}…"
 
 
 def clock(time_ns: int) -> str:
-    """Local time of day, HH:MM:SS."""
+    """Format a Unix timestamp as the local time of day, HH:MM:SS."""
     return time.strftime("%H:%M:%S", time.localtime(time_ns / 1e9))
 
 
 def sparkline(values: Sequence[float | None], width: int, height: int = 1) -> list[str]:
-    """`height` lines of exactly `width` cells, the newest value at the right, from 0 to the largest value shown.
+    """Return a sparkline of `height` lines of exactly `width` cells, with the newest value on the right.
 
-    The largest stops an eighth of a line below the top, so that two sparklines under each other stay apart.
-
-    None is a blank; 0 draws the lowest mark, so that "nothing happened" differs from "not known".
+    The scale runs from 0 to the largest value shown, which ends an eighth of a line below the top so that stacked
+    sparklines do not touch. None is blank and 0 is the lowest mark, so that "unknown" differs from "nothing".
     """
     shown = list(values)[-width:] if width > 0 else []
     top = max((value for value in shown if value is not None), default=0.0)
@@ -95,7 +94,7 @@ def sparkline(values: Sequence[float | None], width: int, height: int = 1) -> li
 
 
 def bar_scale(longest_ms: float) -> float:
-    """The next round figure at or above `longest_ms`: 1, 1.2, 1.5, 2, 3, 4, 5, 6 or 8 times a power of ten."""
+    """Round `longest_ms` up to 1, 1.2, 1.5, 2, 3, 4, 5, 6 or 8 times a power of ten."""
     if longest_ms <= 0.0:
         return 1.0
     power = 1e-3

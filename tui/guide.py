@@ -40,7 +40,7 @@ class Guide:
         return TourLine(self._tour.number, len(STEPS), texts)
 
     def request(self, obstacle: Callable[[], str]) -> None:
-        """Start a tour, after asking if that is needed. `obstacle` says what else the monitor is busy with."""
+        """Start a tour, asking first unless the session is new. `obstacle` returns why it cannot start, or ""."""
 
         def start(is_confirmed: bool | None) -> None:
             if is_confirmed and self._is_allowed(obstacle()):  # much can change while the question is open
@@ -57,7 +57,7 @@ class Guide:
         source = self._app.source
         if source.read_only:
             reason = "this monitor is read-only"
-        elif not source.may_stop:  # from elsewhere, neither the venue is certain nor can the leader be killed
+        elif not source.may_stop:  # a remote monitor cannot verify the venue or kill the leader
             reason = "the swarm runs on another machine, and may trade at an outside venue"
         else:
             reason = refusal(source.snapshot()) or obstacle
@@ -75,7 +75,7 @@ class Guide:
     async def _run(self, tour: Tour) -> None:
         try:
             await tour.run(self._tell_not_restored)
-        except Exception as error:  # the monitor must outlive whatever breaks on the way
+        except Exception as error:  # report any error and keep the monitor running
             reason = str(error) if isinstance(error, TourError) else said_of(error)
             self._app.notify(reason, title="tour ended early", severity="warning", timeout=15, markup=False)
         else:

@@ -1,4 +1,4 @@
-"""The help and the introduction for a profiled program. `tui.help_texts` describes the keys that a swarm has too."""
+"""The help and the introduction for a profiled program. Keys shared with a swarm are described in `tui.help_texts`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the screens show, what the keys do and what the words mean: for `?` and for docs/monitor.md."""
+"""The help texts for screens, keys and terms, used by `?` and by docs/monitor.md."""
 
 from __future__ import annotations
 
@@ -299,7 +299,7 @@ DETAILS: Final[Rows] = (
     ("an instrument", "An instrument's page shows its price chart and order book."),
     ("an event", "The full text."),
 )  # fmt: skip
-"""What Enter opens on a row."""
+"""The help for the details pages that Enter opens, by kind of row."""
 
 REFUSALS: Final[dict[str, str]] = {
     "price band": "the limit price is too far from the last price",

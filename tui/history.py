@@ -13,14 +13,14 @@ from tui.view import View
 KEPT = 480
 INTERVAL_NS = 1_000_000_000
 ORDERS_KEPT = 60
-"""The newest of a view: all that a high window shows of them. 200 would be half of its memory."""
+"""Newest orders kept per view: as many as a tall window shows. All 200 would take half of a view's memory."""
 
 
 class ViewHistory:
-    """Keeps the figures of the whole sitting; the more there are, the further apart the older ones are.
+    """Keeps past views since the monitor opened, thinning out older ones to bound memory.
 
-    Views are kept packed, in some 15 kB each: as objects they would be much of the monitor's memory, and few are
-    ever looked at. The results of experiments are the same in all of them, and stay beside: to pack 50 takes 30 ms.
+    Views are stored compressed, about 15 kB each: as objects they would take much of the monitor's memory, and few are
+    ever viewed. Experiment results are shared between views and stay uncompressed, because packing 50 takes 30 ms.
     """
 
     def __init__(self) -> None:
@@ -31,13 +31,13 @@ class ViewHistory:
         return len(self._packed)
 
     def add(self, view: View) -> None:
-        """Keep `view`, if a second has passed since the last one: of its cycles the last, of its orders a page."""
+        """Store `view`, at most once per second. Only its last cycle and its newest orders are kept."""
         if not view.snapshot.cycles or (self._times_ns and view.now_ns - self._times_ns[-1] < INTERVAL_NS):
             return
         shown = view.snapshot
         snapshot = replace(shown, cycles=shown.cycles[-1:], orders=shown.orders[:ORDERS_KEPT])
         only = "not available for past views"
-        # The prices up to then can be asked for again.
+        # The chart is dropped, because its prices can be requested again.
         past = replace(
             view,
             snapshot=snapshot,
@@ -53,17 +53,17 @@ class ViewHistory:
         packed = zlib.compress(pickle.dumps(past, pickle.HIGHEST_PROTOCOL), level=1)
         self._packed.append((packed, view.results))
         if len(self._packed) > KEPT:
-            # Of the older half the one goes that leaves the smallest gap, so that no part of the sitting is lost.
+            # Drop the view in the older half whose removal leaves the smallest gap, so that every period stays covered.
             times = self._times_ns
             spared = min(range(1, KEPT // 2 + 1), key=lambda at: times[at + 1] - times[at - 1])
             del times[spared], self._packed[spared]
 
     def at(self, position: int) -> View:
-        """0 is the oldest. Raises IndexError outside of what is kept."""
+        """Return the view at `position`, where 0 is the oldest. Raises IndexError if it is out of range."""
         packed, results = self._packed[position]
         view: View = pickle.loads(zlib.decompress(packed))
         return replace(view, results=results)
 
     def position_of(self, now_ns: int) -> int:
-        """The last view that is not younger than `now_ns`; 0 where all are."""
+        """Return the position of the last view taken at or before `now_ns`, or 0 if there is none."""
         return max(0, bisect_right(self._times_ns, now_ns) - 1)

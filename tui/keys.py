@@ -73,26 +73,27 @@ _FIRST_ACTIONS: Final = (  # noqa: SIM905
     "screen_profile screen_cycle batching serialization consensus optimistic_execution stream_multiplexing zero_rtt "
     "parallel_orders async_confirmation dtw_kernel switch_t switch_u switch_v switch_w "
 ).split()
-"""The actions whose default keys no stored setting can use. Never add to them: any other action yields its key."""
+"""Actions as old as the setting `keys`; taking their default key is an error. Never add to this list: a newer action
+must give up its default key instead, so that stored settings stay valid."""
 _SPARE_KEYS: Final = {"denied": "ctrl+d"}
 UNBOUND: Final = "unbound"
-"""Stands in a key map for an action without a key. Textual would ignore an empty string."""
+"""Key map value for an action without a key. Textual would ignore an empty string."""
 
 _KNOWN: Final = {key.value for key in Keys} | {f"f{number}" for number in range(1, 25)}
 _WITH: Final = re.compile(r"(ctrl\+|alt\+|shift\+)+")
 
 
 def bindings() -> list[Binding]:
-    """All keys of the monitor's screens, those without a name too."""
+    """Return all bindings of the monitor's screens, including those without an `id`."""
     places = (BINDINGS, PanelScreen.BINDINGS, TablePanel.BINDINGS)
     return [each for place in places for each in Binding.make_bindings(place)]
 
 
 def parse_keys(text: str) -> dict[str, str]:
-    """The keys of each action that has others than usual, by its name, as Textual's keymap wants them.
+    """Parse the setting `keys` into a Textual keymap: comma-separated keys by action name.
 
-    An action that is newer than the setting gives up its default key if the user has bound that key.
-    Raises ConfigError for a name that no action has, a key that there is not, and one that two actions would have.
+    An action that is newer than the setting gives up its default key if the user has bound that key. Raises ConfigError
+    for an unknown action, an unknown key, or a key that would be bound to two actions.
     """
     if not text.strip():
         return {}
@@ -132,12 +133,12 @@ FILE_BYTES_MAX: Final = 16 * KIB
 
 
 def keys_file() -> Path:
-    """Has the keys that were bound last in a monitor: they are a person's, as the theme is, and not a swarm's."""
+    """Return the file that stores the user's last key overrides. Like the theme, they are per user, not per swarm."""
     return sessions_root().parent / "keys.txt"
 
 
 def remembered_keys(file: Path | None) -> str:
-    """Return the saved value of the setting `keys`, or "". `own_keys` reports a file beyond the limit."""
+    """Return the saved value of the setting `keys`, or "". An oversized file is ignored here; `own_keys` reports it."""
     try:
         return _read_keys(file)
     except ConfigError:
@@ -188,7 +189,7 @@ def shown(key: str) -> str:
 
 
 def shown_keys(keymap: Mapping[str, str]) -> dict[str, str]:
-    """What stands on the screen for a key of one's own, by the action as panels write it."""
+    """Return the display text of each rebound key, keyed by the action as panels name it, such as `app.fault`."""
     changed = {
         f"app.{each.action.removeprefix('app.')}": keymap[each.id]
         for each in bindings()
@@ -198,7 +199,7 @@ def shown_keys(keymap: Mapping[str, str]) -> dict[str, str]:
 
 
 def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) -> dict[str, tuple[Key, ...]]:
-    """The keys of the help with one's own in the place of the usual ones."""
+    """Return the help's key descriptions, with the user's bindings in place of the defaults."""
     usual: dict[str, str] = {}
     for each in bindings() if keymap else ():
         usual.setdefault(each.id or "", each.key)
@@ -220,16 +221,16 @@ SWARM_ACTIONS: Final = frozenset(
 """The actions that need nodes, orders or a swarm's settings."""
 
 FORMER: Final = {"k": ("fault", "k moves the cursor up now: f injects a fault")}
-"""By key: the action that it had, and what to say the first time."""
+"""Keys whose meaning changed, each with its former action and a hint that is shown at the first press."""
 
 
 class KeyHints(MonitorBase):
-    """Hears every key that no widget has taken, before the app acts on it."""
+    """Shows hints for keys that do nothing on the current screen. Sees every key that no widget has handled."""
 
     _told: frozenset[str] = frozenset()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Disable the keys that do not apply to a program. Escape is for others while no message is shown."""
+        """Disable actions that do not apply to a program, and leave escape to other bindings if no toast is shown."""
         if not self.is_swarm:
             if action == "press":
                 return parameters[0] in self._client.snapshot().loop.keys
@@ -241,7 +242,7 @@ class KeyHints(MonitorBase):
         self.clear_notifications()
 
     def _is_for_rows(self, key: str) -> bool:
-        """Whether tables have this key, which nobody hears while no row is chosen."""
+        """Return whether `key` is a table key. Such keys are inactive while no row is selected."""
         usual = Binding.make_bindings(TablePanel.BINDINGS)
         return any(key in self._keymap.get(each.id or "", each.key).split(",") for each in usual)
 

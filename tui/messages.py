@@ -16,24 +16,24 @@ from tui.view import ProfileShown
 
 @dataclass
 class DetailsWanted(Message):
-    """A person wants to know more of a row (`tui.widgets.table.RowKey`)."""
+    """The user asked for the details of a row (`tui.widgets.table.RowKey`)."""
 
     kind: str
     key: str
     item: object = None
-    """What the row showed; the swarm may have gone on since."""
+    """The object that the row showed, which may have left the snapshot since."""
 
 
 @dataclass
 class Noted(Message):
-    """Something for the first line, such as what a key did to a table."""
+    """A short note to show the user, such as what a key did to a table."""
 
     sentence: str
 
 
 @dataclass
 class KeyAnswered(Message):
-    """The swarm answered a toggle key with a sentence."""
+    """The swarm's response to a toggle key."""
 
     key: str
     sentence: str
@@ -41,22 +41,20 @@ class KeyAnswered(Message):
 
 @dataclass
 class KeyFailed(Message):
-    """A toggle key could not be sent."""
-
     key: str
     reason: str
 
 
 @dataclass
 class ControlAnswered(Message):
-    """What became of taking or giving up control, in a sentence."""
+    """The outcome of taking or giving up control, as text for the user."""
 
     sentence: str
 
 
 @dataclass
 class TraceTaken(Message):
-    """What the nodes did when; None with the reason where it could not be had."""
+    """The response to a trace request. On failure, `trace` is None and `reason` says why."""
 
     trace: SwarmTrace | None
     reason: str = ""
@@ -64,7 +62,7 @@ class TraceTaken(Message):
 
 @dataclass
 class LadderTaken(Message):
-    """The venue's book of the instrument that is shown; None with the reason where it could not be had."""
+    """The venue's order book for the selected instrument. On failure, `ladder` is None and `reason` says why."""
 
     instrument: str
     ladder: BookLadder | None
@@ -74,39 +72,37 @@ class LadderTaken(Message):
 
 @dataclass
 class ChartTaken(Message):
-    """The prices of the instrument that is shown; None with the reason where they could not be had."""
+    """The prices of the selected instrument. On failure, `chart` is None and `reason` says why."""
 
     instrument: str
     chart: PriceChart | None
     reason: str = ""
     until: int | None = None
-    """The step of a view of the past that it is for."""
+    """The market step of the past view that requested the chart; None for the live view."""
 
 
 @dataclass
 class FaultAnswered(Message):
-    """What became of a fault that was asked for, in a sentence."""
+    """The outcome of a fault request, as text for the user."""
 
     sentence: str
 
 
 @dataclass
 class FaultFailed(Message):
-    """A fault could not be switched."""
-
     reason: str
 
 
 @dataclass
 class NotBack(Message):
-    """The swarm did not go back to the toggles that it had before an experiment or a pair of profiles."""
+    """The swarm's toggles could not be restored after an experiment, an A/B profile or the tour."""
 
     sentence: str
 
 
 @dataclass
 class ProfileWritten(Message):
-    """The profile snapshot is complete in `folder`; `shown` is None where nothing could be sampled."""
+    """A profile snapshot was written to `folder`. `shown` is None if nothing was sampled."""
 
     folder: Path
     shown: ProfileShown | None
@@ -114,13 +110,11 @@ class ProfileWritten(Message):
 
 @dataclass
 class ProfileFailed(Message):
-    """The profile snapshot ended without a folder."""
-
     reason: str
 
 
 @dataclass
 class ExperimentEnded(Message):
-    """The interleaved experiment came to its end, or was ended; `reason` is empty where it ended by itself."""
+    """The experiment is over. `reason` says why it failed or was stopped, and is empty if it ended normally."""
 
     reason: str

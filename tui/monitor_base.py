@@ -26,11 +26,11 @@ from tui.view import ProfileShown, View
 
 NOTE_S = 5.0
 NEWS_NS = 300_000_000
-"""Behind a key's answer so much later news tells of what it brought: nodes push theirs ten times a second."""
+"""Delay after a key's response until snapshots reflect the change. Nodes push their status ten times per second."""
 
 
 class PlainLines(LineFilter):
-    """Lets no control character of a symbol, an event or an answer reach the terminal, whatever widget shows it."""
+    """Strips control characters from every widget's output, so that outside text cannot control the terminal."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
         if all(segment.text.isprintable() for segment in segments):
@@ -42,12 +42,12 @@ _IN_A_LINE = {ord("\n"): None, ord("\t"): None}
 
 
 def said_of(error: Exception) -> str:
-    """The sentence that an error was raised with for a person; of any other error its kind too."""
+    """Return an error's text for the user, prefixed with its type unless it is a `SessionError`."""
     return str(error) if isinstance(error, SessionError) else f"{type(error).__name__}: {error}"
 
 
 class MonitorBase(App[bool]):
-    """State and the few methods that actions need; `tui.app` puts the parts together."""
+    """The state and methods shared by the action mixins, which `tui.app` combines."""
 
     def __init__(self, client: CycleSource, export_directory: Path, clock_ns: Callable[[], int]) -> None:
         super().__init__()
@@ -81,22 +81,22 @@ class MonitorBase(App[bool]):
         self._experiment_work: Worker[None] | None = None
         self._export_work: Worker[None] | None = None
         self._untold: list[str] = []
-        """Where the swarm did not go back, and no screen has said so yet."""
+        """Warnings about unrestored toggles that have not been shown yet."""
         self._answered_ns: int | None = None
-        """When the last toggle key was answered."""
+        """When the response to the last toggle key arrived."""
         self._was_in_control = False
         """Whether this monitor was in control at the last tick."""
         self._note = ""
         self._note_until_ns = 0
         self.own_keys: dict[str, str] = {}
-        """What stands on the screen for a key of one's own, by the action as panels write it."""
+        """Display text of each rebound key, keyed by action; see `tui.keys.shown_keys`."""
 
     def get_line_filters(self) -> Sequence[LineFilter]:
         return [*super().get_line_filters(), self._plain_lines]
 
     @property
     def front(self) -> PanelScreen | None:
-        """The screen that is shown, whatever dialog lies over it."""
+        """The current main screen, ignoring any dialogs over it."""
         return next((screen for screen in self.screen_stack if isinstance(screen, PanelScreen)), None)
 
     @property
@@ -111,11 +111,11 @@ class MonitorBase(App[bool]):
 
     @property
     def note(self) -> str:
-        """The answer to the last key, for some seconds."""
+        """The current note, such as the response to the last key; empty after `NOTE_S`."""
         return self._note if self._clock_ns() < self._note_until_ns else ""
 
     def shown(self) -> View:
-        """What the panels show: the frozen view, or the live one."""
+        """Return the view that the panels show: the frozen view if there is one, otherwise the live view."""
         return self._frozen or self._live
 
     def tick(self, at_once: bool = True) -> None:
@@ -123,7 +123,7 @@ class MonitorBase(App[bool]):
         raise NotImplementedError
 
     def redraw(self) -> None:
-        """Have a frame drawn soon."""
+        """Request a frame."""
         self.tick()
 
     def action_show(self, mode: str) -> None:
@@ -132,11 +132,11 @@ class MonitorBase(App[bool]):
 
     @property
     def _may_export(self) -> bool:
-        """A page of `tradetui serve` is anybody's: unless it controls the swarm, it writes nothing on the server."""
+        """Whether this monitor may write files. A read-only page of `tradetui serve` must not write on the server."""
         return not (self.is_web and self._client.read_only)
 
     def _not_back(self, sentence: str) -> None:
-        """Told on the screen, or by `settle` where there is none any more."""
+        """Warn that the toggles were not restored: on screen, or through `settle` if the UI has closed."""
         self._untold.append(sentence)
         self.post_message(NotBack(sentence))
 
@@ -146,7 +146,7 @@ class MonitorBase(App[bool]):
         self.notify(message.sentence, title="toggles not restored", severity="error", timeout=60, markup=False)
 
     def _toggles_unknown(self) -> str:
-        """Why the toggles on the screen may not be those that the keys before this one brought; empty if they are."""
+        """Return why the displayed toggles may not reflect the latest key presses yet; empty if they do."""
         if self._asked:
             return f"no response to {self._asked[-1]} yet"
         since = self._live.snapshot.taken_ns

@@ -23,13 +23,13 @@ _MOVES: Final = frozenset(("left", "right", "up", "down", "pageup", "pagedown", 
 
 
 class HeldKey:
-    """Recognises the repeats of a held arrow or page key that the monitor is too slow for."""
+    """Detects repeats of a held arrow or page key that arrive faster than the monitor can handle them."""
 
     def __init__(self) -> None:
         self._key, self._presses, self._taken_s = "", 0, 0.0
 
     def is_stale(self, event: events.Key, is_starved: bool) -> bool:
-        """Count the press, and return whether it is such a repeat. Dropping it ends the movement with the key."""
+        """Count the press, and return whether to drop it, so that movement stops when the key is released."""
         self._key, self._presses = event.key, self._presses + 1 if event.key == self._key else 1
         is_late = time.monotonic() - event.time > STALE_S or (is_starved and event.time - self._taken_s < STARVED_S)
         if is_late and self._presses > HELD_PRESSES and event.key in _MOVES:
@@ -42,7 +42,7 @@ class FramePacer:
     """Draws a frame every `interval_s` and on request; both less often while frames wait for a CPU."""
 
     def __init__(self, interval_s: float, draw: Callable[[bool], None]) -> None:
-        """`draw` receives whether the frame was requested."""
+        """`draw` is called with True for a requested frame, and False for a periodic one."""
         self._interval_s = interval_s
         self._draw = draw
         self._rests_s = deque([0.0], maxlen=3)
@@ -52,11 +52,11 @@ class FramePacer:
 
     @property
     def rest_s(self) -> float:
-        """The present pause between frames. One slow frame does not lengthen it."""
+        """The current pause between frames. A single slow frame does not lengthen it."""
         return max(self._interval_s, min(REST_MAX_S, median(self._rests_s)))
 
     def request(self) -> None:
-        """Have a frame drawn soon. Any number of requests before it are served together."""
+        """Request a frame soon. All requests before that frame are merged."""
         self._requested.set()
 
     async def run(self) -> None:

@@ -1,7 +1,7 @@
 """Writes the changed rows of panels to the terminal, bypassing Textual's compositor where nothing overlaps.
 
-Textual (8.2.8) cuts every line with a change at the edges of all widgets, and works out those of each container behind
-it too. Of a panel that nothing lies over, the rows are what the terminal shows: they are written as they are.
+Textual (8.2.8) splits every changed line at the edges of all widgets, and also renders that line for each container
+underneath. The rows of an uncovered panel are exactly what the terminal shows, so they can be written directly.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _Visible = dict[Widget, tuple[Region, Region]]
 
 
 class RowsUpdate(CompositorUpdate):
-    """Whole rows of panels, each with its place on the screen."""
+    """A screen update made of whole panel rows, each with its (x, y) position."""
 
     def __init__(self, rows: list[tuple[int, int, Strip]]) -> None:
         self.rows = rows
@@ -37,7 +37,7 @@ class RowsUpdate(CompositorUpdate):
 
 
 class PanelCompositor(Compositor):
-    """Textual's, with a shorter way for panels that lie free."""
+    """Textual's compositor, with a fast path for panels that nothing covers."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -57,7 +57,7 @@ class PanelCompositor(Compositor):
         return RowsUpdate(rows) if rows else None
 
     def _free_panels(self) -> dict[Panel, Region]:
-        """Panels that are wholly on the screen with nothing over any cell of them, and where; until the next layout."""
+        """Return the region of each panel that is fully visible and uncovered. Cached until the next layout."""
         visible = self.visible_widgets
         if self._free[0] is not visible:
             self._free = visible, dict(_free(visible))
@@ -65,7 +65,7 @@ class PanelCompositor(Compositor):
 
 
 def _free(visible: _Visible) -> Iterator[tuple[Panel, Region]]:
-    """visible: front to back."""
+    """Yield each fully visible, uncovered panel with its region. `visible` is ordered front to back."""
     before: list[Region] = []
     for widget, (region, clip) in visible.items():
         if isinstance(widget, Panel) and clip.contains_region(region) and not any(map(region.overlaps, before)):

@@ -29,7 +29,7 @@ from tui.widgets.toggles import TogglesPanel
 PREPARE_S = 0.1
 """Time for the panels of a hidden screen to receive their size, and for waiting keys."""
 LIVE_WHILE_FROZEN = (TogglesPanel, SwitchesPanel, Banner)
-"""A frozen toggle panel would lie about what a key does, and a warning must not wait."""
+"""Panels that stay live in a frozen view: stale toggles would mislead the user, and alerts must not wait."""
 
 
 class _Monitor(Protocol):
@@ -38,12 +38,12 @@ class _Monitor(Protocol):
 
 
 class PanelScreen(Screen[None]):
-    """Subclasses give the panels; sizes and breakpoints are the stylesheet's."""
+    """Base class of the main screens. Subclasses supply the panels, and the stylesheets lay them out."""
 
-    # Textual writes `ClassVar[...] | None`, which type checkers take for a variable of the instance.
+    # Textual annotates these as `ClassVar[...] | None`, which type checkers treat as an instance variable.
     HORIZONTAL_BREAKPOINTS = [(0, "-narrow"), (100, "-normal"), (170, "-wide")]  # noqa: RUF012
     VERTICAL_BREAKPOINTS = [(0, "-short"), (30, "-medium"), (40, "-high"), (46, "-tall")]  # noqa: RUF012
-    AUTO_FOCUS = ""  # None would be the app's: the first that can have it
+    AUTO_FOCUS = ""  # None would use the app's default: the first focusable widget
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab", "app.next_tab", "next pane", show=False, id="next_pane"),
         Binding("l", "go(1)", "next panel", show=False, id="next_panel"),
@@ -58,7 +58,7 @@ class PanelScreen(Screen[None]):
     def __init__(self) -> None:
         super().__init__()
         self._beside: list[Panel] = []
-        """All panels, while one fills the screen."""
+        """The panels that were reachable before the zoom, for moving between them while zoomed."""
         app = active_app.get(None)
         self._styled_in = app.theme if app is not None else ""
         """The theme at the last time that this screen was shown."""
@@ -77,14 +77,14 @@ class PanelScreen(Screen[None]):
         return cast(_Monitor, self.app).is_swarm
 
     def next_tab(self) -> str:
-        """What `tab` shows next; empty where everything is shown at once."""
+        """Return the tab that the `tab` key shows next; empty if all tabs are visible at once."""
         return ""
 
     def show_tab(self, tab: str) -> None:
-        """Show one of those that share a place."""
+        """Show `tab`, one of the panes that share a place in the layout."""
 
     def panels(self) -> Iterable[Widget]:
-        """What stands between the lines above and below."""
+        """Yield the widgets of the screen's body, between the status lines and the key bar."""
         raise NotImplementedError
 
     def compose(self) -> ComposeResult:
@@ -110,7 +110,7 @@ class PanelScreen(Screen[None]):
         """Keep the styles unless the theme has changed: computing them is half of the cost of a screen key."""
         event.refresh_styles, self._styled_in = self._styled_in != self.app.theme, self.app.theme
 
-    # -- the panel where the keys act
+    # -- panel focus
 
     def _in_reach(self) -> list[Panel]:
         return [panel for panel in self.focus_chain if isinstance(panel, Panel)]
@@ -120,7 +120,7 @@ class PanelScreen(Screen[None]):
         return isinstance(self.focused, TablePanel) and self.focused.table.cursor is not None
 
     def action_go(self, steps: int) -> None:
-        """To another panel; where one fills the screen, the other one does then."""
+        """Move the focus by `steps` panels. If a panel is zoomed, the zoom follows the focus."""
         zoomed = self.has_class("-zoom")
         panels = self._beside if zoomed else self._in_reach()
         if not panels:
@@ -134,8 +134,8 @@ class PanelScreen(Screen[None]):
             panel.action_move(0)
 
     def lead_to_rows(self) -> str:
-        """For a key of tables where no row is chosen: choose one, in the panel with the focus or else in the first that
-        has any. Returns what to say of it."""
+        """Select a row in the focused table, or else in the first table with rows, and return a note for the user.
+        Called when a table key is pressed while no row is selected."""
         tables = [panel for panel in (self.focused, *self._in_reach()) if isinstance(panel, TablePanel)]
         table = next((panel for panel in tables if panel.table.rows), None)
         if table is None:
@@ -145,7 +145,7 @@ class PanelScreen(Screen[None]):
         return "a row is now selected: press the key again"
 
     def action_zoom(self) -> None:
-        """The panel with the focus over the whole screen, or all of them again."""
+        """Enlarge the focused panel to the whole screen, or undo the zoom."""
         if self.has_class("-zoom"):
             self._zoom(None)
         elif isinstance(self.focused, Panel):
@@ -159,7 +159,7 @@ class PanelScreen(Screen[None]):
         return action != "show_all" or self.has_class("-zoom")
 
     def on_descendant_focus(self, event: events.DescendantFocus) -> None:
-        """There is one cursor on a screen, where the keys act."""
+        """Hide the cursors of all other tables, so that only the focused panel has one."""
         if isinstance(event.widget, Panel):
             for panel in self.query(TablePanel):
                 if panel is not event.widget:
@@ -173,7 +173,7 @@ class PanelScreen(Screen[None]):
             panel = panel.parent if isinstance(panel.parent, Widget) else None
 
     def action_search(self) -> None:
-        """Type what the rows of the table with the focus must have."""
+        """Open the filter line for the focused table."""
         if isinstance(self.focused, TablePanel):
             self.query_one(FilterLine).open(self.focused)
 
@@ -181,13 +181,13 @@ class PanelScreen(Screen[None]):
         self.open_details(*message.row, message.item)
 
     def open_details(self, kind: str, key: str, item: object = None) -> None:
-        """Show all that is known of a row: kind `span` with its name, `order` with its id, `node` with its number."""
+        """Request the details page of a row; see `tui.pages.details.open_details` for `kind` and `key`."""
         self.post_message(DetailsWanted(kind, key, item))
 
     # -- drawing
 
     async def prepare(self, live: View, mode: Mode) -> None:
-        """Draw and render this screen out of sight, which fills Textual's caches. Needs its fast path."""
+        """Draw and render this screen while hidden, to fill Textual's caches. Requires `fast_path("textual")`."""
         self.draw(live, live, mode, at_once=True)
         await asyncio.sleep(PREPARE_S)
         if not self.is_current:
@@ -195,8 +195,8 @@ class PanelScreen(Screen[None]):
             self._compositor.render_full_update()
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
-        """`shown` is the frozen view, or `live` itself. All panels are drawn together, whatever `at_once` is."""
-        if self.focused is None:  # at first, and where a change of layout took it
+        """Draw all panels from `shown`, which is the frozen view or `live`. Only subclasses use `at_once`."""
+        if self.focused is None:  # initially, or after a layout change hid the focused panel
             first = min(self._in_reach(), key=lambda panel: not isinstance(panel, TablePanel), default=None)
             self.set_focus(first, scroll_visible=False)
         self.set_class(not live.started, "-starting")

@@ -25,36 +25,36 @@ class SwarmClient(CycleSource, Protocol):
         """This monitor's id in the roster; compare with `SwarmSnapshot.in_control`. None for a recording."""
 
     async def take_control(self) -> str:
-        """Be the one who may change the swarm; answers what happened. Raises where it is refused."""
+        """Take control of the swarm, and return the outcome as text. Raises an error if refused."""
 
     async def give_up_control(self) -> str:
-        """Leave control to whoever acts next; answers what happened."""
+        """Give up control to the next operator who acts, and return the outcome as text."""
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
-        """The venue's book of `instrument`; raises where it cannot be had."""
+        """Return the venue's order book for `instrument`. Raises an error if it is unavailable."""
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
-        """The last prices of `instrument` with equity and our fills; raises where they cannot be had."""
+        """Return the latest prices of `instrument`, with equity and our fills. Raises an error if unavailable."""
 
     async def order_history(self, order: str) -> OrderHistory:
-        """What became of an order, by its client order id; raises where it cannot be had."""
+        """Return the history of the order with client order id `order`. Raises an error if it is unavailable."""
 
     async def denied_decisions(self) -> list[DeniedDecision]:
-        """The latest, the newest first; raises where they cannot be had."""
+        """Return the latest denied decisions, newest first. Raises an error if they are unavailable."""
 
     async def process_use(self, node: int) -> ProcessUse:
-        """Memory and processor time of a node's process; raises where they cannot be had."""
+        """Return the memory and processor time of a node's process. Raises an error if they are unavailable."""
 
     async def kill_node(self, node: int) -> str:
-        """Kill a node's process on purpose; answers what happens. Raises where it cannot."""
+        """Kill a node's process as an injected fault, and return the outcome as text. Raises an error on failure."""
 
     async def set_fault(self, node: int, fault: Fault) -> str:
-        """Have a node do wrong on purpose, or right again; answers what happens. Raises where it cannot."""
+        """Inject a fault into a node, or end one, and return the outcome as text. Raises an error on failure."""
 
     async def change_trading(
         self, state: TradingState, reason: str, on_gateway: Callable[[str], None] | None = None
     ) -> TradingAnswer:
-        """Halt, reduce or resume trading; at the gateway at once, in the log as soon as it is committed."""
+        """Halt, reduce or resume trading. The gateway is informed immediately, and the swarm through its log."""
 
     async def export_pair(
         self,
@@ -67,27 +67,27 @@ class SwarmClient(CycleSource, Protocol):
     ) -> tuple[Path, PairDiff]:
         """Profile the leader under both settings, into folders `a` and `b`, and restore the toggles.
 
-        `tell` gets a sentence where the swarm does not go back to them.
+        `tell` is called with an error message if the toggles cannot be restored.
         """
 
 
 @runtime_checkable
 class Seekable(Protocol):
-    """A recording: its present can be moved."""
+    """A recording whose playback position can be changed."""
 
     last_ns: int
 
     @property
     def now_ns(self) -> int:
-        """The moment that is shown, Unix time."""
+        """The playback position, as a Unix timestamp."""
 
     def seek(self, at_ns: int) -> None:
-        """Go on from `at_ns`, kept within the recording."""
+        """Continue playback from `at_ns`, clamped to the recording."""
 
 
 @runtime_checkable
 class Playback(Seekable, Protocol):
-    """A recording with what its seek bar shows (`core.client.replay.Replay`)."""
+    """A recording that also provides the data for a seek bar (`core.client.replay.Replay`)."""
 
     first_ns: int
     speed: float

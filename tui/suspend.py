@@ -12,10 +12,11 @@ from core.model.toggles import BASELINE
 
 
 def stop_until_foreground(source: CycleSource) -> None:
-    """Say what goes on meanwhile, and stop this job. Call it while the terminal is in its normal mode.
+    """Print what keeps running, then suspend this job until `fg`. The terminal must be in its normal mode.
 
-    Textual's own way is SIGSTOP, which would hang a terminal without a shell; the system discards SIGTSTP there.
-    The job's other processes, such as a wrapper script, stop too. A swarm or a program is in another session.
+    This sends SIGTSTP, which the system discards in a terminal without a shell; Textual's SIGSTOP would hang such a
+    terminal. The job's other processes, such as a wrapper script, stop too. A swarm or a profiled program runs in
+    another Unix session and is not affected.
     """
     snapshot = source.snapshot()
     switches = ", and its switches stay on" if snapshot.program is not None and snapshot.toggles != BASELINE else ""

@@ -24,22 +24,22 @@ from textual.widgets import OptionList
 from core.runtime.libraries import fast_path
 
 INVALID = "\N{REPLACEMENT CHARACTER}"
-"""The character of the key that a byte becomes if it is not valid UTF-8."""
+"""The character of the key event that an input byte produces if it is not valid UTF-8."""
 NARROWEST_CELLS = 8
-"""Padding and scroll bars leave no room for a letter in less, and wrapping text at width 0 raises ValueError."""
+"""Minimum width of an option list. Below it, padding and scroll bars leave width 0, and wrapping raises ValueError."""
 
 _move_page: Any = getattr(OptionList, "_move_page", None)
 _update_lines: Any = getattr(OptionList, "_update_lines", None)
 _parse_rules: Any = getattr(Stylesheet, "_parse_rules", None)
 _compositor_refresh: Any = getattr(Screen, "_compositor_refresh", None)
 _parsed: LRUCache[Any, Any] = LRUCache(256)
-"""The rules of each piece of a style sheet, by theme."""
+"""Cache of parsed stylesheet rules, keyed by theme variables and CSS source."""
 _dismiss = Screen.dismiss
 _get_content_height = OptionList.get_content_height
 
 
 def _move_page_where_laid_out(self: OptionList, direction: Any) -> None:
-    """An option has no line before the first layout: KeyError."""
+    """Ignore page keys before the first layout, when options have no line yet and Textual raises KeyError."""
     if (self.highlighted or 0) in self._index_to_line:
         _move_page(self, direction)
 
@@ -54,12 +54,12 @@ def _get_content_height_of_some_width(self: OptionList, container: Size, viewpor
 
 
 def _dismiss_once(self: Screen[Any], result: Any = None) -> AwaitComplete:
-    """A second key that waited in a dialog's queue took the screen under it off as well: ScreenStackError."""
+    """Dismiss only the current screen. A second queued key would also pop the screen below: ScreenStackError."""
     return _dismiss(self, result) if self.app.screen is self else AwaitComplete()
 
 
 def _parse_rules_once(self: Stylesheet, css: str, *where: Any, **named: Any) -> Any:
-    """Each start parses the whole style sheet three times, and each change of theme once more."""
+    """Parse CSS through a cache: Textual parses the whole stylesheet three times at start-up, and per theme change."""
     key = (frozenset(self._variables.items()), css, where, frozenset(named.items()))
     rules = _parsed.get(key)
     if rules is None:
@@ -68,13 +68,13 @@ def _parse_rules_once(self: Stylesheet, css: str, *where: Any, **named: Any) -> 
 
 
 def _render_unless_discarded(self: Screen[Any]) -> None:
-    """While updates are delayed, as after a screen key, Textual renders whole screens and then discards them."""
+    """Skip rendering while updates are delayed, as after a screen key, because Textual would discard the result."""
     if not self.app._batch_count:
         _compositor_refresh(self)
 
 
 class _PartsOnDemand(dict[str, RenderStyles]):
-    """The styles of a widget's parts, each worked out when it is first drawn."""
+    """A widget's component styles, each computed on first use."""
 
     def __init__(self, stylesheet: Stylesheet, node: DOMNode) -> None:
         super().__init__()
@@ -93,7 +93,7 @@ class _PartsOnDemand(dict[str, RenderStyles]):
 
 
 def _style_parts_on_demand(self: Stylesheet, node: DOMNode) -> None:
-    """Each panel knows every style of text, and draws in few."""
+    """Compute component styles lazily: each panel declares every text style but uses few."""
     if node._get_component_classes():
         if node._component_styles:
             node.refresh()
@@ -101,7 +101,7 @@ def _style_parts_on_demand(self: Stylesheet, node: DOMNode) -> None:
 
 
 def _outlive_the_terminal() -> None:
-    """Once a terminal is gone, nobody takes what is to be written to it: with 30 pieces waiting the app stood still."""
+    """Discard output once the terminal is gone; otherwise Textual's write queue (30 items) fills and blocks the app."""
     from textual.drivers import linux_driver
     from textual.drivers._writer_thread import WriterThread
 
@@ -128,7 +128,7 @@ def _replace_invalid_bytes() -> None:
 
 
 def mend_textual() -> None:
-    """From now on, everywhere in this process; a second call changes nothing."""
+    """Apply the workarounds to the whole process. A second call has no effect."""
     _replace_invalid_bytes()
     Screen.dismiss = _dismiss_once  # type: ignore[method-assign]
     OptionList.get_content_height = _get_content_height_of_some_width  # type: ignore[method-assign]
@@ -142,9 +142,9 @@ def mend_textual() -> None:
 
 
 def leave_terminal() -> None:
-    """To be called once an app has ended: Textual would still answer SIGCONT by reading keys again.
+    """Restore the default job control signal handlers. Call this after an app has ended.
 
-    That signal comes when the terminal is closed, and the process would never end.
+    Closing the terminal sends SIGCONT. Textual's handler would then read keys again, and the process would never end.
     """
     for number in (signal.SIGTSTP, signal.SIGCONT):
         signal.signal(number, signal.SIG_DFL)

@@ -18,7 +18,7 @@ CALM = Theme(
     secondary="#7f93a8",
     accent="#4fc3b0",
     success="#7bc47f",
-    # of such a yellow a terminal of 16 colours makes its yellow, of a duller one grey or red
+    # A 16-colour terminal maps this shade to its yellow, and a duller one to grey or red.
     warning="#e6af50",
     error="#f07178",
     foreground="#d5dbe3",
@@ -61,7 +61,7 @@ SIXTEEN = Theme(
     boost="ansi_default",
     variables=BUILTIN_THEMES["ansi-dark"].variables | {"border": "ansi_blue"},
 )
-"""The terminal's own palette, light or dark; the stylesheet has what differs under `:ansi`."""
+"""A theme that uses the terminal's own palette, light or dark. The stylesheets adapt to it under `:ansi`."""
 THEMES = (CALM, LIGHT, SIXTEEN)
 COLOURS: Final = (
     "primary", "secondary", "accent", "success", "warning", "error",
@@ -90,7 +90,7 @@ def own_themes(folder: Path) -> tuple[list[Theme], list[str]]:
 
 
 def _theme(name: str, values: dict[str, Any]) -> Theme:
-    """What `values` leave out is as in the monitor's own dark theme, or in the light one. Raises ValueError."""
+    """Build a theme from `values`, with defaults from the built-in dark or light theme. Raises ValueError."""
     dark = values.pop("dark", True)
     if dark not in (True, False):
         raise ValueError(f"the theme's setting dark = {dark!r} must be true or false")
@@ -110,7 +110,7 @@ def _theme(name: str, values: dict[str, Any]) -> Theme:
 
 
 def remembered(file: Path | None, color_system: str | None) -> str:
-    """The name of the theme to begin with; where none was chosen, one that the terminal can show."""
+    """Return the name of the saved theme, or of a default theme that suits the terminal's colour system."""
     if file is None:
         return CALM.name
     with contextlib.suppress(OSError, UnicodeDecodeError, LimitError):
@@ -119,7 +119,7 @@ def remembered(file: Path | None, color_system: str | None) -> str:
 
 
 def remember(file: Path, name: str) -> None:
-    """For the next monitor. A choice that cannot be kept is no trouble."""
+    """Save `name` in `file` for later monitors, ignoring write errors."""
     with contextlib.suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(f"{name}\n", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""What the screen draws: one snapshot and the figures derived from it, computed once a tick, immutable."""
+"""The view that screens draw: an immutable snapshot with the figures derived from it, computed once per tick."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ PROGRAM_TABLE_NS: Final = 500_000_000
 HISTORY_S = 600
 NODE_HISTORY_S = 180
 COUNTED_AT_ONCE = 64
-"""Cycles enter histograms and heat so many at a time, and before these are shown: one by one finds cold caches."""
+"""Batch size for adding cycles to the histograms, which are flushed before display. Single cycles hit cold caches."""
 WINDOW_S: Final = 5.0
 WINDOW_MAX_S: Final = 30.0
-"""Without a cycle for so long the rates are 0."""
+"""Longest window for rates. After this long without a cycle, the rates are 0."""
 CYCLES_MIN: Final = 3
-"""The window is as long as so many of the latest cycles took, that slow ones have a rate too."""
+"""The rate window grows to cover this many of the latest cycles, so that slow cycles have a rate too."""
 SKEW_NS_MAX: Final = 5_000_000_000
-"""Between the clocks of two leaders."""
+"""Largest tolerated difference between the clocks of two leaders."""
 MENDED_STEPS: Final = 20
-"""After so many without a failure, a strategy needs nobody any more."""
+"""Steps without a failure after which a strategy's alert clears."""
 _CONSENSUS = INDEX["quic_consensus"]
 
 
@@ -61,7 +61,7 @@ class Second:
 
 
 class NodeSecond(NamedTuple):
-    """One node in one second; None while it could not be reached."""
+    """One node's figures for one second; both are None if it was unreachable."""
 
     messages: float | None
     lag_entries: int | None
@@ -72,14 +72,14 @@ class ProfileShown:
     """A profile snapshot as screens show it."""
 
     title: str
-    """What was sampled when, under which setting."""
+    """Says what was sampled, when, and under which setting."""
     flame: FlameFrame
     pair: PairDiff | None = None
-    """Where it was taken in A and in B; the flame is then B's."""
+    """The comparison of an A/B profile, in which case `flame` is that of B; otherwise None."""
 
 
 class TourLine(NamedTuple):
-    """The step that a guided tour is at."""
+    """The progress of a guided tour, as shown in the headline."""
 
     number: int
     steps: int
@@ -100,10 +100,10 @@ class View:
     snapshot: SwarmSnapshot
     now_ns: int
     table: SpanTable
-    """Over the last `WINDOW_CYCLES` cycles since the toggles changed; during an experiment, over those of the present
-    setting. For a program, over all that the snapshot has, because its heavy cycles may be rare."""
+    """Span statistics over the last `WINDOW_CYCLES` cycles since the toggles changed; during an experiment, over those
+    of the current setting. A program's table has no such limit, because its heavy cycles may be rare."""
     scale_ms: float
-    """A round time that is at least every span's p99 but the whole cycle's."""
+    """A round number of ms that covers the p99 of every span except the root, for use as an axis scale."""
     cycles_per_s: float
     rounds_per_s: float
     round_p50_ms: float
@@ -111,50 +111,49 @@ class View:
     decisions_per_cycle: float
     orders_per_cycle: float
     seconds: tuple[Second, ...]
-    """Oldest first, the running second left out."""
+    """Throughput per finished second, oldest first."""
     change: Change | None
     alerts: tuple[Alert, ...]
     asked: frozenset[str] = frozenset()
-    """Toggle keys that were sent and not yet answered."""
+    """Toggle keys that are awaiting a response."""
     experiment: ExperimentState | None = None
-    """The one that runs, or the last."""
+    """The running experiment, or else the last one."""
     is_experiment_elsewhere: bool = False
-    """Somebody else's switches the toggles."""
+    """True if another client's experiment is switching the toggles."""
     results: tuple[ExperimentState, ...] = ()
     """Finished experiments of this session, oldest first."""
     message_rates: dict[int, float] = field(default_factory=dict)
-    """Consensus messages a second that each node sends and receives."""
+    """Consensus messages sent and received per second, by node."""
     node_seconds: tuple[dict[int, NodeSecond], ...] = ()
-    """What each node did in the last seconds, oldest first."""
+    """Each node's figures for each recent second, oldest first."""
     strategies_silent: bool = False
-    """All of the user's own failed at each of the leader's latest steps."""
+    """True if all of the user's strategies failed at each of the leader's latest steps."""
     trace: SwarmTrace | None = None
-    """What the nodes did when, as of the last answer; asked for only while a screen shows it."""
+    """The latest cycle trace received; polled only while a screen shows it."""
     trace_note: str = ""
     """Why there is no trace."""
     instrument: str = ""
-    """Whose book is shown; empty while nothing is traded."""
+    """The instrument whose order book is shown; empty while nothing is traded."""
     ladder: BookLadder | None = None
     """The latest order book received; polled only while a screen shows it."""
     quotes: QuoteReading | None = None
-    """What the ladder's best quotes say, with those before it."""
+    """Indicators computed from the best quotes of `ladder` and of earlier books."""
     ladder_note: str = ""
-    """Why there is none."""
+    """Why `ladder` is missing."""
     chart: PriceChart | None = None
-    """Prices of that instrument as of the last answer, which may be of the one shown before; asked for only while a
-    screen shows them."""
+    """The latest prices received, possibly of the previous `instrument`; polled only while a screen shows them."""
     chart_note: str = ""
-    """Why there is none."""
+    """Why `chart` is missing."""
     steps_a_column: int = 1
     """Market steps per column of the price chart."""
     profile: ProfileShown | None = None
-    """The last profile snapshot of this sitting."""
+    """The last profile snapshot taken by this monitor."""
     heat: SpanHeat | None = None
     """One span's latency over time; kept only while a screen shows it."""
     histogram_cycles: int = 0
     percentiles: dict[str, Percentiles] = field(default_factory=dict)
-    """By span, over the cycles of this sitting under the present toggles, without those in numpy unless there are no
-    others; kept up only while a screen shows them."""
+    """Percentiles by span, over all cycles under the current toggles since this monitor opened. Cycles with uncompiled
+    kernels count only if there are no others. Updated only while a screen shows them."""
     equity: tuple[float, ...] = ()
     """Equity sampled once per second, oldest first."""
     slowest: tuple[CycleRecord, ...] = ()
@@ -164,7 +163,7 @@ class View:
     chosen_span: str = ROOT
     """The span whose time the profile screen shows."""
     rounds_per_cycle: int | None = None
-    """The median over the cycles of `table`; None if it has none."""
+    """The median number of rounds in the cycles of `table`; None if it has no cycles."""
     rounds_total: int = 0
     """Rounds that the nodes have led since they started; a restart that this monitor saw does not reset it."""
     overload_share: float | None = None
@@ -176,7 +175,7 @@ class View:
 
     @property
     def silent_s(self) -> float:
-        """Since the last word from the swarm."""
+        """Seconds since the last message from the swarm."""
         return (self.now_ns - self.snapshot.taken_ns) / 1e9
 
     @property
@@ -185,12 +184,12 @@ class View:
 
 
 SET_BACK_S = 60
-"""Further behind than the clocks of two machines are apart: the clock was set back, and the history goes on from there.
-Else it would stand still until the clock has caught up."""
+"""A backward jump in time beyond this is a clock reset, not skew between machines. The history then continues from the
+new time instead of stalling until the clock catches up."""
 
 
 class History:
-    """Cycles per second and median cycle time, a bin a second, for the last ten minutes."""
+    """The number of cycles and their median time for each second of the last ten minutes."""
 
     def __init__(self) -> None:
         self._done: deque[Second] = deque(maxlen=HISTORY_S)
@@ -199,7 +198,7 @@ class History:
         self._tuple: tuple[Second, ...] = ()
 
     def update(self, fresh: Sequence[CycleRecord], now_ns: int) -> tuple[Second, ...]:
-        """Take records newer than all before; `now_ns` closes seconds in which nothing happened."""
+        """Add the new records `fresh` and return all finished seconds. `now_ns` also closes seconds without cycles."""
         if now_ns // 1_000_000_000 < self._second - SET_BACK_S:
             self._second = now_ns // 1_000_000_000
         for record in fresh:
@@ -211,7 +210,7 @@ class History:
     def _advance(self, second: int) -> None:
         if self._second == 0:
             self._second = second
-        if second <= self._second:  # also a clock that was set back a little: its cycles count for the running second
+        if second <= self._second:  # after a small clock reset too, cycles count for the running second
             return
         self._done.append(Second(len(self._wall_ms), median(self._wall_ms) if self._wall_ms else None))
         for _ in range(min(second - self._second - 1, HISTORY_S)):
@@ -221,12 +220,10 @@ class History:
 
 
 class RecentCycles:
-    """The cycles that rates a second are made of, by the clock of whoever led them.
+    """Selects the window of recent cycles from which rates per second are computed.
 
-    A record comes when its cycle has ended, so ends count, not starts.
-
-    The present on the leader's clock is the newest end and the time that the monitor has known it: the two clocks may
-    be of different machines.
+    A record arrives when its cycle ends, so cycles are selected by their end time. The monitor and the leader may have
+    different clocks, so the leader's current time is estimated as the newest end plus the time since it was first seen.
     """
 
     def __init__(self) -> None:
@@ -234,7 +231,7 @@ class RecentCycles:
         self._seen_at_ns = 0
 
     def of(self, cycles: Sequence[CycleRecord], taken_ns: int) -> tuple[list[CycleRecord], float]:
-        """The recent ones of `cycles` (oldest first), latest first, and the seconds that they stand for."""
+        """Return the recent records of `cycles` (oldest first), newest first, and the window's length in seconds."""
         if not cycles:
             return [], WINDOW_S
         if cycles[-1].cycle != self._newest:
@@ -242,13 +239,13 @@ class RecentCycles:
         newest_ns, idle_ns = _end_ns(cycles[-1]), max(0, taken_ns - self._seen_at_ns)
         present_ns, window_s = newest_ns + idle_ns, WINDOW_S
         if len(cycles) >= CYCLES_MIN and (took_ns := newest_ns - _end_ns(cycles[-CYCLES_MIN])) / 1e9 > WINDOW_S:
-            # A cycle under way is no pause until it takes longer than those before.
+            # A running cycle counts as a pause only once it has taken longer than the previous cycles.
             present_ns -= min(idle_ns, took_ns // (CYCLES_MIN - 1))
             window_s = min(WINDOW_MAX_S, (present_ns - newest_ns + took_ns) / 1e9)
         oldest_ns = present_ns - int(window_s * 1e9)
         found: list[CycleRecord] = []
         for record in reversed(cycles):
-            if not oldest_ns < _end_ns(record) <= present_ns + SKEW_NS_MAX:  # later: before the clock was set back
+            if not oldest_ns < _end_ns(record) <= present_ns + SKEW_NS_MAX:  # a future end predates a clock reset
                 break
             found.append(record)
         if len(found) == len(cycles) and cycles[0].cycle == 1:
@@ -262,7 +259,7 @@ def _end_ns(record: CycleRecord) -> int:
 
 
 class _Rates:
-    """What is known only from one second to the next: message rates by node, equity, and silent strategies."""
+    """Figures sampled once per second: message rates by node, equity, and failures of the user's strategies."""
 
     def __init__(self) -> None:
         self._at_ns = 0
@@ -278,7 +275,7 @@ class _Rates:
         # A replay's counters change only with each recorded state, which are about a second apart.
         at_ns, interval_s = (snapshot.recorded_ns, 0.5) if snapshot.recorded_ns else (snapshot.taken_ns, 1.0)
         elapsed_s = (at_ns - self._at_ns) / 1e9
-        if elapsed_s < 0.0:  # the clock was set back: counted anew from here
+        if elapsed_s < 0.0:  # the clock was set back, so restart the interval
             self._at_ns = at_ns
         if elapsed_s < interval_s:
             return
@@ -287,7 +284,7 @@ class _Rates:
             for node in snapshot.nodes
             if node.replica is not None
         }
-        # A count that fell is of a process that was started again.
+        # A count that decreased belongs to a restarted process, and gives no rate.
         self.messages = {
             node: (count - self._counts[node]) / elapsed_s
             for node, count in counts.items()
@@ -338,7 +335,7 @@ class ViewBuilder:
         self._round_ms = (0.0, 0.0)
         self._rounds_per_cycle: int | None = None
         self._rounds_of: dict[int, tuple[int, int]] = {}
-        """By node: its process id, and the rounds of that process that are in the total."""
+        """By node: its process id, and how many of that process's rounds are already in the total."""
         self._rounds_total = 0
         self._saw_first_cycle = False
         self._overload_share: float | None = None
@@ -371,9 +368,9 @@ class ViewBuilder:
         heat_of: str = ROOT,
         at_once: bool = True,
     ) -> View:
-        """The view of `snapshot` at `now_ns` (Unix time). `experiments` are those of the session, oldest first.
+        """Return the view of `snapshot` at `now_ns` (Unix time). `experiments` are those of the session, oldest first.
 
-        Unless `at_once`, the table is computed at every other call only, as often as it is drawn.
+        Unless `at_once`, a swarm's span table is recomputed at every other call, and a program's every 0.5 s.
         """
         if snapshot.session != self._session:
             self._restart(snapshot.session)
@@ -384,7 +381,7 @@ class ViewBuilder:
         if program is None:
             self._uncounted += fresh
         else:
-            with_percentiles = False  # its table has exact ones, also below the histograms' microsecond
+            with_percentiles = False  # a program's table has exact percentiles, even below one microsecond
             for toggles, records in by_toggles(fresh).items():
                 self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
         if with_percentiles or len(self._uncounted) >= COUNTED_AT_ONCE:
@@ -482,7 +479,7 @@ class ViewBuilder:
         self._uncounted.clear()
 
     def _measure(self, snapshot: SwarmSnapshot, at_once: bool, is_experiment: bool) -> None:
-        """Percentiles change only with the cycles; the axis only when bars leave it or fill half of it."""
+        """Update the span table if it is due. `scale_ms` changes only if a p99 exceeds it or all fall to about half."""
         key = (self._last_cycle, snapshot.toggles, snapshot.loop.spans)
         other_toggles = self._table_key is None or self._table_key[1] != snapshot.toggles
         is_due = at_once or other_toggles or not self._table_is_new

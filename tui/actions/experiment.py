@@ -1,4 +1,4 @@
-"""`a`: an interleaved experiment from its dialog to its end."""
+"""The `a` key: sets up, runs and ends an interleaved experiment."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from tui.monitor_base import MonitorBase, said_of
 from tui.widgets.toggles import preset_of
 
 SETTLE_S = 30.0
-"""Whoever leaves waits no longer: a swarm without a quorum never goes back."""
+"""How long to wait on exit for the toggles to be restored. A swarm without a quorum never restores them."""
 
 
 class ExperimentActions(MonitorBase):
-    """At most one experiment at a time; what it found is kept with the session."""
+    """Runs one experiment at a time, and stores its result in the session."""
 
     def action_experiment(self, key: str = "") -> None:
-        """`key`: the toggle that the dialog begins with, in place of the last one changed."""
+        """Open the experiment dialog with `key` (default: the last changed toggle) selected, or stop a running one."""
         if self._experiments.running is not None:
             self._end_experiment()
         elif self._client.read_only:
@@ -66,7 +66,7 @@ class ExperimentActions(MonitorBase):
     def _start_experiment(self, keys: tuple[str, ...] | None) -> None:
         if not keys:
             return
-        if unknown := self._toggles_unknown():  # the palette lies over the dialog, and presses keys too
+        if unknown := self._toggles_unknown():  # the palette can open over the dialog and change toggles
             self._say(f"not started: {unknown}; press a again")
             return
         started = self._experiments.start(self._live, keys, self._clock_ns())
@@ -78,7 +78,7 @@ class ExperimentActions(MonitorBase):
         reason = ""
         try:
             await run_experiment(self._client, started.experiment, self._not_back)
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             reason = said_of(error)
             started.experiment.give_up(reason)
         finally:
@@ -89,7 +89,7 @@ class ExperimentActions(MonitorBase):
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
-        """End the running experiment with what is certain already, or go on with what the last one found faster."""
+        """End the running experiment and keep its significantly faster setting, or apply the last one's winner."""
         running, last = self._experiments.running, self._live.experiment
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
             after_warning(self, changed_keys(self._live.snapshot.toggles, faster), partial(self._keep, faster))
@@ -110,7 +110,7 @@ class ExperimentActions(MonitorBase):
         async with self._press_order:
             try:
                 self._say(await self._client.set_toggles(toggles))
-            except Exception as error:  # as with a key: told, and the monitor goes on
+            except Exception as error:  # report any error and keep the monitor running
                 self._say(said_of(error))
 
     def _end_experiment(self) -> None:
@@ -135,20 +135,20 @@ class ExperimentActions(MonitorBase):
 
     @property
     def unsettled(self) -> list[Worker[None]]:
-        """What still works on the swarm, or puts its toggles back."""
+        """The experiment and profile workers that are still using the swarm or restoring its toggles."""
         return [each for each in (self._experiment_work, self._export_work) if each and not each.is_finished]
 
     async def settle(self) -> list[str]:
-        """After the screen is gone: end what still works on the swarm, and wait until the toggles are put back.
+        """Cancel the remaining workers after the UI has closed, and wait up to `SETTLE_S` for the toggles' restoration.
 
-        At most `SETTLE_S`. Returns what a person has to be told where they are not.
+        Return the warnings to show if the toggles were not restored.
         """
         works = self.unsettled
         for each in works:
             if not each.is_cancelled:  # Textual cancels them with the screen
                 each.cancel()
         ends = [asyncio.ensure_future(_end(each)) for each in works]
-        # `asyncio.wait` cancels nothing when time is up: a worker would wait for its end all the same.
+        # Unlike `wait_for`, `asyncio.wait` cancels nothing on timeout; a cancelled worker would still run to its end.
         _, pending = await asyncio.wait(ends, timeout=SETTLE_S) if ends else ((), ())
         untold, self._untold = self._untold, []
         if pending:
@@ -157,7 +157,7 @@ class ExperimentActions(MonitorBase):
 
 
 def _suggested(change: Change | None) -> tuple[str, ...]:
-    """What measures the last change of the toggles; after a preset that is the way back to the other one."""
+    """Return the keys for an experiment on the last toggle change. After a preset, suggest the opposite preset."""
     if change is None or len(change.keys) < 2:
         return () if change is None else change.keys
     preset = preset_of(change.after)

@@ -14,8 +14,6 @@ from tui.monitor_base import MonitorBase, said_of
 
 
 class FaultActions(MonitorBase):
-    """What a person asked a node to do wrong."""
-
     def action_fault(self) -> None:
         snapshot = self._live.snapshot
         if self._client.read_only or not snapshot.nodes:
@@ -39,7 +37,7 @@ class FaultActions(MonitorBase):
                 sentence = await self.swarm.kill_node(ordered.node)
             else:
                 sentence = await self.swarm.set_fault(ordered.node, Fault(ordered.fault))
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.post_message(FaultFailed(said_of(error)))
         else:
             self.post_message(FaultAnswered(sentence))

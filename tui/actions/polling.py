@@ -21,10 +21,10 @@ STEPS_A_COLUMN_MAX = 16
 
 
 class Asking(MonitorBase):
-    """Asks again and again, never a second time before the answer."""
+    """Polls the swarm for data that is not pushed. Each kind of data has at most one request in flight."""
 
     def _ask_for_trace(self, now_ns: int) -> None:
-        """While the cycle is shown and not frozen, every other second."""
+        """Request a cycle trace every `TRACE_INTERVAL_NS`, unless the view is frozen."""
         if self._frozen is None and abs(now_ns - self._trace_asked_ns) >= TRACE_INTERVAL_NS:
             self._trace_asked_ns = now_ns
             self._take_trace()
@@ -33,7 +33,7 @@ class Asking(MonitorBase):
     async def _take_trace(self) -> None:
         try:
             self.post_message(TraceTaken(await self._client.trace()))
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.post_message(TraceTaken(None, f"no trace: {error}"))
 
     def on_trace_taken(self, message: TraceTaken) -> None:
@@ -41,7 +41,7 @@ class Asking(MonitorBase):
         self.redraw()
 
     def _ask_for_book(self, now_ns: int) -> None:
-        """While orders are shown and not frozen, once a second."""
+        """Request the selected instrument's order book every `BOOK_INTERVAL_NS`, unless the view is frozen."""
         names = [row.instrument for row in self._live.snapshot.positions]
         if self._book.instrument not in names and names:
             self._book = LadderTaken(names[0], None)
@@ -54,7 +54,7 @@ class Asking(MonitorBase):
     async def _take_book(self, instrument: str) -> None:
         try:
             self.post_message(LadderTaken(instrument, await self.swarm.ladder(instrument, BOOK_LEVELS)))
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.post_message(LadderTaken(instrument, None, f"no book: {error}"))
 
     def on_ladder_taken(self, message: LadderTaken) -> None:
@@ -73,7 +73,7 @@ class Asking(MonitorBase):
         wanted, shown = self._book.instrument, self._frozen
         steps, until = self.size.width * self._steps_a_column, None
         if shown is not None:
-            if not shown.snapshot.cycles:  # attached a moment before: nothing says at which step that was
+            if not shown.snapshot.cycles:  # the monitor had just attached, so this view's market step is unknown
                 return
             until = shown.snapshot.cycles[-1].step
             steps += max(0, self._live.snapshot.cycles[-1].step - until)
@@ -90,7 +90,7 @@ class Asking(MonitorBase):
             chart = await self.swarm.chart(instrument, steps)
             chart = chart if until is None else chart.until(until)
             self.post_message(ChartTaken(instrument, chart, until=until))
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.post_message(ChartTaken(instrument, None, f"no prices: {error}", until))
 
     def on_chart_taken(self, message: ChartTaken) -> None:
@@ -106,7 +106,7 @@ class Asking(MonitorBase):
         self.redraw()
 
     def action_zoom_chart(self, steps: int) -> None:
-        """Show twice as many steps for each of `steps`, or half as many below 0."""
+        """Multiply the chart's time range by 2 ** `steps`; negative values zoom in."""
         if isinstance(self.front, OrdersScreen):
             wanted = int(self._steps_a_column * 2.0**steps)
             self._steps_a_column = min(STEPS_A_COLUMN_MAX, max(1, wanted))
@@ -123,7 +123,7 @@ class Asking(MonitorBase):
             self._frozen = replace(self._frozen, steps_a_column=self._steps_a_column, chart=None, chart_note="")
 
     def show_instrument(self, instrument: str) -> None:
-        """Its chart and its book."""
+        """Show the chart and order book of `instrument` on the orders screen."""
         self._book = LadderTaken(instrument, None)
         self._ask_anew()
         self.action_show(OrdersScreen.MODE)
@@ -131,14 +131,14 @@ class Asking(MonitorBase):
             self.front.show_chart()
 
     def on_table_panel_chosen(self, message: TablePanel.Chosen) -> None:
-        """Chart and book follow the cursor."""
+        """Switch the chart and order book to the instrument under the cursor."""
         row = message.item
         if isinstance(row, OrderRow | PositionRow) and row.instrument != self._book.instrument:
             self._book = LadderTaken(row.instrument, None)
             self._ask_anew()
 
     def action_choose(self, steps: int) -> None:
-        """Go on to another of what this screen shows one of."""
+        """Move the selection by `steps`: the instrument on the orders screen, or the span on the profile screen."""
         if isinstance(self.front, OrdersScreen):
             names = [row.instrument for row in self._live.snapshot.positions]
             if names:

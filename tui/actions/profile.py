@@ -24,7 +24,7 @@ PROFILE_S = 2.0
 
 
 class ProfileActions(MonitorBase):
-    """One snapshot at a time."""
+    """Takes profile snapshots, one at a time."""
 
     def action_export(self) -> None:
         if not self._live.started:
@@ -48,7 +48,8 @@ class ProfileActions(MonitorBase):
         self.redraw()
 
     def _pair(self) -> tuple[Toggles, Toggles] | None:
-        """On the compare screen the two settings of the last experiment; none for a factorial design or a recording."""
+        """Return the last experiment's two settings for an A/B profile. None, which means a plain profile, unless the
+        compare screen shows a two-setting result of a swarm that this monitor may change."""
         state = self._live.experiment
         if self.current_mode != CompareScreen.MODE or self._client.read_only or state is None or not self.is_swarm:
             return None
@@ -68,7 +69,7 @@ class ProfileActions(MonitorBase):
             shown = await asyncio.to_thread(
                 profile_shown, folder, pair, swarm.toggles, swarm.loop.switches, self.is_swarm
             )
-        except Exception as error:  # as above: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.post_message(ProfileFailed(said_of(error)))
         else:
             self.post_message(ProfileWritten(folder, shown))
@@ -97,9 +98,9 @@ class ProfileActions(MonitorBase):
 def profile_shown(
     folder: Path, pair: PairDiff | None, toggles: Toggles, own: Sequence[OwnSwitch] = (), is_swarm: bool = True
 ) -> ProfileShown | None:
-    """None where the folder holds no stacks: nothing was sampled. Raises ValueError for stacks that are none.
+    """Load the profile in `folder` for display; None if nothing was sampled. Raises ValueError for malformed stacks.
 
-    `own`: the switches of the user's strategy.
+    `own` lists the switches of the user's strategy.
     """
     file = folder / ("profile.folded" if pair is None else "b/profile.folded")
     if not file.exists():

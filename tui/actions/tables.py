@@ -1,4 +1,4 @@
-"""`Y`: the table under the cursor as a file in the session's folder."""
+"""The `Y` key: saves the focused table as a CSV file in the session's folder."""
 
 from __future__ import annotations
 
@@ -14,8 +14,6 @@ from tui.widgets.table_panel import TablePanel
 
 
 class TableActions(MonitorBase):
-    """What tables ask of the app."""
-
     def action_save_table(self) -> None:
         """Save the focused table as CSV, like the `Y` key."""
         focused = next(each for each in reversed(self.screen_stack) if not isinstance(each, CommandPalette)).focused

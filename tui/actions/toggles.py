@@ -19,14 +19,14 @@ from tui.messages import (
 from tui.monitor_base import said_of
 
 KEYS_WAITING = 32
-"""Toggle keys sent and not yet answered; more are refused rather than queued without end."""
+"""Maximum number of toggle keys awaiting a response; further keys are refused."""
 REPORTED_S = 1.0
 """Nodes report a change of the toggles within this time, also to a monitor with slowed pushes."""
 REPORT_POLLS = 40
 
 
 class ToggleActions(TradingActions):
-    """Toggle keys, and `C`. Includes the kill switch, as in release 0.1."""
+    """Handles the toggle keys and `C`. Inherits the kill switch for compatibility with release 0.1."""
 
     def action_press(self, key: str) -> None:
         if len(self._asked) >= KEYS_WAITING:
@@ -53,18 +53,18 @@ class ToggleActions(TradingActions):
 
     @work(group="keys", exit_on_error=False)
     async def _send_key(self, key: str) -> None:
-        """Keys reach the swarm one at a time, in the order in which they were pressed."""
+        """Send a toggle key to the swarm. Keys are sent one at a time, in the order in which they were pressed."""
         async with self._press_order:
             try:
                 is_kernel = key == "d" and not self._client.read_only
                 sentence = await (self._next_kernel() if is_kernel else self._client.press(key))
-            except Exception as error:  # a monitor must outlive whatever breaks on the way; the person is told
+            except Exception as error:  # report any error and keep the monitor running
                 self.post_message(KeyFailed(key, said_of(error)))
             else:
                 self.post_message(KeyAnswered(key, sentence))
 
     async def _next_kernel(self) -> str:
-        """Press `d`, but ask before plain Python, and offer to skip it. Return the outcome in a sentence."""
+        """Select the next DTW kernel, and return a status message. For plain Python, ask first and offer to skip it."""
         before = self._client.snapshot().toggles
         is_slow = pressed(before, "d").dtw_kernel is DtwKernel.PYTHON
         takes_next: bool | None = await self.push_screen_wait(PlainPythonDialog(may_skip=True)) if is_slow else True
@@ -77,7 +77,7 @@ class ToggleActions(TradingActions):
                 await asyncio.sleep(REPORTED_S)  # an outdated snapshot would undo the previous key
             wanted = replace(self._client.snapshot().toggles, dtw_kernel=DtwKernel.NUMBA)
             sentence = f"d: {await self._client.set_toggles(wanted)}"
-        # The next `d` must see this kernel in the snapshot, or it could reach plain Python without the question.
+        # The next `d` must see this kernel in the snapshot, or it could select plain Python without confirmation.
         for _ in range(REPORT_POLLS):
             if self._client.snapshot().toggles.dtw_kernel is not before.dtw_kernel:
                 break
@@ -106,12 +106,12 @@ class ToggleActions(TradingActions):
         mine = holder is not None and holder.operator == self.swarm.operator
         try:
             sentence = await (self.swarm.give_up_control() if mine else self.swarm.take_control())
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             sentence = f"control: {error}"
         self.post_message(ControlAnswered(sentence))
 
     def _notice_control(self, holder: InControl | None) -> None:
-        """Whoever loses control to another is told: the keys of this monitor are refused from then on."""
+        """Warn the user if another operator has taken control, because this monitor's keys are then refused."""
         mine = holder is not None and holder.operator == self.swarm.operator
         if self._was_in_control and holder is not None and not mine:
             said = f"{holder} has taken control: press C to take it back before using toggles, experiments or faults"

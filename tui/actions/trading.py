@@ -15,14 +15,14 @@ _SAID: Final = {
     "reducing": ("REDUCE?", YES, "send only orders that reduce a position"),
     "active": ("RESUME?", "R", "the swarm sends orders again"),
 }
-"""By trading state: in large letters, the key, and what the second press does."""
+"""The confirmation dialog for each trading state: its headline, the confirming key, and what confirming does."""
 
 
 class TradingActions(MonitorBase):
-    """Each change is sent, answered, and told."""
+    """Confirms and sends changes of the trading state, and shows the responses."""
 
     def action_twice(self, state: str, by_key: bool = True) -> None:
-        """The first step, a key or a command of the palette, says what the second one does."""
+        """Ask for confirmation of the trading `state`, or send it if its confirmation dialog is already open."""
         asking = self.screen
         if isinstance(asking, AgainScreen):
             asking.dismiss()
@@ -36,17 +36,17 @@ class TradingActions(MonitorBase):
             self.push_screen(AgainScreen(state, word, f"{key} again" if by_key else key, does))
 
     def action_trading(self, state: str) -> None:
-        """At once."""
+        """Send the new trading state without asking for confirmation."""
         self._send_trading(TradingState(state))
 
     @work(group="trading", exit_on_error=False)
     async def _send_trading(self, state: TradingState) -> None:
-        self.clear_notifications()  # those of the change before would contradict this one
-        # The gateway resumes only once the swarm has: until then it would answer that it is halted.
+        self.clear_notifications()  # notifications of the previous change would contradict this one
+        # The gateway resumes only after the swarm has; its early response would still say "halted".
         on_gateway = None if state is TradingState.ACTIVE else self._tell_trading
         try:
             answer = await self.swarm.change_trading(state, "from the monitor", on_gateway)
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # report any error and keep the monitor running
             self.notify(said_of(error), title=f"{state}: not sent", severity="error", timeout=15, markup=False)
         else:
             self._tell_trading(answer.swarm)

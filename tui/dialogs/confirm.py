@@ -12,9 +12,9 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 AGAIN_S: Final = 5.0
-"""So long the second press counts."""
+"""How long the dialog waits for the confirming key."""
 YES: Final = "y"
-"""The second step of what has no key of its own."""
+"""The confirming key for a command that was chosen from the palette."""
 _LETTERS: Final = {
     "A": (" ███ ", "█   █", "█████", "█   █", "█   █"),
     "C": (" ████", "█    ", "█    ", "█    ", " ████"),
@@ -32,10 +32,13 @@ _LETTERS: Final = {
 
 
 class AgainScreen(ModalScreen[None]):
-    """Closes by any key, a click, or by itself. The second press is the app's, as the first one was."""
+    """Asks to confirm a change of the trading state. Any key, a click or a timeout closes it.
+
+    A second `K` or `R` is handled by the app's own binding, like the first.
+    """
 
     def __init__(self, state: str, word: str, key: str, does: str) -> None:
-        """state: what the second press makes of trading; word: in large letters; `does`: what the key does."""
+        """`state` is the trading state to confirm, `word` the headline, and `does` describes what `key` will do."""
         super().__init__()
         self.state = state
         self._key = key

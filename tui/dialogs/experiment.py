@@ -1,4 +1,4 @@
-"""`a`: which toggles to compare. One is an A/B, several are a factorial design; a preset stands alone."""
+"""The dialog of the `a` key: choose one toggle or preset for an A/B test, or several toggles for a factorial design."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PRESETS = {"0": "all to the baseline", "9": "all to the optimised preset"}
 
 
 class ExperimentDialog(ModalScreen[tuple[str, ...]]):
-    """Dismissed with the keys chosen, empty for none."""
+    """Chooses the toggles of an experiment. Dismissed with their keys, or an empty tuple if cancelled."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         *(Binding(key, f"mark('{key}')", f"choose {key}") for key in (*ANY_FIELD_OF_KEY, *PRESETS)),
@@ -42,9 +42,10 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         switches: tuple[OwnSwitch, ...] = (),
         describe: Callable[[tuple[str, ...]], str] | None = None,
     ) -> None:
-        """`chosen` is a suggestion, which the first key that is pressed replaces or keeps; `project` gives the limit by
-        Amdahl's law; `switches` are those of the user's own strategy. A program has only `switches`, and
-        `describe` returns the plan for the chosen ones.
+        """Create the dialog with `chosen` preselected; the first key that the user picks replaces that suggestion.
+
+        `project` returns the Amdahl bound for a choice of keys. `switches` are those of the user's strategy or program.
+        `describe` is given only for a program, and describes the experiment plan for a choice of keys.
         """
         super().__init__()
         self._toggles = toggles

@@ -26,24 +26,24 @@ FAULTS: dict[str, tuple[str, str]] = {
     "o": (Fault.OVERLIMIT, "propose orders outside the limits while it leads"),
     "r": (Fault.NONE, "restore: end the fault"),
 }
-"""Key, then the fault (or `kill`) and what it is in words."""
+"""The fault (or `kill`) and its description, by key."""
 LIVE_FAULTS: dict[str, tuple[str, str]] = {
     "n": (Fault.NO_PRICES, "get no prices from the exchange"),
     "t": (Fault.LATE_PRICES, "get every price two steps late"),
     "w": (Fault.WRONG_PRICES, "get prices that are 1 % too high"),
 }
-"""Beside those, in a live market."""
+"""Additional faults for a live market."""
 
 
 class Ordered(NamedTuple):
-    """What the person chose."""
+    """The user's choice of node and fault."""
 
     node: int
     fault: str
 
 
 class FaultDialog(ModalScreen[Ordered | None]):
-    """Dismissed with what was chosen, None for nothing."""
+    """Chooses a node and a fault. Dismissed with the choice, or None if cancelled."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         *(Binding(str(node), f"node({node})", f"node {node}") for node in range(10)),
@@ -60,7 +60,7 @@ class FaultDialog(ModalScreen[Ordered | None]):
         live: bool = False,
         gateway: GatewayRow | None = None,
     ) -> None:
-        """`faults` are the captions of those that are on; `live`: the market is. `gateway` is the active one."""
+        """`faults` are the active faults' captions, `live` means a live market, and `gateway` is the active one."""
         super().__init__()
         self._gateway = gateway
         self._choices = LIVE_FAULTS | FAULTS if live else FAULTS

@@ -1,4 +1,4 @@
-"""The dialogs of the guided tour: the question before it, and the staircase of results after it."""
+"""The dialogs of the guided tour: the confirmation before it, and the bar chart of its steps' results after it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ QUESTION: Final = (
 
 
 class TourQuestion(ModalScreen[bool]):
-    """Dismissed with True only by `y`, so that a repeated key press cannot confirm."""
+    """Asks whether to start the tour. Only `y` confirms, so that a repeated key press cannot."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "dismiss(True)", "start"),

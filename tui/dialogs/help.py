@@ -1,4 +1,4 @@
-"""`?`: the keys, help for the screen that is shown, then the rest, all searchable. `tui.help_texts` has the texts."""
+"""The searchable help (`?`): the keys, then the current screen, then the rest. The texts are in `tui.help_texts`."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ Groups = Mapping[str, Sequence[Key]]
 NAME_CELLS_MAX = 36
 
 SCREEN = tuple(row for rows in (*SCREENS.values(), EVERYWHERE) for row in rows)
-"""All panels."""
+"""The help rows of all panels."""
 KEYS = tuple((key.key, key.text) for keys in KEY_GROUPS.values() for key in keys)
-"""All keys, where nobody has changed them."""
+"""The help rows of all keys, with their default bindings."""
 
 
 def sections(mode: str, groups: Groups = KEY_GROUPS, loop: Loop | None = None) -> list[Section]:
-    """Return all the help that applies to `loop`, by default a swarm, the panels of screen `mode` first."""
+    """Return the help sections that apply to `loop` (by default a swarm), starting with those of screen `mode`."""
     keys = [(f"Keys: {name.lower()}", [(key.key, key.text) for key in keys]) for name, keys in groups.items()]
     if loop is not None and not loop.is_swarm:
         screens = help_program.SCREENS
@@ -81,7 +81,7 @@ def help_page(mode: str = "monitor", groups: Groups = KEY_GROUPS, loop: Loop | N
 
 
 def found_page(mode: str, words: str, groups: Groups = KEY_GROUPS, loop: Loop | None = None) -> Group:
-    """Every row in which, or in whose title, all `words` stand, in whatever letter case."""
+    """Return a page of the rows that contain all `words` in their text or section title, ignoring case."""
     wanted = words.lower().split()
     found = []
     for title, rows in sections(mode, groups, loop):
@@ -196,7 +196,7 @@ class LazyPage(ScrollView, can_focus=True):
 )
 class HelpScreen(ModalScreen[None]):
     BINDINGS: ClassVar[list[BindingType]] = [
-        # before others: what is typed right behind it belongs to the search
+        # Priority binding, so that keys typed immediately after `/` go to the search box.
         Binding("slash", "search", "search", priority=True),
         Binding("escape", "back", "close"),
         Binding("question_mark,q,space", "dismiss", "close"),
@@ -214,7 +214,7 @@ class HelpScreen(ModalScreen[None]):
         classes: str | None = None,
         loop: Loop | None = None,
     ) -> None:
-        """`mode` is the screen under it; `groups`: the keys as they are, with one's own."""
+        """`mode` is the screen under the dialog; `groups` describes the keys, including the user's own bindings."""
         super().__init__(name, id, classes)
         self._mode = mode
         self._groups = groups
@@ -233,13 +233,13 @@ class HelpScreen(ModalScreen[None]):
         self.query_one(LazyPage).focus()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """In words that are being typed, `/` is a letter."""
+        """Disable the search key while the user is typing, so that `/` is an ordinary character."""
         return action != "search" or not isinstance(self.focused, Input)
 
     def action_search(self) -> None:
         typed = self.query_one(Input)
         typed.display = True
-        self.set_focus(typed)  # at once, unlike `focus`
+        self.set_focus(typed)  # takes effect immediately, unlike `focus`
 
     def action_scroll(self, lines: int) -> None:
         self.query_one(LazyPage).scroll_lines(lines)
@@ -255,11 +255,11 @@ class HelpScreen(ModalScreen[None]):
 
     @on(Input.Submitted)
     def _read(self) -> None:
-        """What was found can be scrolled."""
+        """Move the focus to the search results, so that they can be scrolled."""
         self.query_one(LazyPage).focus()
 
     def action_back(self) -> None:
-        """Out of the search, or out of the help."""
+        """Close the search if it is open, otherwise the help."""
         typed = self.query_one(Input)
         if not typed.display:
             self.dismiss()

@@ -1,4 +1,4 @@
-"""Asks before risky code runs for real: a function that differed or was never compared, or the slowest DTW kernel."""
+"""Asks before enabling risky code: a tried function that differed or was never compared, or the slowest DTW kernel."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[],
 
 
 class NewCodeDialog(ModalScreen[bool]):
-    """Dismissed with True only by `y`, so that a repeated key press cannot confirm."""
+    """Asks whether to enable a doubtful function. Only `y` confirms, so that a repeated key press cannot."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "dismiss(True)", "use it"),
@@ -64,7 +64,7 @@ class NewCodeDialog(ModalScreen[bool]):
 
 
 class PlainPythonDialog(NewCodeDialog):
-    """Dismissed with True for plain Python, False to skip it, and None to change nothing."""
+    """Asks whether to use the plain Python DTW kernel. Dismissed with True to use it, False to skip it, or None."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("d,enter", "dismiss(False)", "skip it"),

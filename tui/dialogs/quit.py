@@ -19,7 +19,7 @@ Answer = Literal["keep", "stop", "cancel"]
 
 
 class QuitDialog(ModalScreen[Answer]):
-    """Dismissed with `keep` (the swarm goes on), `stop` (end it) or `cancel`."""
+    """Asks how to quit. Dismissed with `keep` (leave the swarm running), `stop` (stop the swarm) or `cancel`."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("k,l", "answer('keep')", "keep trading"),
@@ -28,7 +28,7 @@ class QuitDialog(ModalScreen[Answer]):
     ]
 
     def __init__(self, owns_swarm: bool, may_stop: bool, swarm: SwarmSnapshot | None = None) -> None:
-        """`may_stop`: this monitor may end the swarm; else the choice is not there. `swarm`: as it is now."""
+        """The stop option is offered only if `may_stop`. `swarm` is the current snapshot."""
         super().__init__()
         self._program = None if swarm is None else swarm.program
         self._has_stopped = swarm is not None and swarm.phase.startswith("stopped")
@@ -77,7 +77,7 @@ class QuitDialog(ModalScreen[Answer]):
         self.action_answer(event.option.id or "cancel")
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Who may not stop the swarm has no key for it."""
+        """Disable the stop key if this monitor may not stop the swarm."""
         return self._may_stop or action != "answer" or parameters != ("stop",)
 
     def action_answer(self, answer: str) -> None:

@@ -34,12 +34,12 @@ class _SettingsList(OptionList):
 
 
 class SettingsScreen(ModalScreen[str]):
-    """Dismissed with a sentence that says what was written; empty if nothing was."""
+    """Edits the configuration file. Dismissed with a summary of what was written, or an empty string."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("ctrl+s", "write", "write"),  # no priority: it would pass the letters that were typed before it
+        Binding("ctrl+s", "write", "write"),  # no priority: it would overtake keys typed before it
         Binding("escape", "back", "back", priority=True),
-        # before others: what is typed right behind it belongs to the search
+        # Priority binding, so that keys typed immediately after `/` go to the search box.
         Binding("slash", "search", "search", priority=True),
     ]
 
@@ -53,10 +53,14 @@ class SettingsScreen(ModalScreen[str]):
         session_file: Path | None = None,
         on_page: bool = False,
     ) -> None:
-        """`running` are the values that the swarm on the screen runs under; empty where they are not known. `first` is
-        the setting to begin at. `keys` hold where the file names none; `bind` is given new ones. `session_file`
-        has the settings of the running swarm, where this monitor may change whom it alerts. `on_page`: the monitor
-        runs in a browser, so only `PAGE_SETTINGS` are shown and edited."""
+        """Create an editor for the configuration file `path`.
+
+        - `running`: the settings of the running swarm; empty if unknown.
+        - `first`: the setting that is selected initially.
+        - `keys`: the key overrides to show if the file has none. `bind` is called with changed overrides.
+        - `session_file`: the running swarm's settings file, if this monitor may change its alert settings.
+        - `on_page`: the monitor runs in a browser, so only `PAGE_SETTINGS` are shown and edited.
+        """
         super().__init__()
         self._path = path
         self._runs_with = running
@@ -67,7 +71,7 @@ class SettingsScreen(ModalScreen[str]):
         self._warned_of: dict[str, object] = {}
         self._problem = ""
         self._searching = False
-        """What is typed is part of a name, no value."""
+        """True while the input box holds a search for a setting's name, not a value."""
         try:
             self._before = settings_of(path)
         except ConfigError as error:
@@ -78,7 +82,7 @@ class SettingsScreen(ModalScreen[str]):
         self._settings = self._before = self._before.model_copy(update=defaults | {"keys": self._before.keys or keys})
 
     def _explain(self, error: ConfigError | OSError) -> str:
-        """An error about the file can quote any value in it."""
+        """Return the error's text. In a browser, hide a ConfigError, which could quote a withheld value."""
         if self._withheld and isinstance(error, ConfigError):
             return "press S in a terminal on the server to see the cause"
         return str(error)
@@ -142,7 +146,7 @@ class SettingsScreen(ModalScreen[str]):
             self._type(_shown(getattr(self._settings, name)))
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """In a value that is being typed, `/` is a letter."""
+        """Disable the search key while the user is typing, so that `/` is an ordinary character."""
         return action != "search" or not isinstance(self.focused, Input)
 
     def action_search(self) -> None:
@@ -153,7 +157,7 @@ class SettingsScreen(ModalScreen[str]):
         typed = self.query_one(Input)
         typed.disabled = False
         typed.value = text
-        self.set_focus(typed)  # at once, unlike `focus`
+        self.set_focus(typed)  # takes effect immediately, unlike `focus`
 
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:

@@ -33,7 +33,7 @@ KEY_CELLS = 7
 
 
 class TourScreen(ModalScreen[None]):
-    """Dismissed by any key or click; `?` does what the page says of it."""
+    """The one-page introduction. Any key or click closes it; `?` also opens the help."""
 
     def __init__(
         self, name: str | None = None, id: str | None = None, classes: str | None = None, *, is_swarm: bool = True
@@ -66,7 +66,7 @@ def _page(is_swarm: bool) -> Text:
 
 
 def is_first_start(mark: Path) -> bool:
-    """Whether nobody has seen the tour; from now on somebody has. A mark that cannot be kept is no trouble."""
+    """Create the marker file `mark`. Return False if it already existed, otherwise True, even on an error."""
     try:
         mark.parent.mkdir(parents=True, exist_ok=True)
         mark.touch(exist_ok=False)

@@ -33,7 +33,7 @@ class DeniedPanel(TablePanel):
     can_focus = True
     denied: Sequence[DeniedDecision] = ()
     note = "asking the leader…"
-    """Why there are none."""
+    """The text shown while there are no denied decisions."""
 
     def new_table(self) -> Table[DeniedDecision]:
         return Table(
@@ -64,7 +64,7 @@ class DeniedPanel(TablePanel):
 
 
 class DeniedScreen(ModalScreen[None]):
-    """Asks for as long as it is shown."""
+    """Lists the latest denied decisions, and polls for them while it is open."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q", "dismiss", "close")]
 
@@ -88,7 +88,7 @@ class DeniedScreen(ModalScreen[None]):
             try:
                 self._panel.denied = await self._monitor.swarm.denied_decisions()
                 self._panel.note = "none since this node started"
-            except Exception as error:  # as with a key: told, and the monitor goes on
+            except Exception as error:  # show any error and keep the monitor running
                 self._panel.note = str(error)
             self._panel.draw(self._monitor.shown())
             await asyncio.sleep(ASK_AGAIN_S)

@@ -29,9 +29,9 @@ from tui.widgets.panel import Panel, Part, Row, fold
 from tui.widgets.trading import told_once
 
 Page = Callable[[View, int], list[Row]]
-"""The rows for a view, in so many cells."""
+"""Renders a page's rows from a view and a width in cells."""
 Follow = Callable[[], Awaitable[bool]]
-"""Asks the swarm for what a page shows beside the view; whether to ask again."""
+"""Fetches the data that a page needs beyond the view, and returns whether to poll again."""
 
 KEYS_HERE: Final = "↑ ↓ scroll · escape closes"
 REDRAW_S: Final = 0.5
@@ -49,7 +49,7 @@ class DetailsPanel(Panel):
         self._made: tuple[View, int, list[Row]] | None = None
 
     def _rows_of(self, view: View, width: int) -> list[Row]:
-        """Worked out once for a view: some pages take milliseconds."""
+        """Return the page's rows, cached per view and width because some pages take milliseconds."""
         if self._made is None or self._made[0] is not view or self._made[1] != width:
             self._made = view, width, self._page(view, width)
         return self._made[2]
@@ -60,7 +60,7 @@ class DetailsPanel(Panel):
         return self._height
 
     def draw(self, view: View) -> None:
-        """Also what the page has learned since, of the same view."""
+        """Draw `view`, bypassing the cache: the page may have fetched new data although the view is the same."""
         self._made = None
         super().draw(view)
         if len(self._rows_of(view, self.content_size.width)) != self._height:
@@ -71,7 +71,7 @@ class DetailsPanel(Panel):
 
 
 class DetailsScreen(ModalScreen[None]):
-    """Drawn only while it is open."""
+    """A modal details page that redraws itself periodically while it is open."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,enter,q", "dismiss", "close"),
@@ -84,7 +84,7 @@ class DetailsScreen(ModalScreen[None]):
     def __init__(
         self, monitor: MonitorBase, title: str, page: Page, follow: Follow | None = None, toggle: str = ""
     ) -> None:
-        """`toggle`: the key of the one that an experiment from here begins with."""
+        """`toggle` is the key to preselect in an experiment that is started from this page."""
         super().__init__()
         self._toggle = toggle
         self._monitor = monitor
@@ -115,12 +115,12 @@ class DetailsScreen(ModalScreen[None]):
         self.redraw()
 
     def redraw(self) -> None:
-        """With the answer to a toggle's key, which the page hides on the screen below."""
+        """Redraw the page, with the monitor's current note in its border, because the page hides the key bar."""
         self.query_one(Vertical).border_subtitle = Content(self._monitor.note or KEYS_HERE)
         self.query_one(DetailsPanel).draw(self._monitor.shown())
 
     def action_experiment(self) -> None:
-        """Its dialog comes in place of the page."""
+        """Close the page and open the experiment dialog."""
         self.dismiss()
         self.app.call_later(self.app.run_action, f"app.experiment('{self._toggle}')")
 
@@ -129,10 +129,10 @@ class DetailsScreen(ModalScreen[None]):
 
 
 def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object = None) -> bool:
-    """Show all that is known of a row of a table, over the screen; False where there is nothing to show.
+    """Open the details page of a table row. Return False if the row has none.
 
     `kind` is `span` (`key`: its name), `order` (its client order id), `node` (its number), `event` (its time, source
-    and text), `cycle` or `try` (the old function). `item` is what the row showed. Escape or Enter closes it.
+    and text), `cycle` or `try` (the old function). `item` is the object that the row showed.
     """
     order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), item)
     if kind in ("span", "try") and (program := monitor.shown().snapshot.program) is not None:
@@ -159,7 +159,7 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object =
 
 
 def _event(view: View, width: int, key: str) -> list[Row]:
-    """The whole text, of which a table has the beginning."""
+    """Return the page of an event: its full text, which a table may truncate."""
     for event in told_once(view.snapshot.events):
         if f"{event.time_ns} {event.source} {event.text}" == key:
             head = f"{clock(event.time_ns)}  {plain(event.source)}, {event.severity}"

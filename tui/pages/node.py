@@ -20,7 +20,7 @@ EVENTS_SHOWN = 40
 
 
 class NodePage:
-    """Asks the process what it uses for as long as it is shown."""
+    """The details page of a node. Polls the process's memory and CPU use while it is open."""
 
     def __init__(self, node: int, ask: Callable[[int], Awaitable[ProcessUse]]) -> None:
         self._node = node
@@ -28,10 +28,10 @@ class NodePage:
         self._seen: deque[tuple[float, ProcessUse]] = deque(maxlen=2)
 
     async def follow(self) -> bool:
-        """Ask once more; False where the process does not tell."""
+        """Fetch the process's resource use once. Return False, which ends polling, if the request fails."""
         try:
             self._seen.append((time.monotonic(), await self._ask(self._node)))
-        except Exception:  # it is away, or of an earlier release: what is not known is not shown
+        except Exception:  # the node is down or runs an older release, so omit these figures
             self._seen.clear()
             return False
         return True
@@ -43,7 +43,7 @@ class NodePage:
         return _node_rows(status, self._uses(), view, width)
 
     def _uses(self) -> str:
-        """`, 148 MB, 37 % of a core`, as far as it is known."""
+        """Return the known resource use as a suffix, such as `, 148 MB, 37 % of a core`."""
         if not self._seen:
             return ""
         (first_s, first), (last_s, last) = self._seen[0], self._seen[-1]
@@ -120,7 +120,7 @@ def _links(links: Iterable[PeerLink]) -> Iterable[Row]:
 
 
 def _trouble(status: NodeStatus, width: int) -> list[Row]:
-    """What it holds against others, and what is wrong with its own market."""
+    """Return rows for the node's accusations against peers, its disagreements with them, and its market problems."""
     said = [
         f"{'proof' if each.proven else 'suspicion'} against node {each.culprit}: {plain(each.reason)} ({each.count}×)"
         for each in status.accusations

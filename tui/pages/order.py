@@ -26,7 +26,7 @@ _HEAD_CELLS: Final = 30
 
 
 class OrderPage:
-    """Asks until the order has ended; until the first answer it shows what the table knows."""
+    """The details page of an order. Polls its history until the order is final, showing the table's data at first."""
 
     def __init__(self, order: OrderRow, ask: Callable[[str], Awaitable[OrderHistory]]) -> None:
         self._order = order
@@ -35,10 +35,10 @@ class OrderPage:
         self._note = "asking gateway and leader…"
 
     async def follow(self) -> bool:
-        """Ask once; whether there may be more to know later."""
+        """Fetch the order's history once, and return whether to poll again."""
         try:
             self._history = await self._ask(self._order.client_order_id)
-        except Exception as error:  # as with a key: told, and the monitor goes on
+        except Exception as error:  # show any error and keep the monitor running
             self._note = str(error)
             return False
         changes = self._history.changes
@@ -56,7 +56,7 @@ class OrderPage:
 
 
 def _head(order: OrderRow, width: int) -> list[Row]:
-    """What was ordered, and what became of it."""
+    """Return the page's header: the order and its current state."""
     price = f"{order.limit_price:,.{decimal_places((order.limit_price,))}f}"
     what = f"{plain(order.side)} {quantity(order.quantity)} {plain(order.instrument)}"
     limit = f" at {price} or better" if order.limit_price else " at any price"
@@ -91,7 +91,7 @@ def _way(history: OrderHistory, order: OrderRow, started_ns: int, nodes: int, wi
 
 
 def _step(time_ns: int, what: str, said: Sequence[Part], width: int) -> Iterable[Row]:
-    """The time to a millisecond, where it is known, and the rest beside it, on as many lines as it takes."""
+    """Yield the rows of one step: its time in milliseconds if known, its name, and the wrapped text `said`."""
     time = f"{clock(time_ns)}.{time_ns // 1_000_000 % 1_000:03d}" if time_ns else ""
     first, *rest = fold(said, max(20, width - _HEAD_CELLS), 0)
     yield (Part(f"{time:<13}", "muted"), Part(f"{what:<{_HEAD_CELLS - 13}}", "strong" if time_ns else "plain"), *first)
@@ -108,7 +108,7 @@ def _proposal(decision: Decision) -> Row:
 
 
 def _opinion(opinion: PeerOpinion, side: str) -> Row:
-    """What a node thought of a proposal to trade on `side`."""
+    """Format a node's opinion of a proposal to trade on `side`."""
     if opinion.veto:
         meaning = f": {REFUSALS[opinion.veto]}" if opinion.veto in REFUSALS else ""
         return (Part(f"refused it, {plain(opinion.veto)}", "error"), Part(meaning, "muted"))

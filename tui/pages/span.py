@@ -24,7 +24,7 @@ SPARK_LINES = 3
 
 
 def span_rows(view: View, width: int, name: str) -> list[Row]:
-    """What is known of span `name`, which may be of the user's own strategy, or `untimed`."""
+    """Return the details page of span `name`, which may also be `untimed` or a span of the user's strategy."""
     return [
         *_meaning(name, width),
         *_times(view.snapshot.cycles, name, width),
@@ -34,7 +34,7 @@ def span_rows(view: View, width: int, name: str) -> list[Row]:
 
 
 def toggle_to_measure(view: View, name: str) -> str:
-    """That which could bring most among those that save time in a span; empty where none does."""
+    """Return the key with the largest projected gain among the toggles that act on span `name`; empty if none does."""
     keys = _keys(view, name)
     return max(keys, key=lambda key: project(view, (key,)).ratio, default="")
 
@@ -52,8 +52,8 @@ def _meaning(name: str, width: int) -> list[Row]:
 
 
 def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
-    """A curve over all cycles that the monitor keeps, whatever toggles they ran under."""
-    if len(cycles) < 2 or width < 1:  # a view of the past has its last cycle alone
+    """Return a sparkline of the span's time over all retained cycles, regardless of their toggles."""
+    if len(cycles) < 2 or width < 1:  # a past view keeps only its last cycle
         return []
     times = [span_time_ms(record, name) for record in cycles]
     each = ceil(len(times) / width)
@@ -66,7 +66,7 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
 
 
 def _settings(view: View, name: str) -> list[Row]:
-    """A row for each of the last settings: the present one as on the main screen."""
+    """Return one row of span statistics per recent toggle setting. The current setting uses the main screen's table."""
     cycles, present = view.snapshot.cycles, view.snapshot.toggles
     latest = list(dict.fromkeys((present, *(record.toggles for record in reversed(cycles)))))[:SETTINGS_SHOWN]
     own = own_switches(view.snapshot.nodes)
@@ -127,7 +127,7 @@ def _toggle(toggles: Toggles, key: str, own: Sequence[OwnSwitch]) -> Row:
 
 
 def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
-    """By the latest experiment on this toggle alone, else by the last press, else the most that it could bring."""
+    """Describe a toggle's effect, from its latest experiment, else from its last key press, else from a projection."""
     for state in reversed(view.results):
         if state.keys == (key,) and state.result is not None and state.result.spans:
             first, second = state.result.design.cells

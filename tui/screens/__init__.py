@@ -24,7 +24,7 @@ STYLESHEETS = [
 
 _SCREENS = (MonitorScreen, CompareScreen, SwarmScreen, OrdersScreen, ProfileScreen, CycleScreen)
 SCREENS: dict[str, Callable[[], Screen[None]]] = {screen.MODE: screen for screen in _SCREENS}
-"""By mode, in the order of the keys `1`, `2`, ..."""
+"""The screen classes by mode, in the order of their keys `1`, `2`, ..."""
 KEY_OF_SCREEN = {mode: str(number) for number, mode in enumerate(SCREENS, 1)}
 
 

@@ -24,11 +24,11 @@ from tui.widgets.toggles import TogglesPanel
 from tui.widgets.trading import TABS, EventsPanel, OrdersPanel, PanePanel, PositionsPanel
 
 EFFECT_TAB: Final = "effect"
-"""In a low window, the effect of the last key shares its place with the other tabs."""
+"""The tab for the last key's effect, which shares its place with the other tabs in a short window."""
 
 
 class MonitorScreen(PanelScreen):
-    """Where a cycle's time goes, how the nodes agree, the toggles, what was traded."""
+    """The main screen: time per stage, consensus, toggles and trades."""
 
     MODE = "monitor"
 
@@ -83,7 +83,7 @@ class MonitorScreen(PanelScreen):
             panel.mode = mode
         if self._toggles != live.snapshot.toggles and not (mode.experimenting or live.is_experiment_elsewhere):
             self._toggles = live.snapshot.toggles
-            self.remove_class("-pane")  # whoever presses a key wants to see its effect
+            self.remove_class("-pane")  # show the effect of the key that was just pressed
         super().draw(live, shown, mode, at_once)
 
     @property
@@ -93,7 +93,7 @@ class MonitorScreen(PanelScreen):
         return self.has_class("-wide") and not self.has_class("-compact")
 
     def show_tab(self, tab: str) -> None:
-        """The keys of tables act there from now on."""
+        """Show `tab` and focus its pane, so that the table keys act on it."""
         self.set_class(tab != EFFECT_TAB, "-pane")
         if tab == EFFECT_TAB:
             return

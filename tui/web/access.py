@@ -19,7 +19,7 @@ class Access:
     proxies: tuple[WebOrigin, ...] = ()
     control: bool = False
     token: str = field(default="", repr=False)
-    """Empty: with `control`, every page can change the swarm."""
+    """The token that a page must present for control. If empty, `control` applies to every page."""
 
     @property
     def is_loopback(self) -> bool:
@@ -60,7 +60,7 @@ class Access:
         return f"Read-only: {cause}. To control the swarm, open the URL that tradetui serve printed."
 
     def _is_own(self, name: str) -> bool:
-        """DNS rebinding needs a name that somebody else resolves, so addresses and our own names are safe."""
+        """Return whether `name` is safe from DNS rebinding: one of our own names, or an allowed IP address."""
         if _is_loopback(name) or name == self.host.lower():
             return True
         return not self.is_loopback and (_address(name) is not None or name == socket.gethostname().lower())

@@ -24,12 +24,12 @@ from tui.web.access import Access
 from tui.web.monitor_process import EXIT_TIMEOUT_S, MonitorProcess
 
 READ_ONLY_PAGES_MAX: Final = OBSERVERS - 1
-"""The recorder needs one observer identity."""
+"""Limit on read-only pages; one observer identity is reserved for the recorder."""
 CONTROL_PAGES_MAX: Final = OPERATORS - 1
-"""`tradetui kill` needs one operator identity."""
+"""Limit on pages with control; one operator identity is reserved for `tradetui kill`."""
 MESSAGE_BYTES_MAX: Final = 64 * 1024
 RELOAD_WAIT_S: Final = 0.5
-"""A page that is reloaded can connect just before its old monitor has ended."""
+"""How long a page waits for a free slot: on reload it can connect just before its old monitor has ended."""
 
 _PROTOCOL: Final = "tradetui"
 _TOKEN_PROTOCOL: Final = "token."
@@ -58,10 +58,10 @@ class MonitorServer(Server):
         self._access = access
         self._page = Template(Path(__file__).with_name("page.html").read_text(encoding="utf-8"))
         self._pages: dict[web.WebSocketResponse, _OpenPage] = {}
-        """A page counts until its process has ended."""
+        """The open pages. A page counts towards the limits until its process has ended."""
 
     def initialize_logging(self) -> None:
-        """textual-serve would log every URL, and local variables in tracebacks. Both can hold the token."""
+        """Turn off textual-serve's logging of URLs and of local variables in tracebacks: both can contain the token."""
         logging.basicConfig(level=logging.WARNING, format="%(message)s")
         logging.getLogger("aiohttp.access").disabled = True
 
@@ -138,7 +138,7 @@ class MonitorServer(Server):
             f"exec {self.command}{' --read-only' if read_only else ''}",
             write_bytes=page.send_bytes,
             write_str=page.send_str,
-            close=lambda: asyncio.sleep(0),  # `_close_after` does it, with a reason
+            close=lambda: asyncio.sleep(0),  # `_close_after` closes the page, with a reason
             download_manager=self.download_manager,
         )
         await monitor.start(width, height)
@@ -150,12 +150,12 @@ class MonitorServer(Server):
         except (AssertionError, AttributeError, LookupError, OverflowError, RecursionError, TypeError, ValueError):
             await _close(page, "The page sent an invalid message.", WSCloseCode.UNSUPPORTED_DATA)
         finally:
-            # A read-only monitor has nothing to restore, and its place is needed at once after a reload.
+            # A read-only monitor has nothing to restore, and a reloaded page needs its slot immediately.
             await monitor.end(0.0 if read_only else EXIT_TIMEOUT_S)
             await closing
 
     async def _close_after(self, monitor: MonitorProcess, page: web.WebSocketResponse) -> None:
-        """The monitor's error text can quote settings, so it goes to the server's terminal and not to the page."""
+        """Close `page` when its monitor exits. Error text can quote settings, so only the server's terminal gets it."""
         code = await monitor.wait()
         sys.stdout.flush()  # textual-serve has written the error text there
         if code == 0:
@@ -175,7 +175,7 @@ def _token(request: web.Request) -> str:
 
 
 def _is_locked(path: Path) -> bool:
-    """Whether a process holds this identity's lock (see `core.client.seats`)."""
+    """Return whether a process holds this identity's lock (see `core.client.seats`)."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

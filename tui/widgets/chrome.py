@@ -22,7 +22,7 @@ from tui.widgets.program.cycles import running_rows
 from tui.widgets.program.words import running_for, wrapped
 
 WIDE_CELLS: Final = 150
-"""From this width on, the context is in the first line; in a narrower window it shares the line of the captions."""
+"""Minimum width for showing the market and session facts in the status line instead of the captions line."""
 PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample headlines": "sample news"}
 
 
@@ -34,20 +34,20 @@ PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample 
 )
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """What the screen itself is doing; beside the swarm's state it decides what the keys do."""
+    """The monitor's own state, which together with the swarm's state determines the available keys."""
 
     frozen_at_ns: int | None = None
     now_ns: int = 0
     profiling_s: float | None = None
-    """Seconds asked for, while a profile snapshot is being taken."""
+    """The duration of the profile snapshot being taken, in seconds; otherwise None."""
     note: str = ""
-    """The answer to the last key, shown for a few seconds."""
+    """The response to the last key, shown for a few seconds."""
     next_tab: str = ""
-    """What `tab` shows; empty where all panes are on the screen."""
+    """The pane that the `tab` key shows next; empty if all panes are visible."""
     screen: str = "monitor"
     experimenting: bool = False
     choosing: bool = False
-    """A row of a table has the cursor."""
+    """True while a table row is selected."""
     replaying: bool = False
     read_only: bool = False
     may_export: bool = True
@@ -55,11 +55,11 @@ class Mode:
     operator: int | None = None
     """This monitor's id in the roster."""
     own_keys: Mapping[str, str] = field(default_factory=dict)
-    """What stands for a key of one's own, by its action."""
+    """Display text of each rebound key, keyed by action."""
     started: bool = True
     """False while no cycle has run: there is nothing to freeze or profile yet."""
     trading: str = ""
-    """While the figures are frozen: what the swarm does now (`trading_word`)."""
+    """The swarm's live state (`trading_word`) while the view is frozen; otherwise empty."""
 
 
 class StatusLine(Panel):
@@ -92,7 +92,7 @@ class StatusLine(Panel):
         return tuple(parts)
 
     def _control(self, view: View, width: int) -> list[Part]:
-        """Who is in control: named where it is somebody else."""
+        """Return the badge that shows who is in control, with the operator's name if it is not this monitor."""
         holder = view.snapshot.in_control
         if holder is None or self.mode.replaying:
             return []
@@ -147,7 +147,7 @@ def _fact(name: str, value: str, style: str = "plain") -> Row:
 
 
 def _fitting(facts: Iterable[Row], width: int) -> Row:
-    """Join those of `facts` that fit whole in `width` cells."""
+    """Join the `facts` that fit in `width` cells without truncation, and skip the others."""
     row: Row = ()
     for fact in facts:
         if row_cells(longer := (*row, Part("  "), *fact)) <= width:
@@ -180,7 +180,7 @@ def _live(view: View) -> list[Row]:
 
 
 def trading_word(view: View) -> str:
-    """Return whether the swarm trades or the program runs, or why not."""
+    """Return the status word: `trading` for a swarm, `running` for a program, or the reason why it is not."""
     if view.snapshot.program is not None:
         return _program_word(view, view.snapshot.program)
     if not view.started:
@@ -199,7 +199,7 @@ def trading_word(view: View) -> str:
 
 
 class Banner(Panel):
-    """One line for each thing that a person must know; no line, no space taken, when there is none."""
+    """Shows one line per alert, and takes no space if there is none."""
 
     LINES = 3
 
@@ -212,7 +212,8 @@ class Banner(Panel):
         super().draw(view)
 
     def _in_full(self, view: View, width: int) -> list[Row]:
-        """Return a program's alerts wrapped if they fit in `LINES`, because near matches stand at their end."""
+        """Return a program's alerts wrapped in full, or nothing if they need more than `LINES` lines. Truncating them
+        would cut off a final "did you mean" hint."""
         if view.snapshot.program is None:
             return []
         out: list[Row] = []
@@ -305,7 +306,7 @@ class KeyBar(Panel):
 
 
 class StartupPanel(Panel):
-    """What is known while no cycle has run: each process with what it does, then the latest events."""
+    """Shown before the first cycle: the state of each process, then the latest events."""
 
     def heading(self, view: View) -> str:
         return view.snapshot.loop.noun.capitalize()

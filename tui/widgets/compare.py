@@ -1,4 +1,4 @@
-"""The experiment: how far it is, what it found over all and per span, and what was found before."""
+"""The panels of the compare screen: an experiment's progress, its overall and per-span results, and past results."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _STYLE = {
 
 
 def verdict_parts(each: ContrastResult, running: bool = False) -> list[Part]:
-    """`2.31× faster (2.25–2.38)`, or `0.80× as fast (0.78–0.82)`: the ratio that stands wherever it is told."""
+    """Format a contrast's ratio and verdict: `2.31× faster (2.25–2.38)`, or `0.80× as fast (0.78–0.82)`."""
     figure, word, interval = ratio_words(each)
     if running and not each.ratio.excludes_one:
         return [Part(f"{figure} so far {interval}", "muted")]
@@ -86,7 +86,7 @@ class ExperimentPanel(Panel):
             foot.append(_keys(state, words))
         out += found[0]
         for rows in found[1:]:
-            # with a line for the what-if
+            # reserve one line for the what-if
             if len(out) + len(rows) + 1 + len(foot) > height:
                 break
             out += rows
@@ -97,7 +97,7 @@ class ExperimentPanel(Panel):
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
-    """The blocks of this replicate in their order, the one that runs marked."""
+    """Return the current replicate's blocks in order, with the running block highlighted."""
     if state.place is None:
         return []
     visits, runs = state.place.visits, state.place.block
@@ -133,13 +133,13 @@ _NO_SWITCHES: tuple[Row, ...] = (
 
 
 def _under(state: ExperimentState, view: View, width: int) -> list[Row]:
-    """What it ran under and is not at the foot of the screen any more, or not all the time: a fault, say."""
+    """Return rows for the experiment's captions that no longer apply, such as a fault that has ended."""
     gone = [each for each in state.captions if each not in view.snapshot.captions]
     return [line for each in gone for line in fold((Part(plain(each), "warning"),), width)]
 
 
 def _what_if(projection: Projection, width: int, room: int) -> list[Row]:
-    """The limit with what it takes for granted; where those are more than `room` lines, how many they are."""
+    """Return the projected limit and its assumptions. If those exceed `room` lines, give only their number."""
     if isnan(projection.ratio) or not projection.assumption:  # the toggle was on, or no limit is known
         return []
     limit = f"at most {projection.ratio:.2f}×" if isfinite(projection.ratio) else "no limit"
@@ -165,7 +165,7 @@ def _progress(state: ExperimentState, view: View, width: int) -> Row:
 
 
 def _found(result: Result, running: bool, words: Sequence[str], width: int) -> list[list[Row]]:
-    """The lines of each contrast, the main effects first; of two settings also what the slowest cycles say."""
+    """Return one group of rows per contrast, main effects first. For two settings, add the p99 comparison."""
     if len(result.design.cells) == 2:
         main = result.main
         verdict = verdict_parts(main, running)
@@ -199,7 +199,7 @@ def _bars(cell_ms: Sequence[float], words: Sequence[str], width: int) -> list[Ro
 
 
 def _picture(ratio: PairedRatio, width: int) -> Row:
-    """The interval between the ends of its axis."""
+    """Draw the ratio's interval on an axis with labelled ends."""
     reach = reach_of([ratio])
     low, high = f"{1.0 / reach:.2g}× ", f" {reach:g}×"
     line = interval_line(ratio, max(9, width - len(low) - len(high)), reach)
@@ -219,11 +219,11 @@ def _slowest(result: Result) -> Row:
 
 _BAR_CELLS_MIN = 18
 VAGUE = 3.0
-"""An interval from a 20th to the 20-fold, and more, says nothing of a span."""
+"""Log half-width above which a span's interval is hidden as uninformative: a factor of about 20 either way."""
 
 
 class SpanRatiosPanel(TablePanel):
-    """Per span: median time under both settings, first / second, and what that span alone gave."""
+    """Shows each span's time under both settings, their ratio, and the cycle's speed-up from that span alone."""
 
     _left_out = 0
 
@@ -301,7 +301,7 @@ def _depth(tree: SpanTree, name: str) -> int:
 def _span_rows(
     spans: Sequence[SpanResult], tree: SpanTree, words: Sequence[str], width: int, height: int, table: Table[ShownRatio]
 ) -> list[Row]:
-    """Where there is no room for all, those that moved the cycle most; sorted or filtered all that are left."""
+    """Return the header and the span rows. If not all fit, keep those that changed most, unless sorted or filtered."""
     table.columns = columns = _columns(words)
     place = {name: at for at, name in enumerate(tree.family(tree.root))} | {UNTIMED: len(tree.depths)}
     spans = sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
@@ -361,12 +361,12 @@ def _span_row(
 
 
 def _interval_cells(bar: int) -> int:
-    """Where there is room for a bar, the interval has its verdict beside it."""
+    """Return the width of the interval column, which includes the verdict if there is room for a bar."""
     return 15 if bar < _BAR_CELLS_MIN else 22
 
 
 def _alone(span: SpanResult, depth: int, whole_ms: float) -> Part:
-    """By Amdahl: how many times as fast the cycle would be, had only this span's own time changed."""
+    """Format the cycle's speed-up if only this span's exclusive time had changed (Amdahl's law)."""
     if depth == 0 or whole_ms <= 0.0 or not span.second_own_ms or not span.first_own_ms:
         return Part(f"{'':>6}")
     gain = amdahl(min(1.0, span.first_own_ms / whole_ms), span.first_own_ms / span.second_own_ms)
@@ -410,7 +410,7 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     if len(state.result.design.cells) == 2:
         head += verdict_parts(state.result.main)
     else:
-        # One line: the main effects alone; the interactions are in the panel above while it is the last one.
+        # One line has room only for main effects. The panel above shows the latest experiment's interactions.
         head += [Part(" "), *(part for each in state.result.main_effects for part in _brief(each, wide))]
         head[-1] = head[-1]._replace(text=head[-1].text.rstrip())
     if state.accepted is not None:

@@ -1,4 +1,4 @@
-"""How the nodes agree: protocol, leader, rounds, and the state of every peer."""
+"""The consensus panel: protocol, leader, rounds, and the state of every node."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HEARD_LATELY_S = 3.0
 
 
 class ConsensusPanel(TablePanel):
-    """The rounds, one row per node, and the links to gateway and venue. A low panel has all nodes in one row."""
+    """Shows the rounds, one row per node, and the gateway and venue links. A short panel puts all nodes in one row."""
 
     def new_table(self) -> Table[NodeStatus]:
         return Table(
@@ -84,7 +84,7 @@ def _rounds(view: View, width: int) -> Row:
 
 
 def _proof(snapshot: SwarmSnapshot) -> Row:
-    """Say what a committed decision's certificate proves: the protocols do not promise the same."""
+    """Describe who signs a committed decision's certificate, which depends on the protocol."""
     voting = len(voters(snapshot))
     needed = quorum(voting, Consensus.BFT) if voting else 0
     texts = {
@@ -95,7 +95,7 @@ def _proof(snapshot: SwarmSnapshot) -> Row:
 
 
 def _nodes_in_a_row(snapshot: SwarmSnapshot, width: int) -> Row:
-    """Draw a symbol per node, followed by the first trouble, or else the active gateway or the leader."""
+    """Draw a symbol per node, followed by the first problem, or else by the active gateway or the leader."""
     marks = [(node.node, *_state(node, snapshot)) for node in snapshot.nodes]
     nodes = [Part(f"{mark}{node} ", style) for node, mark, _, style in marks]
     facts = [Part(f"{node} {word}", style) for node, _, word, style in marks if style in ("error", "warning")]
@@ -110,7 +110,7 @@ def _nodes_in_a_row(snapshot: SwarmSnapshot, width: int) -> Row:
 
 
 def _link_to(node: int, snapshot: SwarmSnapshot) -> PeerLink | None:
-    """The leader's link to `node`, or any reachable node's while there is no leader."""
+    """Return the leader's link to `node`, or failing that, any other reachable node's link to it."""
     watchers = [n for n in snapshot.nodes if n.reachable and n.node != node]
     watchers.sort(key=lambda n: n.node != snapshot.leader)
     for watcher in watchers:
@@ -154,7 +154,7 @@ def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
 
 
 def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:
-    """Gossip may know of a node that this monitor cannot reach."""
+    """Return a note naming a peer that recently heard from `node` through gossip; empty if none did."""
     ages = [
         (news.age_s, witness.node)
         for witness in snapshot.nodes

@@ -12,7 +12,7 @@ from tui.widgets.table_panel import TablePanel
 
 
 class FilterLine(Input):
-    """Takes the place of the captions while it is open. Each letter filters at once."""
+    """The filter input, which replaces the captions line while it is open and filters as the user types."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("enter", "to_rows(0)", "into the table", show=False),
@@ -27,7 +27,7 @@ class FilterLine(Input):
         self._panel: TablePanel | None = None
 
     def open(self, panel: TablePanel) -> None:
-        """Type for the table of `panel`, going on from what it is filtered by."""
+        """Start editing the filter of `panel`'s table, beginning with its current text."""
         self._panel = panel
         self.value = panel.table.words
         self.screen.add_class("-filtering")
@@ -51,6 +51,6 @@ class FilterLine(Input):
         self.action_to_rows(0)
 
     def on_blur(self) -> None:
-        """Wherever the focus goes, the captions are back."""
+        """Close the filter line and show the captions again when the focus leaves."""
         self._panel = None
         self.screen.remove_class("-filtering")

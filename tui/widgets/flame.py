@@ -1,4 +1,4 @@
-"""The last profile: a flame graph to explore, its hottest functions, and the difference of a pair by function."""
+"""The panels of the last profile: an interactive flame graph, its hottest functions, and an A/B comparison."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ NARROWEST_CELLS = 2
 STYLES = ("flame-even", "flame-odd")
 _CHANGES = {-1: ("▼", "flame-less"), 0: ("│", "flame-same"), 1: ("▲", "flame-more")}
 _KEYS = (("/", "search", "screen.search", "screen.search"), (".", "folding", "hide_small", "fold"))
-"""The usual key, its label, the global or table action that a user may rebind, and the action here."""
+"""Key hints: the default key, its label, the rebindable action that has this key, and the action in this panel."""
 _CURSOR_KEYS = (
     ("↑", "", "move(-1)", "ascend"), ("↓", "", "move(1)", "descend"), ("←", "", "scrub(-1)", "sideways(-1)"),
     ("→", "move", "scrub(1)", "sideways(1)"), ("enter", "zoom", "open", "zoom"), ("esc", "back", "", "leave"),
@@ -59,7 +59,7 @@ class FlamePanel(Panel):
         self._marked: Collection[str] = ()
         self._scrolled = 0
         self._drawn: dict[int, list[tuple[int, int, Box]]] = {}
-        """Left edge, right edge and box, by line."""
+        """The drawn boxes by panel line, each as (left edge, right edge, box)."""
 
     def graph(self, view: View) -> FlameGraph | None:
         """Return the graph of the view's profile. A new profile resets the cursor and the zoom."""
@@ -243,13 +243,13 @@ def _label(box: Box, figure: str, width: int) -> str:
 
 
 class HottestPanel(TablePanel):
-    """The functions of a flame graph by self time. A filter's matches, or else the selected row, are marked there."""
+    """Lists a flame graph's functions by self time, and marks filter matches or the selected row in the graph."""
 
     def __init__(self, flame: FlamePanel) -> None:
         super().__init__()
         self._flame = flame
         self._per: tuple[int, int] | None = None
-        """The decisions of A and B, if the profile is a pair."""
+        """The number of decisions in profiles A and B; None unless it is an A/B profile."""
 
     def new_table(self) -> Table[HotFunction]:
         return Table(
@@ -296,7 +296,7 @@ class HottestPanel(TablePanel):
 
 
 class FunctionsPanel(TablePanel):
-    """What each function costs a decision in A and in B, by how much it changed; shown once a pair was taken."""
+    """Lists each function's cost per decision in profiles A and B, ordered by change. Shown after an A/B profile."""
 
     def new_table(self) -> Table[FunctionCost]:
         return Table(

@@ -16,7 +16,7 @@ LABEL_CELLS = 9
 
 
 class HeatPanel(Panel):
-    """`[` and `]` go to the span before and after."""
+    """The latency heat map of one span. `[` and `]` select the previous and next span."""
 
     def heading(self, view: View) -> str:
         heat = view.heat
@@ -37,9 +37,9 @@ class HeatPanel(Panel):
 
 
 def heat_lines(heat: SpanHeat, seconds: int, height: int) -> list[tuple[str, str]]:
-    """At most `height` lines of (lower end of the range, one cell a second), the slowest first.
+    """Return at most `height` lines, slowest first, each as (lower bound of its latency range, one cell per second).
 
-    Only the ranges in which cycles fell are shown; where they are more than lines, neighbours are put together.
+    The lines run from the slowest to the fastest occupied bucket. Adjacent buckets are merged if there are too many.
     """
     counts = heat.counts[-seconds:].astype(np.int64)
     used = np.flatnonzero(counts.any(axis=0))

@@ -10,7 +10,7 @@ from tui.widgets.panel import Panel, Part, Row, first_fitting, fold
 
 
 class LadderPanel(Panel):
-    """One instrument at a time; `[` and `]` go to the one before and after."""
+    """The order book of one instrument. `[` and `]` select the previous and next instrument."""
 
     def heading(self, view: View) -> str:
         return f"Book of {plain(view.instrument)}, ● own" if view.instrument else "Book"
@@ -58,9 +58,9 @@ def _spread(ladder: BookLadder, places: int) -> Row:
 
 
 def _pressure(quotes: QuoteReading, places: int, width: int) -> Row:
-    """A positive flow came to the bid or left the ask."""
+    """Return the microprice and order flow. Positive flow is quantity added to the bid or removed from the ask."""
     since = f" in {quotes.looks} look{'s' * (quotes.looks != 1)}" if quotes.looks else ""
-    # one place more than the prices, its point under theirs
+    # one more decimal than the prices, with the decimal points aligned
     price = f"{quotes.microprice:>13,.{places + 1}f}"
     text = f"{price} microprice, order flow {quotes.flow:+,.0f}"
     return first_fitting(width, *((Part(each, "muted"),) for each in (f"    {text}{since}", text.lstrip())))

@@ -1,4 +1,4 @@
-"""What became of the orders: counts by state, and reasons for refusals."""
+"""The life cycle panel: counts of orders by state, and the reasons for refusals."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ORDER = tuple(OrderState)
 
 
 def reasons(orders: Iterable[OrderRow]) -> Counter[str]:
-    """Why orders were refused, without the figures in brackets, which each order has of its own."""
+    """Count the orders by reason, ignoring the order-specific figures in brackets."""
     return Counter(plain(order.reason).partition(" (")[0] for order in orders if order.reason)
 
 

@@ -1,4 +1,4 @@
-"""What each node did in the last minutes: messages per second, and how far it was behind the leader."""
+"""Each node's recent history: messages per second, and its lag behind the leader."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FIGURE_CELLS = 7
 
 
 class NodeHistoryPanel(Panel):
-    """A column a second, the present at the right of each half; blank where a node could not be reached."""
+    """Two sparklines per node with one column per second, the newest on the right; blank while it was unreachable."""
 
     def heading(self, view: View) -> str:
         return "Recent history: consensus messages per second, and entries behind the leader"

@@ -1,8 +1,8 @@
 """The base of every panel: rows of styled text on Textual's Line API.
 
-A panel states its rows as plain values; comparing them with the rows on screen finds the lines to repaint. Painted this
-way the whole screen costs under a tenth of a core at 10 Hz, a fifth of what stock widgets do. Styles are names, and the
-stylesheet says what they look like.
+A panel returns its rows as plain values, and only rows that differ from those on screen are repainted. The whole screen
+then costs under a tenth of a core at 10 Hz, a fifth of the cost of stock widgets. Styles are names that the stylesheet
+defines.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ STYLES = (
 
 
 class Part(NamedTuple):
-    """A stretch of one row. `action`, where given, is an app action that a click on it runs."""
+    """A piece of a row's text in one style. A click on it runs `action`, if there is one."""
 
     text: str
     style: str = "plain"
@@ -43,7 +43,7 @@ class Part(NamedTuple):
 
 
 _AT_CURSOR: Final = " at cursor"
-"""Behind the name of a style: the same on the ground of the cursor."""
+"""Suffix of a style name that selects the same style on the cursor's background."""
 Row = tuple[Part, ...]
 EMPTY: Row = ()
 NO_KEY: Final = "(no key)"
@@ -53,7 +53,7 @@ _ALL: Final = re.compile(r"\s+|\S(?:.*\S)?")
 
 
 def fit(row: Iterable[Part], width: int) -> Row:
-    """`row` cut or padded to exactly `width` cells; a cut is shown by an ellipsis."""
+    """Pad `row` to exactly `width` cells, or truncate it with an ellipsis."""
     out: list[Part] = []
     left = width
     for part in row:
@@ -70,10 +70,10 @@ def fit(row: Iterable[Part], width: int) -> Row:
 
 
 def fold(row: Iterable[Part], width: int, indent: int = 2) -> list[Row]:
-    """`row` over as many lines as it takes in `width` cells, broken at spaces; all but the first begin with `indent`.
+    """Wrap `row` at spaces into lines of `width` cells, indenting all but the first by `indent`.
 
-    A part that begins with a space and fits on a line of its own is kept together. A word that is longer than a line
-    stays whole: `fit` cuts it, and shows that.
+    A part that begins with a space is not split if it fits on a line of its own. A word longer than a line is not split
+    either; `fit` later truncates it.
     """
     lines: list[list[Part]] = [[]]
     taken, gap, begun = 0, list[Part](), False
@@ -94,7 +94,7 @@ def fold(row: Iterable[Part], width: int, indent: int = 2) -> list[Row]:
 
 
 def row_of(left: Iterable[Part], right: Iterable[Part], width: int) -> Row:
-    """One row with `right` flush at the right edge; `left` gives way."""
+    """Return a row of `width` cells with `right` aligned to the right edge, truncating `left` if needed."""
     tail = tuple(right)
     taken = sum(cell_len(part.text) for part in tail)
     return (*fit(left, max(0, width - taken)), *tail)
@@ -115,20 +115,20 @@ def key_part(key: str, action: str) -> Part:
 
 
 class _Frame(NamedTuple):
-    """What does not change from row to row."""
+    """A panel's cached geometry, side borders and background, which are the same for every row."""
 
     outer: Size
     """The panel's outer size; a frame built for another size is stale."""
     content: Region
-    """Within the panel."""
+    """The content region, relative to the panel."""
     left: Strip
     right: Strip
-    """What stands beside the content, through all filters."""
+    """`left` and `right` are the border and padding on each side of the content, with line filters applied."""
     background: Color
 
 
 class Panel(Widget):
-    """Subclasses give `rows`; the app calls `draw` once a tick."""
+    """Base class of panels. Subclasses implement `rows`, and the app calls `draw` once per tick."""
 
     COMPONENT_CLASSES: ClassVar[set[str]] = {f"line--{name}" for name in STYLES}
     ALLOW_SELECT = False
@@ -140,37 +140,37 @@ class Panel(Widget):
         self._view: View | None = None
         self._rows: list[Row] = []
         self._stated: tuple[list[Row], tuple[int, ...], int, int] | None = None
-        """What `_rows` were made of: rows, lines of the cursor, width and height."""
+        """The inputs from which `_rows` was built: rows, cursor lines, width and height."""
         self._heading = ""
         self._shown = False
         self._listed = 0
         self._style_of: dict[str, Style] = {}
         self._frame: _Frame | None = None
         self.own_keys: Mapping[str, str] = MappingProxyType({})
-        """What stands for a key that a person has put in the place of the usual one, by its action."""
+        """Display text of each rebound key, keyed by action."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        """At most `height` rows of at most `width` cells; the rest stays blank."""
+        """Return the rows to draw. Anything beyond `height` rows or `width` cells is cut off; unused space is blank."""
         raise NotImplementedError
 
     def heading(self, view: View) -> str:
-        """The border's title, as plain text; empty for none."""
+        """Return the border's title as plain text; empty for no title."""
         return ""
 
     def listed(self, view: View) -> int:
-        """What the panel's height depends on, such as the number of nodes: it is laid out anew when this changes."""
+        """Return the count that the panel's height depends on, such as that of nodes. A change triggers a layout."""
         return 0
 
     def remark(self) -> str:
-        """What the title says behind the heading, as of the rows that are drawn."""
+        """Return text to append to the heading. Called after `rows`, so it can describe what was drawn."""
         return ""
 
     def cursor_lines(self) -> Iterable[int]:
-        """Which of the rows that are drawn have the cursor."""
+        """Return the indices of the drawn rows that the cursor covers."""
         return ()
 
     def draw(self, view: View) -> None:
-        """Show `view`; repaints nothing where nothing changed."""
+        """Show `view`, repainting only the rows that changed."""
         self._view = view
         listed = self.listed(view)
         if listed != self._listed:
@@ -187,7 +187,7 @@ class Panel(Widget):
             self.border_title = Content(title)
 
     def draw_again(self) -> None:
-        """What was drawn last, after something else than the swarm has changed it."""
+        """Redraw the last view after a change in the panel's own state."""
         if self._view is not None:
             self.draw(self._view)
 
@@ -249,14 +249,15 @@ class Panel(Widget):
         return Strip(segments)
 
     def strips_at(self, top: int, bottom: int) -> list[Strip]:
-        """The lines from `top` to `bottom` of this panel, as `render_lines` gives them at three times the cost: Textual
-        works out border, background and title anew.
+        """Return the panel's lines from `top` up to `bottom`, like `render_lines` but at a third of the cost.
+
+        Textual recomputes the border, background and title on each call; this uses the cached frame.
         """
         frame = self._framed()
         if frame is None or bottom <= frame.content.y or top >= frame.content.bottom:
             return self.render_lines(Region(0, top, self.outer_size.width, bottom - top))
         for edge in (frame.content.y, frame.content.bottom):
-            if top < edge < bottom:  # a new title has the whole panel drawn
+            if top < edge < bottom:  # a title change redraws the whole panel, including its borders
                 return self.strips_at(top, edge) + self.strips_at(edge, bottom)
         filters = self.get_line_filters()
         strips = []
@@ -268,7 +269,7 @@ class Panel(Widget):
         return strips
 
     def _framed(self) -> _Frame | None:
-        """None while there is no room for content, and between a new layout and the panel's word of it."""
+        """Return the cached frame, or None if the content has no room or the panel has not received its new size."""
         outer = self.outer_size
         if self._frame is None or self._frame.outer != outer:
             content = self.content_region.translate(-self.region.offset)
@@ -285,7 +286,7 @@ class Panel(Widget):
             style = self.get_component_rich_style(f"line--{name.removesuffix(_AT_CURSOR)}")
             if name.endswith(_AT_CURSOR):
                 cursor = self.get_component_rich_style("line--cursor")
-                # reversed, colours would be grounds, and dim text could not be read
+                # With reverse video, text colours would become backgrounds, and dim text would be unreadable.
                 style = cursor if cursor.reverse else style + Style(bgcolor=cursor.bgcolor)
             self._style_of[name] = style
         return style
@@ -305,7 +306,7 @@ class Panel(Widget):
 
 
 def _regions(changed: list[int], x: int, width: int) -> list[Region]:
-    """One region per stretch of neighbouring rows, from border to border: anything less is cut out cell by cell."""
+    """Return one full-width region per run of adjacent changed rows. Textual crops narrower regions cell by cell."""
     regions: list[Region] = []
     start = previous = changed[0]
     for y in changed[1:]:

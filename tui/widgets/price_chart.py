@@ -21,14 +21,14 @@ _DOTS: Final = np.array([[0x01, 0x08], [0x02, 0x10], [0x04, 0x20], [0x40, 0x80]]
 _STYLES: Final = ("plain", "muted", "own", "good", "loss")
 _DAY_NS: Final = 86_400_000_000_000
 Labels = dict[int, Part]
-"""What stands beside the chart, by line."""
+"""The axis labels to the right of a chart, by line."""
 
 
 class ChartPanel(Panel):
-    """A column a step, or more; `[` and `]` go to the instrument before and after."""
+    """The price chart, with one or more steps per column. `[` and `]` select the previous and next instrument."""
 
     _body: tuple[tuple[object, ...], list[Row]] = ((), [])
-    """The lines under the head, and what they were drawn of: a chart stands for a second."""
+    """Cache of the chart's body as (inputs, rows). New prices arrive only once per second."""
 
     def heading(self, view: View) -> str:
         return f"Price of {plain(view.instrument)}, ▲ bought ▼ sold" if view.instrument else "Price"
@@ -56,9 +56,9 @@ class ChartPanel(Panel):
 
 
 class Window:
-    """The part of a chart that fits `columns`, the newest step in the last one.
+    """The part of a chart that fits in `columns`, with the newest step in the last column.
 
-    Columns begin at multiples of their steps: else the line would flicker as it moves on.
+    Columns start at multiples of `steps_a_column`, because otherwise the line would flicker as it scrolls.
     """
 
     def __init__(self, chart: PriceChart, columns: int, steps_a_column: int) -> None:
@@ -69,18 +69,18 @@ class Window:
         self.columns = columns
         self.steps_a_column = steps_a_column
         self.blank = columns - count
-        """Columns at the left for which there is no price."""
+        """Number of columns on the left that have no price."""
         self.first = last + 1 + after - count * steps_a_column
         self.places = np.clip(np.arange(self.first, last + 1 + after), 0, last)
-        """In the arrays of the chart, of each step shown; the last one is repeated to fill its column."""
+        """Index into the chart's arrays for each step shown. The last index is repeated to fill its column."""
         self.closes = chart.closes[self.places]
 
     def fills(self) -> dict[tuple[int, bool], float]:
-        """What was traded, by column and whether it was bought."""
+        """Return the filled quantity, keyed by (column, is a buy)."""
         steps, found = self.chart.steps, dict[tuple[int, bool], float]()
         for fill in self.chart.fills:
             at = int(np.searchsorted(steps, fill.step))
-            # Of a recording only some steps are shown, and a fill stands at the next one; but not across two laps.
+            # A replay has only some steps, so a fill is drawn at the next one, but never across a lap boundary.
             if at < len(steps) and (steps[at] == fill.step or (at and steps[at - 1] >= 0)) and at >= self.first:
                 key = self.blank + (at - self.first) // self.steps_a_column, fill.bought
                 found[key] = found.get(key, 0.0) + fill.quantity
@@ -88,14 +88,14 @@ class Window:
 
 
 def dots_from_top(figures: NDArray[np.float64] | float, values: NDArray[np.float64], lines: int) -> NDArray[np.int64]:
-    """How far down each of `figures` is, in dots, where `values` reach from the top to the bottom of `lines`."""
+    """Return the distance of `figures` from the top in braille dots, with the range of `values` scaled to `lines`."""
     low, high = float(values.min()), float(values.max())
     share = (high - np.asarray(figures)) / (high - low) if high > low else np.full(np.shape(figures), 0.5)
     return np.rint(share * (4 * lines - 1)).astype(np.int64)
 
 
 def braille_line(values: NDArray[np.float64], steps_a_column: int, lines: int) -> NDArray[np.int64]:
-    """`values`, so many for each column, as a line: the dots of each character, int64 [lines, columns]; 0 is blank."""
+    """Draw `values` as a line, `steps_a_column` per column. Return braille dot masks, int64 [lines, columns]."""
     count = len(values)
     edges = np.interp(np.arange(2 * count + 1) / 2 - 0.5, np.arange(count), values)
     levels = dots_from_top(edges, values, lines)
@@ -117,7 +117,7 @@ def braille_area(levels: NDArray[np.float64], lines: int, *, hangs: bool = False
 
 
 def price_lines(window: Window, held: PositionRow | None, lines: int, places: int) -> list[Row]:
-    """The line of prices; over and under it what was sold and bought, behind it the average price of what is held."""
+    """Draw the price line, with sells marked above it, buys below it, and the position's average price dashed."""
     margin = 1 if lines >= 5 else 0  # room for marks beside the highest and the lowest price
     inner = lines - 2 * margin
     cells = np.pad(braille_line(window.closes, window.steps_a_column, inner), ((margin, margin), (window.blank, 0)))
@@ -147,7 +147,7 @@ def price_lines(window: Window, held: PositionRow | None, lines: int, places: in
 
 
 def equity_lines(window: Window, lines: int) -> list[Row]:
-    """Draw equity from its lowest to its highest value. A released name; the monitor draws `tui.widgets.profit`."""
+    """Draw equity from its lowest to its highest value. Unused by the monitor; kept for compatibility."""
     latest = window.chart.equity[window.places][window.steps_a_column - 1 :: window.steps_a_column]
     known = latest[~np.isnan(latest)]
     if not known.size:
@@ -167,7 +167,7 @@ def _beside(label: Part | None) -> tuple[Part, ...]:
 
 
 def _parts(marks: NDArray[np.uint32], styles: NDArray[np.int8]) -> list[Part]:
-    """One line of Unicode characters with their places in `_STYLES`, neighbours of the same style put together."""
+    """Convert a line of code points and their indices into `_STYLES` to parts, merging neighbours of equal style."""
     text = marks.astype("<u4").tobytes().decode("utf-32-le")
     ends = [0, *(np.flatnonzero(np.diff(styles)) + 1).tolist(), len(text)]
     return [Part(text[a:b], _STYLES[styles[a]]) for a, b in pairwise(ends)]
@@ -187,7 +187,7 @@ def _position(held: PositionRow | None, places: int) -> tuple[Part, ...]:
 
 
 def _axis(window: Window, width: int) -> Row:
-    """From when to when, and the keys that change it."""
+    """Return the time axis: the range shown, and the keys that zoom it."""
     times = window.chart.times_ns[window.places]
     apart_ns = int(times[-1] - times[0]) // max(1, len(times) - 1)
     first, last = (_time(int(at), apart_ns, int(times[-1] - times[0])) for at in (times[0], times[-1]))
@@ -199,7 +199,7 @@ def _axis(window: Window, width: int) -> Row:
 
 
 def _time(at_ns: int, apart_ns: int, span_ns: int) -> str:
-    """The date alone where steps are days apart, the time of day alone where all are of one."""
+    """Format a timestamp as a date for daily steps, as a time for a chart of under a day, otherwise as both."""
     if apart_ns >= _DAY_NS // 2:
         return time.strftime("%Y-%m-%d", time.gmtime(at_ns // 1_000_000_000))
     if span_ns >= _DAY_NS:

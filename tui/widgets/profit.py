@@ -46,7 +46,8 @@ class ProfitPanel(Panel):
         strip = 0 if np.isnan(points[2]).all() else 1 + (lines >= 12)
         chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
         if any("↑" in part.text or "↓" in part.text for row in chart for part in row):
-            above = fold((*head[:-1], Part(" (↑↓ off scale)", "muted")), width, 0)  # as long as the remark it replaces
+            # same length as the text it replaces
+            above = fold((*head[:-1], Part(" (↑↓ off scale)", "muted")), width, 0)
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
 
 

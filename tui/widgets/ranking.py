@@ -1,4 +1,4 @@
-"""The profile as a ranking: what costs most, how it is spread, what halving it would give, what to try."""
+"""Ranks spans by cost, with their percentiles, the gain from halving each, and a toggle to try."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from tui.widgets.toggles import value_name
 LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
 WORTH_TRYING = "bmspcod"
-"""Where several toggles act on a span, the one that can save more of it comes first. `x` pays only under loss."""
+"""Toggle keys in the order in which they are suggested, largest saving first. `x` is omitted: it needs packet loss."""
 LONG_TAIL = 5.0
-"""p99 this many times p50 is a stall rather than work."""
+"""Ratio of p99 to p50 above which a span is reported as stalling."""
 
 
 def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
@@ -37,9 +37,10 @@ def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
 
 
 def _tail(row: SpanRow, ranks: Percentiles | None, cycle: Percentiles | None) -> float:
-    """Return p99 / p50 if the span itself accounts for most of what a slow cycle takes longer, else 0.
+    """Return p99 / p50 if the span itself accounts for most of a slow cycle's extra time, otherwise 0.
 
-    On a busy machine every span has a long tail, and a parent inherits the tails of the spans nested in it.
+    The condition is needed because on a busy machine every span has a long tail, and a parent inherits the tails of its
+    nested spans.
     """
     if ranks is None or cycle is None or not ranks.p50_ms or row.exclusive_ms < row.inclusive_ms / 2:
         return 0.0
@@ -48,7 +49,7 @@ def _tail(row: SpanRow, ranks: Percentiles | None, cycle: Percentiles | None) ->
 
 
 def remedy(name: str, toggles: Toggles) -> str:
-    """A key that changes a toggle which acts on the span and is not on yet, such as `b → on`; empty for none."""
+    """Suggest a toggle that acts on span `name` and is not on yet, such as `b → on`; empty if there is none."""
     for key in WORTH_TRYING:
         is_slow = getattr(toggles, FIELD_OF_KEY[key]) in (False, Serialization.MSGPACK, Consensus.BFT, DtwKernel.PYTHON)
         if is_slow and any(name in family(span) for span in ACTS_ON[key]):

@@ -13,7 +13,7 @@ FAULT: Final = "×"
 
 
 class SeekBar(Panel):
-    """One row. A click seeks to the time of its cell, or to the cell's mark."""
+    """A replay's one-row seek bar. A click seeks to the time of that cell, or of the mark in it."""
 
     def __init__(self, recording: Playback) -> None:
         super().__init__()

@@ -1,7 +1,7 @@
 """Where the cycle's time goes: the stages by their plain names, or unfolded into all spans.
 
-A full bar is the whole cycle. Where rows are short, a span is folded into its parent, which keeps the time of what it
-hides.
+A full bar is the whole cycle. If there are too few rows, a span is folded into its parent, whose row then includes its
+time.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ UNFOLD_ORDER = (
     "news_sentiment_analysis",
     "strategy_signal_generation",
 )
-"""Groups are opened in this order while rows are left: a fixed order, so that no row jumps while figures move."""
+"""The order in which groups are unfolded while rows remain. It is fixed, so that rows do not jump as figures change."""
 _ALWAYS = 2 + len(_CHILDREN[ROOT])
 _STRATEGY = frozenset(INDEX[name] for name in family("strategy_execution"))
 
@@ -56,7 +56,7 @@ class ShownSpan:
 
 
 def all_spans(table: SpanTable) -> list[ShownSpan]:
-    """A row for each, none folded into another."""
+    """Return a row for every span that is not idle, without folding."""
     idle = table.idle
     return [ShownSpan(row, row.exclusive_ms, row.exclusive_share, 0) for row in table.rows if row.name not in idle]
 
@@ -87,7 +87,7 @@ def shown_spans(table: SpanTable, rows: int) -> list[ShownSpan]:
 
 
 def _own_rows(spans: tuple[SpanRow, ...], room: int) -> list[tuple[int, tuple[int, ...]]]:
-    """The user's own strategy, with its parts below it, or folded into it where there is no room for them."""
+    """Return the user's strategy spans as (index, folded indices), folding nested spans if they exceed `room`."""
     places = range(len(NAMES), len(spans) - 1)
     if len(places) <= room:
         return [(k, ()) for k in places]
@@ -117,7 +117,7 @@ def _families(rows: int, idle: frozenset[str]) -> tuple[tuple[int, tuple[int, ..
 
 
 def bar(own_ms: float, inclusive_ms: float, p99_ms: float, scale_ms: float, width: int, largest: bool) -> list[Part]:
-    """The three marks on `width` cells: solid to `own_ms`, thin to `inclusive_ms`, tick at `p99_ms`."""
+    """Draw a bar on `width` cells: solid up to `own_ms`, a thin line up to `inclusive_ms`, and a tick at `p99_ms`."""
     if width <= 0:
         return []
     eighths = min(8 * width, round(own_ms / scale_ms * 8 * width))
@@ -129,11 +129,11 @@ def bar(own_ms: float, inclusive_ms: float, p99_ms: float, scale_ms: float, widt
 
 @lru_cache(maxsize=4_096)
 def _marks(eighths: int, line: int, tick: int, width: int, largest: bool) -> tuple[Part, ...]:
-    """The cells of a bar, neighbours of one style joined. Most bars are as they were a tick ago."""
+    """Return a bar's parts, merging neighbours of equal style. Cached: most bars do not change between frames."""
     solid = "█" * (eighths // 8) + (EIGHTHS[eighths % 8] if eighths % 8 else "")
     cells = [(c, "largest" if largest else "own") for c in solid] + [("─", "inside")] * line
     cells += [(" ", "plain")] * (width - len(cells))
-    if tick > max(len(solid) - 1, 0):  # a tick on the solid bar would hide it, and says nothing at that width
+    if tick > max(len(solid) - 1, 0):  # a tick on the solid bar would hide part of it and add no information
         cells[tick] = ("│", "tick")
     parts: list[Part] = []
     for text, style in cells:

@@ -20,9 +20,9 @@ from tui.widgets.table import Column, RowKey, Table, Value
 from tui.widgets.table_panel import TablePanel
 
 BAR_ENTRIES = 200
-"""A bar of the log shows its last so many entries: full is all of them."""
+"""Number of latest log entries that a full log bar represents."""
 DROPPING_NS = 5_000_000_000
-"""Dropped messages are a warning for this long."""
+"""How long the count of dropped messages is shown as a warning after it last rose."""
 _TURNED_AWAY = {
     "answered with Retry": ("routine address checks", "muted"),
     "strangers shed": ("unknown clients turned away", "warning"),
@@ -31,12 +31,12 @@ _TURNED_AWAY = {
 
 
 def last_index(snapshot: SwarmSnapshot) -> int:
-    """The longest log that a node tells of."""
+    """Return the highest last log index that any node reports."""
     return max((node.replica.last_index for node in snapshot.nodes if node.replica), default=0)
 
 
 def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
-    """The end of the log on `width` cells: `■` committed, `□` held and not committed, `·` not there yet."""
+    """Draw the end of a log on `width` cells: `■` committed, `□` stored but uncommitted, `·` missing."""
     first = max(0, last - BAR_ENTRIES)
     scale = max(1, last - first)
     full = min(width, round(max(0, committed - first) / scale * width))
@@ -49,7 +49,7 @@ def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
 
 
 class NodesPanel(TablePanel):
-    """A row a node, or two where there is room for the leader's match index."""
+    """Shows one row per node, and a second row with the leader's match index for it if there is room."""
 
     def new_table(self) -> Table[NodeStatus]:
         def told(value: Callable[[ReplicaStatus], Value]) -> Callable[[NodeStatus], Value]:
@@ -76,7 +76,7 @@ class NodesPanel(TablePanel):
         return len(view.snapshot.nodes) + (len(_gateway_rows(view.snapshot)) + 1) // 2
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
-        """Where the stylesheet says `auto`: two rows a node under the heading."""
+        """Return the height for `auto`: a header, and two rows per node."""
         return 2 * self._listed + 1
 
     def heading(self, view: View) -> str:
@@ -130,7 +130,7 @@ def _gateway_rows(snapshot: SwarmSnapshot) -> list[Row]:
 
 
 def _bar_from(wide: bool, snapshot: SwarmSnapshot) -> int:
-    """Return the cell where the pictures of the logs begin."""
+    """Return the column at which the log bars begin."""
     return (75 if wide else 55) + len(_host_cell("", snapshot))
 
 
@@ -164,7 +164,7 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
 
 
 def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int, bar_from: int) -> Row:
-    """How far the leader knows this node's log to match its own; and what the node says that it does."""
+    """Return a node's second row: its reported activity, and how far the leader knows its log to match."""
     leader = next((each.replica for each in snapshot.nodes if each.node == snapshot.leader), None)
     matched = dict(leader.peer_match_index).get(node.node) if leader is not None else None
     activity = plain(node.activity) if node.reachable else "unreachable"
@@ -176,7 +176,7 @@ def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int,
     if leader is None or matched is None:
         return (Part(text, "muted"),)
     if leader.mode is Mode.BFT:
-        # Told with beats, which come about once a second: what was written since is not missing, so there is no bar.
+        # The index comes from heartbeats, about once per second, so a bar would wrongly show newer entries as missing.
         return (Part(text, "muted"), Part(f"  at {matched:,} (last heartbeat)", "muted"))
     label = f"  matched {matched:,} "
     room = width - bar_from
@@ -185,7 +185,7 @@ def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int,
 
 
 class LinksPanel(TablePanel):
-    """Every link as its node sees it: round trip in ms, `×` where it is down, `z` where it was resumed by 0-RTT.
+    """Shows each node's links: round-trip time in ms, `×` if the link is down, `z` if it was resumed with 0-RTT.
 
     Below them are the counts of dropped messages and refused connections.
     """
@@ -254,7 +254,7 @@ def _link_cell(node: NodeStatus, link: PeerLink | None, peer: int) -> Part:
 
 
 class FaultsPanel(TablePanel):
-    """What is held against whom, with how sure that is; faults that a person asked for stand in the captions."""
+    """Lists injected faults, unreachable nodes, proven or suspected misbehaviour, and disagreements between nodes."""
 
     def new_table(self) -> Table[Part]:
         return Table(lambda fault: RowKey("fault", fault.text), (Column("fault", lambda fault: fault.text),))

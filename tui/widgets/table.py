@@ -1,6 +1,6 @@
 """The state of a table: a cursor that follows its row, the sort order and the filter.
 
-Knows nothing of the screen; `tui.widgets.table_panel` gives it keys and the mouse.
+This module handles no input or drawing; `tui.widgets.table_panel` connects it to the keys and the mouse.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ Value = str | float | None
 
 
 class RowKey(NamedTuple):
-    """What a row is, however its figures and its place change."""
+    """A row's identity, which stays the same when its figures or its position change."""
 
     kind: str
-    """`span`, `order`, `node` and others."""
+    """The type of row, such as `span`, `order` or `node`."""
     name: str
-    """The span's name, the client order id, the node's number."""
+    """The row's id within its kind, such as a span's name, a client order id or a node's number."""
 
 
 class Column(NamedTuple, Generic[Item]):
@@ -29,18 +29,18 @@ class Column(NamedTuple, Generic[Item]):
     value: Callable[[Item], Value]
     """Returns the raw value used to sort, copy and save: numbers stay numbers, and a missing value is None."""
     letters_min: int = 1
-    """A shorter word of a filter is not looked for here: a random id would have it by chance."""
+    """Shortest filter word that is matched against this column; shorter ones would match random ids by chance."""
 
 
 _THOUSANDS = re.compile(r"(?<=\d),(?=\d)")
-"""Screens write 4,736, and people type it with the comma or without."""
+"""Matches thousands separators, so that a filter finds 4,736 whether or not the user types the comma."""
 
 DOWN, UP = "▼", "▲"
-"""The largest stands above, or the smallest."""
+"""Arrows for a descending and an ascending sort."""
 
 
 class Table(Generic[Item]):
-    """A panel asks `show` at each drawing which of its rows to draw."""
+    """A table's cursor, sort order and filter. On each draw, a panel calls `show` to get the visible rows."""
 
     def __init__(
         self,
@@ -51,22 +51,25 @@ class Table(Generic[Item]):
         is_small: Callable[[Item], bool] | None = None,
         keeps_chosen: bool = False,
     ) -> None:
-        """newest_last: without a cursor the end of the table is shown, and there the cursor begins. is_small: for rows
-        that a person may hide together. keeps_chosen: the row under the cursor stays, as the last one, when newer ones
-        have pushed it out."""
+        """Create a table whose rows are identified by `key`.
+
+        - `newest_last`: show the end of the table while there is no cursor, and start the cursor there.
+        - `is_small`: selects the rows that the user can hide with one key.
+        - `keeps_chosen`: keep the selected row, as the last one, after newer items have displaced it.
+        """
         self.key = key
         self.is_small = is_small
         self.hides_small = False
         self.columns = tuple(columns)
         self.cursor: RowKey | None = None
         self.words = ""
-        """Only rows in which all of them stand are shown."""
+        """The filter text. Only rows that contain all its words are shown; `!word` excludes rows."""
         self.sorted_by = ""
-        """The name of a column; empty for the panel's own order."""
+        """The name of the sort column; empty for the panel's default order."""
         self.turned = False
-        """At first the largest number stands above, and the first word; turned, the smallest or last."""
+        """Reverses the sort, which by default is descending for numbers and ascending for text."""
         self.rows: Sequence[Item] = ()
-        """All that the filter leaves, in their order, as of the last drawing."""
+        """The filtered and sorted rows as of the last draw."""
         self._count = 0
         self._arrow = DOWN
         self._newest_last = newest_last
@@ -78,12 +81,12 @@ class Table(Generic[Item]):
 
     @property
     def is_arranged(self) -> bool:
-        """Whether a person has changed which rows there are, or their order."""
+        """Whether the user has filtered, sorted or hidden rows."""
         return bool(self.words or self.sorted_by or self.hides_small)
 
     @property
     def state(self) -> str:
-        """The order and the filter in words for a title; empty where there are none."""
+        """The sort order and the filter as a suffix for the panel's title; empty if there are none."""
         said = f" · by {self.sorted_by} {self._arrow}" if self.sorted_by else ""
         if self.words:
             said += f" · “{self.words}”"
@@ -122,12 +125,12 @@ class Table(Generic[Item]):
         return rows[first:end]
 
     def clear(self) -> None:
-        """Nothing is drawn; the cursor knows its row when that comes back."""
+        """Forget the drawn rows. The cursor keeps its key, and finds its row again if that returns."""
         self.rows, self._line_keys = (), {}
 
     def head(self, name: str, text: str) -> Part:
-        """The head of column `name`, as `text` has it in its cells; a click sorts by it."""
-        # by its place, for a name may have quotes in it
+        """Return `text` as the header of column `name`, with an arrow if it is the sort column. A click sorts."""
+        # Refer to the column by index, because its name may contain quotes.
         action = f"sort_at({[column.name for column in self.columns].index(name)})"
         if name != self.sorted_by:
             return Part(text, "muted", action)
@@ -139,15 +142,15 @@ class Table(Generic[Item]):
         return Part(text, "strong", action)
 
     def key_at(self, line: int) -> RowKey | None:
-        """The row that is drawn on `line` of the panel."""
+        """Return the key of the row drawn on the panel's `line`, if any."""
         return self._line_keys.get(line)
 
     def cursor_lines(self) -> list[int]:
-        """Where the cursor is drawn."""
+        """Return the panel lines that the selected row occupies."""
         return [line for line, key in self._line_keys.items() if key == self.cursor]
 
     def _begin(self) -> int:
-        """Where a table without a cursor is looked at."""
+        """Return the index of the row to show while there is no cursor."""
         return len(self.rows) - 1 if self._newest_last and not self.sorted_by else 0
 
     def _with_chosen(self, items: Sequence[Item]) -> Sequence[Item]:
@@ -157,7 +160,7 @@ class Table(Generic[Item]):
         return [*items, kept]
 
     def _follow(self) -> None:
-        """Find the cursor's row where it is now; where that is gone, take the one in its place."""
+        """Find the selected row's current index. If the row is gone, select the row that took its place."""
         if self.cursor is None or (self._place < len(self.rows) and self.key(self.rows[self._place]) == self.cursor):
             return
         for place, item in enumerate(self.rows):
@@ -196,7 +199,7 @@ class Table(Generic[Item]):
     # -- what keys and the mouse do
 
     def move(self, steps: int) -> None:
-        """The cursor so many rows down, as far as there are any; the first time it only appears."""
+        """Move the cursor down by `steps` rows, within bounds. If there is no cursor yet, only show it."""
         if not self.rows:
             return
         if self.cursor is None:
@@ -206,11 +209,11 @@ class Table(Generic[Item]):
         self.cursor = self.key(self.rows[self._place])
 
     def page(self) -> int:
-        """How many rows are on the screen, less one to go on from."""
+        """Return the number of rows that a page key moves: the visible rows, less one for overlap."""
         return max(1, len(set(self._line_keys.values())) - 1)
 
     def sort_by(self, name: str) -> None:
-        """By that column; if it is sorted by it, the other way round, and after that as the panel has it."""
+        """Sort by column `name`. Repeating this reverses the sort, and a third call restores the default order."""
         if name != self.sorted_by:
             self.sorted_by, self.turned = name, False
         elif not self.turned:
@@ -219,17 +222,16 @@ class Table(Generic[Item]):
             self.sorted_by, self.turned = "", False
 
     def sort_next(self, steps: int) -> None:
-        """By the column so many further; before the first and after the last as the panel has it."""
+        """Sort by the column `steps` further on. The default order lies between the last column and the first."""
         names = ["", *(column.name for column in self.columns)]
         at = names.index(self.sorted_by) if self.sorted_by in names else 0
         self.sorted_by, self.turned = names[(at + steps) % len(names)], False
 
     def values(self, item: Item) -> list[Value]:
-        """A value for each column."""
         return [column.value(item) for column in self.columns]
 
     def chosen(self) -> Item | None:
-        """The row under the cursor."""
+        """Return the item under the cursor, if any."""
         return next((item for item in self.rows if self.key(item) == self.cursor), None)
 
 

@@ -1,4 +1,4 @@
-"""A panel whose rows can be chosen, sorted, filtered, copied and saved: it gives keys and the mouse to its `Table`."""
+"""A panel whose rows can be selected, sorted, filtered, copied and saved with the keys and the mouse."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tui.widgets.table import RowKey, Table, Value
 
 
 class TablePanel(Panel):
-    """Subclasses give a `new_table`, and draw the rows that its `show` returns. The keys act where the focus is."""
+    """Base class of table panels. Subclasses implement `new_table`, and draw the rows that `table.show` returns."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("down,j", "move(1)", "next row", show=False, id="next_row"),
@@ -30,7 +30,7 @@ class TablePanel(Panel):
         Binding("greater_than_sign", "sort_next(1)", "sort by the next column", show=False, id="sort_next"),
         Binding("less_than_sign", "sort_next(-1)", "sort by the previous column", show=False, id="sort_before"),
         Binding("r", "turn", "reverse the order", show=False, id="turn_order"),
-        # before others: what is typed right behind it belongs to the filter
+        # Priority binding, so that keys typed immediately after `/` go to the filter.
         Binding("slash", "screen.search", "filter", show=False, priority=True, id="filter"),
         Binding("full_stop", "hide_small", "hide spans under 1 %", show=False, id="hide_small"),
         Binding("y", "copy_row", "copy the row", show=False, id="copy_row"),
@@ -39,7 +39,7 @@ class TablePanel(Panel):
     ]
 
     class Opened(Message):
-        """A person wants to know more of a row."""
+        """The user asked for the details of a row."""
 
         def __init__(self, row: RowKey, item: object = None) -> None:
             super().__init__()
@@ -47,14 +47,14 @@ class TablePanel(Panel):
             self.item = item
 
     class Chosen(Message):
-        """A person has put the cursor on a row."""
+        """The user selected a row."""
 
         def __init__(self, item: object) -> None:
             super().__init__()
             self.item = item
 
     class Saved(Message):
-        """A person wants the table as a file."""
+        """The user asked to save the table as a file."""
 
         def __init__(self, name: str, columns: Sequence[str], rows: list[list[Value]]) -> None:
             super().__init__()
@@ -67,15 +67,15 @@ class TablePanel(Panel):
         self.table = self.new_table()
 
     def new_table(self) -> Table[Any]:
-        """What its rows are and which columns they have."""
+        """Create the panel's table, with its row keys and columns."""
         raise NotImplementedError
 
     def all_rows(self) -> Sequence[Any]:
-        """What a file of the table has in it."""
+        """Return the rows to write when the table is saved."""
         return self.table.rows
 
     def _paint(self, view: View) -> None:
-        self.table.clear()  # a panel without rows says so, and asks the table nothing
+        self.table.clear()  # an empty panel shows a placeholder without calling `table.show`
         super()._paint(view)
 
     def remark(self) -> str:
@@ -85,7 +85,7 @@ class TablePanel(Panel):
         return self.table.cursor_lines()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Without a cursor, enter, home and end are the screen's; without anything to leave, escape is, too."""
+        """Leave enter, home and end to the screen if there is no cursor, and escape if there is nothing to clear."""
         if action in ("edge", "open"):
             return self.table.cursor is not None
         return action != "leave" or self.table.cursor is not None or self.table.is_arranged
@@ -101,11 +101,11 @@ class TablePanel(Panel):
         self.action_move(pages * self.table.page())
 
     def action_edge(self, side: int) -> None:
-        """To the first row, or to the last."""
+        """Move the cursor to the first row (`side` -1) or the last (`side` 1)."""
         self.action_move(side * len(self.table.rows))
 
     def action_leave(self) -> None:
-        """Step by step: the filter first, then the order, then the cursor."""
+        """Clear one thing per call: first the filter, then the sort order and hidden rows, then the cursor."""
         table = self.table
         if table.words:
             table.words = ""
@@ -125,7 +125,7 @@ class TablePanel(Panel):
             self.post_message(self.Opened(self.table.cursor, item))
 
     async def on_click(self, event: events.Click) -> None:
-        """A click chooses a row, a second one opens it."""
+        """Select a row on a click, and open it on a double click."""
         offset = event.get_content_offset(self)
         row = None if offset is None else self.table.key_at(offset.y)
         if row is None:
@@ -146,7 +146,7 @@ class TablePanel(Panel):
         self.focus(scroll_visible=False)
         self.action_move(-1)
 
-    # -- which rows, in which order
+    # -- sorting and filtering
 
     def action_sort_at(self, place: int) -> None:
         self.table.sort_by(self.table.columns[place].name)
@@ -161,7 +161,7 @@ class TablePanel(Panel):
         self._say_order()
 
     def _say_order(self) -> None:
-        """What a person sorts for stands at the top: the cursor goes there."""
+        """Redraw after a sort, move the cursor to the first row, and show the new order as a note."""
         self.draw_again()
         if self.table.cursor is not None:
             self.action_edge(-1)
@@ -180,7 +180,7 @@ class TablePanel(Panel):
         self.table.words = words
         self.draw_again()
 
-    # -- out of the monitor
+    # -- copying and saving
 
     def action_copy_row(self) -> None:
         row = self.table.chosen()

@@ -32,7 +32,7 @@ class ThroughputPanel(Panel):
 
 
 def shade(line: str, above: str, style: str) -> list[Part]:
-    """`line` with the cells that others stand on in a quieter style: the eye follows the top of the curve."""
+    """Style a sparkline's `line`, dimming each cell that has a filled cell `above` it, to emphasise the curve's top."""
     stretches = groupby(zip(line, above, strict=True), key=lambda cell: cell[1] != " ")
     return [
         Part("".join(mark for mark, _ in cells), f"{style}-below" if below else style) for below, cells in stretches

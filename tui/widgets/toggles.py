@@ -1,4 +1,4 @@
-"""The optimisations as switches, and the words for a change of them."""
+"""Draws the optimisation toggles as switches, and formats toggle changes and their effects."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = ()) -> str
 
 
 def value_word(toggles: Toggles, key: str) -> str:
-    """`on`, `off` or the value's own name."""
+    """Return `on`, `off` or the name of the toggle's value."""
     return word_of(toggles, key)
 
 
 def preset_of(toggles: Toggles) -> str | None:
-    """The preset that `toggles` are, whatever presets leave alone."""
+    """Return the name of the preset that `toggles` match, ignoring toggles that presets do not set; otherwise None."""
     for name, preset in PRESETS.items():
         if with_preset(toggles, preset) == toggles:
             return name
@@ -74,7 +74,7 @@ def preset_of(toggles: Toggles) -> str | None:
 
 
 class TogglesPanel(Panel):
-    """Nine toggles, the switches of the user's own strategy, and two presets."""
+    """Shows the nine toggles, the switches of the user's strategy, and the two presets."""
 
     def listed(self, view: View) -> int:
         return len(own_switches(view.snapshot.nodes))
@@ -130,7 +130,7 @@ def _presets(view: View) -> Row:
 
 
 def change_label(change: Change, own: Sequence[OwnSwitch], is_short: bool) -> str:
-    """Say which keys changed what: `m, consensus Byzantine → Raft`, `9, all on`."""
+    """Describe a toggle change with its keys: `m, consensus Byzantine → Raft`, `9, all on`."""
     if len(change.keys) > 1:
         presets = {"baseline": "0, all off", "optimised": "9, all on"}
         return presets.get(preset_of(change.after) or "", f"{' '.join(change.keys)} together")

@@ -32,11 +32,11 @@ _SEVERITY = {Severity.INFO: ("·", "muted"), Severity.WARNING: ("!", "warning"),
 _ORDER_CELLS = 70
 """The usual width of an order's row with all its columns."""
 _SMALL_PRICE = 10.0
-"""From here on a cent is less than a thousandth of the price."""
+"""Prices below this may need more than two decimals; above it, a cent is under a thousandth of the price."""
 
 
 def _places(snapshot: SwarmSnapshot) -> defaultdict[str, int]:
-    """Decimals by instrument: as many as its prices on ticks have where they are small, else 2."""
+    """Return the decimal places by instrument: 2, or more if its prices are small and need them."""
     prices = defaultdict[str, list[float]](list)
     for order in snapshot.orders:
         prices[order.instrument].append(order.limit_price)
@@ -47,7 +47,7 @@ def _places(snapshot: SwarmSnapshot) -> defaultdict[str, int]:
 
 
 def _name_width(rows: Sequence[OrderRow | PositionRow], width: int) -> int:
-    """Cells for the names: as many as the longest has, as far as there is room."""
+    """Return the width of the instrument column: that of the longest name, limited by the available room."""
     return min(12 if width >= 66 else 9, max((6, *(len(row.instrument) for row in rows))))
 
 
@@ -74,7 +74,7 @@ def order_table() -> Table[OrderRow]:
 def order_rows(
     snapshot: SwarmSnapshot, width: int, height: int, table: Table[OrderRow] | None = None, line: int = 0
 ) -> list[Row]:
-    """The latest orders first, under a heading where there is room; `line` is where in its panel the first row is."""
+    """Return the latest orders, newest first, with a header if there is room. `line` is the first row's panel line."""
     if not snapshot.orders:
         return [(Part("no order yet", "muted"),)]
     heading = height >= 6
@@ -148,7 +148,7 @@ def _order_row(order: OrderRow, when: str, name: str, amount: str, price: str) -
 
 
 def profit(snapshot: SwarmSnapshot) -> tuple[float, float]:
-    """Realised and unrealised profit over all positions, quote currency."""
+    """Return the realised and unrealised profit of all positions, in the quote currency."""
     return sum(row.realised for row in snapshot.positions), sum(row.unrealised for row in snapshot.positions)
 
 
@@ -183,7 +183,7 @@ def position_table() -> Table[PositionRow]:
 def position_rows(
     snapshot: SwarmSnapshot, width: int, height: int, table: Table[PositionRow] | None = None, line: int = 0
 ) -> list[Row]:
-    """Largest positions by value first; the last row is the profit of all of them with the equity."""
+    """Return the positions, largest absolute value first, and a last row with total profit and equity."""
     if not snapshot.positions:
         return [(Part("no position yet", "muted"),)]
     heading = height >= 6
@@ -201,7 +201,7 @@ def position_rows(
     for row in shown:
         if row.instrument in states:
             name_width = max(name_width, min(len(row.instrument) + len(states[row.instrument]) + 1, width // 2))
-    for spared in (prices, marks):  # before a profit is cut
+    for spared in (prices, marks):  # drop these columns rather than truncate a profit
         if name_width + len(quantities[0] + prices[0] + marks[0]) + len("  unrealised") > width:
             spared[:] = [""] * len(spared)
     out: list[Row] = []
@@ -227,11 +227,11 @@ def position_rows(
 
 
 _ALL_PROFITS = 80
-"""Cells from which on the sum of both has a column, beside realised and unrealised."""
+"""Minimum width for a column of total profit in addition to realised and unrealised profit."""
 
 
 def figure_column(heading: str, least: int, figures: Iterable[str]) -> list[str]:
-    """The heading and the figures, all as wide as the longest with a blank before it, `least` cells at the least."""
+    """Return `heading` and `figures` right-aligned to a common width: at least `least`, with a leading space."""
     texts = [heading, *figures]
     width = max((least, *(len(text) + 1 for text in texts)))
     return [f"{text:>{width}}" for text in texts]
@@ -278,7 +278,7 @@ def event_table() -> Table[EventRow]:
 
 
 def told_once(events: Iterable[EventRow]) -> list[EventRow]:
-    """What several nodes tell in the same words within a second is one event, and its source names them all."""
+    """Merge identical events from different nodes within one second into one event whose source lists those nodes."""
     groups: list[list[EventRow]] = []
     latest: dict[tuple[Severity, str], list[EventRow]] = {}
     for event in events:
@@ -305,7 +305,7 @@ def _by_all(group: list[EventRow]) -> EventRow:
 def event_rows(
     snapshot: SwarmSnapshot, width: int, height: int, table: Table[EventRow] | None = None, line: int = 0
 ) -> list[Row]:
-    """The latest events, the newest last; long ones go on in further lines where there is room."""
+    """Return the latest events, newest last. Long events wrap if there is room."""
     if not snapshot.events:
         return [(Part("nothing happened yet", "muted"),)]
     lines = max(3, height // 3) if height >= 8 else 1
@@ -341,7 +341,7 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 
 
 def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
-    """Return the counts of orders that fit in `width`, the most important first. `ends` follow the orders sent."""
+    """Return the order counts that fit in `width`: sent, then the (count, label) pairs `ends`, refused and cut."""
     kinds = totals_by_kind(snapshot.changes)
     stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "made smaller")
     row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))

@@ -21,7 +21,7 @@ Intervals = list[tuple[int, int]]
 
 
 def covered_ns(intervals: Iterable[tuple[int, int]]) -> int:
-    """Time in which at least one interval runs."""
+    """Return the total time covered by at least one interval."""
     total, reached = 0, -1
     for start, end in sorted(intervals):
         total += max(0, end - max(start, reached))
@@ -30,7 +30,7 @@ def covered_ns(intervals: Iterable[tuple[int, int]]) -> int:
 
 
 def lane(intervals: Iterable[tuple[int, int]], start_ns: int, end_ns: int, width: int) -> str:
-    """`width` cells from `start_ns` to `end_ns`: `█` mostly busy, `▌` partly, `·` idle."""
+    """Draw `intervals` on `width` cells from `start_ns` to `end_ns`: `█` mostly busy, `▌` partly busy, `·` idle."""
     scale = width / max(1, end_ns - start_ns)
     filled = [0.0] * width
     for a, b in intervals:
@@ -41,7 +41,7 @@ def lane(intervals: Iterable[tuple[int, int]], start_ns: int, end_ns: int, width
 
 
 class Lane(NamedTuple):
-    """When something ran."""
+    """One row of the waterfall: the intervals in which a span or another activity ran."""
 
     key: RowKey
     label: str
@@ -54,9 +54,11 @@ class Lane(NamedTuple):
 
 
 class WaterfallPanel(TablePanel):
-    """The last cycle that was traced: the leader's spans in the order in which they begin, then the other nodes, then
-    its orders at the gateway and the session's own venue. A program has only spans, and a second panel for its slowest
-    cycle."""
+    """The timeline of the last traced cycle.
+
+    Rows show the leader's spans in starting order, then the other nodes' work, then the cycle's orders at the gateway
+    and the embedded venue. A profiled program has only spans, and a second panel for its slowest cycle.
+    """
 
     def __init__(self, *, id: str | None = None, classes: str | None = None, shows_slowest: bool = False) -> None:
         super().__init__(id=id, classes=classes)
@@ -138,7 +140,7 @@ def _spans(cycle: CycleTrace, tree: SpanTree = SWARM_SPANS) -> list[Lane]:
     began = {name: min(intervals)[0] for (_, name), intervals in by_span.items()}
 
     def place(name: str) -> list[tuple[int, str]]:
-        """Under its parent, as its indent says, and there by when it began."""
+        """Return a sort key that puts a span under its parent, and orders siblings by start time."""
         if name == tree.root:
             return []
         above = place(tree[name].parent if name in tree else name.rpartition("/")[0] or OWN_PARENT)
@@ -193,6 +195,6 @@ def _orders(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
 
 
 def _largest(lanes: list[Lane], count: int) -> list[Lane]:
-    """The `count` longest, in their order."""
+    """Return the `count` lanes with the most busy time, in their original order."""
     kept = sorted(range(len(lanes)), key=lambda k: -lanes[k].busy_ms)[:count]
     return [lanes[k] for k in sorted(kept)]

@@ -80,7 +80,7 @@ def _figure_rows(change: Change, figures: KeyFigures, width: int) -> list[Row]:
     rows = []
     for name, value, verdict in cells:
         head = (Part(name.ljust(name_cells)), Part(value.ljust(value_cells), "strong"))
-        # Where the interval has no room, the word "faster" gives way first.
+        # If the interval does not fit, drop the word "faster" first.
         brief = [part._replace(text=part.text.replace(" faster", "")) for part in verdict]
         rows.append(first_fitting(width, (*head, *verdict), (*head, *brief), (*head, *verdict[:1])))
     return rows
@@ -104,7 +104,7 @@ def _count_change(before: int, after: int) -> Part:
 
 
 def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
-    """Return what must be known to read the figures, the most important first."""
+    """Return the caveats needed to interpret the figures, the most important first."""
     texts, figures = [], change.figures
     if len(change.keys) == 1:
         texts.append(unmet_condition(change.keys[0], view.snapshot))

@@ -23,7 +23,7 @@ PART_SHARE_MIN: Final = 0.02
 
 
 class SlowestPanel(TablePanel):
-    """The cycle that is still running, if it takes long, and the slowest ones since the monitor opened."""
+    """Lists the current cycle if it is taking long, and the slowest cycles since the monitor opened."""
 
     def new_table(self) -> Table[CycleRecord]:
         return Table(
@@ -101,7 +101,7 @@ def rate_words(per_s: float) -> str:
 
 
 class PacePanel(ThroughputPanel):
-    """The loop's rate and cycle time, over a column for each of the latest cycles."""
+    """Shows the loop's rate and cycle time above a chart with one column per recent cycle."""
 
     def heading(self, view: View) -> str:
         return "Cycle time"

@@ -132,7 +132,7 @@ class StagesPanel(SpansPanel):
 
 
 class StageRankingPanel(RankingPanel):
-    """Stages by own time, the largest first, with what halving each would gain where that can be known."""
+    """Ranks stages by exclusive time, with the gain from halving each stage if Amdahl's law applies to it."""
 
     def new_table(self) -> Table[SpanRow]:
         def per_cycle(total: float) -> float:

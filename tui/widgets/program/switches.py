@@ -26,7 +26,7 @@ SHORT_LINES_MAX: Final = 4
 
 
 class Entry(NamedTuple):
-    """A switch that the program marked, a try, or a try with its switch."""
+    """One entry of the panel: a switch that the program declared, a `--try` result, or both."""
 
     name: str
     switch: OwnSwitch | None
@@ -45,7 +45,7 @@ def equality_style(result: TryResult) -> str:
 
 
 class SwitchesPanel(TablePanel):
-    """Hidden while the program has neither a switch nor a try."""
+    """Lists the program's switches and `--try` results. Hidden if there are none."""
 
     def new_table(self) -> Table[Entry]:
         return Table(

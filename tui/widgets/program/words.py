@@ -15,11 +15,11 @@ from tui.figures import age, plain
 from tui.widgets.panel import Part, Row
 
 RUNNING_MIN_S: Final = 1.0
-"""A shorter open span would only flicker."""
+"""Minimum age at which an open span is shown as running; younger spans would only flicker."""
 
 
 def _forms(name: str) -> Iterator[str]:
-    """Yield `name` in ever shorter forms. The function matters more than its class, and that more than the module."""
+    """Yield ever shorter forms of `name`, dropping the module first and then the class."""
     yield name
     function = function_of(name)
     if function != name:
