@@ -1,1 +1,1 @@
-"""FIX, WebSocket and signed requests, as gateway and venue both use them."""
+"""FIX, WebSocket and request signing, shared by the gateway and the venue."""

@@ -29,24 +29,24 @@ FILE_BYTES_MAX: Final = 64 * KIB
 
 
 class CredentialsError(RuntimeError):
-    """The key file is missing, readable by others, or no key file; the text says what to do."""
+    """A key file is missing, readable by others or malformed, or a key is unusable. The message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """`secret` never shows in a repr, a log or a screen."""
+    """An API key and its secret. The secret never appears in a repr, in a log or on a screen."""
 
     api_key: str
     secret: str = field(repr=False)
-    """Shared with the exchange, or the PEM text of an Ed25519 private key whose public key the exchange knows."""
+    """An HMAC secret shared with the exchange, or the PEM text of an Ed25519 private key registered there."""
     passphrase: str = field(default="", repr=False)
-    """Some exchanges give one with each key."""
+    """A passphrase, which some exchanges require with each key."""
 
 
 def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credentials:
-    """Keys from `path`, made there (0600) when missing: a shared secret, or with `ed25519` a private key.
+    """Load the keys from `path`, first creating the file (mode 0600) if it is missing. Raises CredentialsError.
 
-    Raises CredentialsError.
+    A new secret is an HMAC secret, or a private key if `ed25519` is set.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     secret = secrets.token_urlsafe(32)
@@ -59,7 +59,7 @@ def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credenti
     with os.fdopen(file, "w", encoding="utf-8") as out:
         json.dump({"api_key": fresh.api_key, "secret": fresh.secret}, out)
     try:
-        os.link(temporary, path)  # fails where another process was first: its keys stand
+        os.link(temporary, path)  # fails if another process created the file first; its keys are then used
     except FileExistsError:
         return load_credentials(path)
     finally:
@@ -68,7 +68,7 @@ def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credenti
 
 
 def load_credentials(path: Path) -> Credentials:
-    """Keys from `path`. Raises CredentialsError where it is missing, malformed, or open to others than its owner."""
+    """Load the keys from `path`. Raises CredentialsError if the file is missing, malformed or readable by others."""
     try:
         mode = path.stat().st_mode
         data = read_bytes(path, FILE_BYTES_MAX, "a file of API keys")
@@ -88,11 +88,11 @@ def load_credentials(path: Path) -> Credentials:
 
 
 def signature(secret: str, params: Mapping[str, object]) -> str:
-    """HMAC-SHA256 as hex, or Ed25519 as base64 where `secret` is such a key. It covers the parameters but `signature`,
-    sorted by name, as `name=value` joined by `&`.
+    """Sign a request's parameters with `sign`. Raises CredentialsError for an unsupported key.
 
-    Source: Binance Spot API documentation, "WebSocket API", "Request security", "SIGNED requests". Booleans are signed
-    as JSON writes them. Raises CredentialsError for a key of another kind.
+    The signed text is every parameter except `signature`, sorted by name, as `name=value` pairs joined by `&`. Booleans
+    are written as in JSON. Source: Binance Spot API documentation, "WebSocket API", "Request security", "SIGNED
+    requests".
     """
     return sign(secret, _signed_text(params))
 
@@ -107,12 +107,12 @@ def _signed_text(params: Mapping[str, object]) -> bytes:
 
 
 def is_ed25519(secret: str) -> bool:
-    """Whether a secret is a private key; otherwise it is shared."""
+    """Return whether `secret` is a PEM private key rather than a shared HMAC secret."""
     return secret.startswith(_PEM)
 
 
 def sign(secret: str, payload: bytes) -> str:
-    """HMAC-SHA256 as hex, or Ed25519 as base64. Raises CredentialsError for a key of another kind."""
+    """Sign `payload`: HMAC-SHA256 in hex, or Ed25519 in base64. Raises CredentialsError for an unsupported key."""
     key = _key(secret)
     if not isinstance(key, HMAC):
         return base64.b64encode(key.sign(payload)).decode()
@@ -122,15 +122,15 @@ def sign(secret: str, payload: bytes) -> str:
 
 
 def is_signature(secret: str, payload: bytes, given: str) -> bool:
-    """Whether `given` is the signature, compared in constant time. Of hexadecimal digits the case does not matter."""
-    # Bytes: compare_digest refuses text that is not ASCII, and a request may hold any.
+    """Return whether `given` is the signature of `payload`, comparing in constant time. Hex is case-insensitive."""
+    # Compare bytes: compare_digest refuses non-ASCII text, which a request may contain.
     right = sign(secret, payload).encode()
     return hmac.compare_digest(right, (given if secret.startswith(_PEM) else given.lower()).encode())
 
 
 @functools.lru_cache(maxsize=1)
 def _key(text: str) -> Ed25519PrivateKey | HMAC:
-    """Prepare a secret for signing. Raises CredentialsError, which names no part of the key."""
+    """Parse a secret into a signing key. Raises CredentialsError, whose message reveals no part of the key."""
     if not is_ed25519(text):
         return HMAC(text.encode(), SHA256())
     try:
@@ -143,7 +143,7 @@ def _key(text: str) -> Ed25519PrivateKey | HMAC:
 
 
 def is_signed(secret: str, params: Mapping[str, object]) -> bool:
-    """Whether `params["signature"]` is right."""
+    """Return whether `params["signature"]` is the valid signature of the other parameters."""
     given = params.get("signature")
     return isinstance(given, str) and is_signature(secret, _signed_text(params), given)
 

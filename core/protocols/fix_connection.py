@@ -1,4 +1,4 @@
-"""One FIX link as an asyncio protocol: bytes to messages to the session, and the session's effects to the wire."""
+"""A FIX connection as an asyncio protocol: passes received messages to the session, and performs its effects."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from core.protocols.fix_session import Deliver, Disconnect, Effect, FixSession, 
 TICK_S: Final = 0.5
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
 RESEND_BUFFER_BYTES_MAX: Final = 1 << 20
-"""While so much waits for the other side, no more of what it missed is sent again."""
+"""A resend pauses while the write buffer holds more than this."""
 RESEND_PAUSE_S: Final = 0.01
 LOGON_WAIT_S: Final = 5.0
-"""Whoever connects must have logged on by then."""
+"""Time within which a connecting client must send its Logon."""
 
 
 class FixHandler(Protocol):
-    """What the owner of a link is told."""
+    """Receives the events of a FIX connection."""
 
     def session_of(self, connection: FixConnection, first: FixMessage) -> FixSession | None:
-        """The session that an arriving first message opens; None refuses it. Asked of acceptors only."""
+        """Return the session that a connection's first message opens, or None to refuse it. Only for acceptors."""
 
     def logged_on(self, connection: FixConnection) -> None:
-        """Application messages may be sent."""
+        """Handle a completed logon, after which application messages may be sent."""
 
     def message(self, connection: FixConnection, message: FixMessage) -> None:
-        """An application message, once and in order; dealt with when this returns."""
+        """Handle an application message. Each is delivered once and in order, and counts as processed on return."""
 
     def drained(self, connection: FixConnection) -> None:
-        """Every message of one read was handed over: make durable what follows from them, they do not come again."""
+        """Make the effects of the messages from one read durable; after this call they are never delivered again."""
 
     def closed(self, connection: FixConnection, reason: str) -> None:
-        """The link is gone. Told exactly once."""
+        """Handle the end of the connection. Called exactly once."""
 
 
 class FixConnection(asyncio.Protocol):
-    """Either end of one link."""
+    """The initiator's or the acceptor's end of one FIX connection."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class FixConnection(asyncio.Protocol):
         clock_s: Callable[[], float] = time.time,
         write: Callable[[FixConnection, bytes], None] | None = None,
     ) -> None:
-        """`session` None: an acceptor, whose session the first message names. `write` may hold bytes back."""
+        """An acceptor passes no `session`; the first message selects it. `write` can intercept and delay output."""
         self._handler = handler
         self._clock_s = clock_s
         self._parser = FixParser()
@@ -96,32 +96,32 @@ class FixConnection(asyncio.Protocol):
         return self.session is not None and self.session.is_logged_on
 
     def send(self, kind: str, fields: list[tuple[int, str | int]]) -> None:
-        """An application message."""
+        """Send an application message."""
         if self.session is not None:
             self._perform(self.session.send(kind, fields, self._clock_s()))
 
     def reject(self, message: FixMessage, error: TagError) -> None:
-        """Say that an application message which was handed over breaks a rule of the standard."""
+        """Send a Reject for a delivered application message that violates the standard."""
         if self.session is not None:
             self._perform(self.session.reject(message, error, self._clock_s()))
 
     def logout(self, reason: str) -> None:
-        """Say goodbye; the link closes when the other side has answered, or after a moment."""
+        """Send a Logout. The connection closes when the peer responds, or after a short timeout."""
         if self.session is not None:
             self._perform(self.session.logout(reason, self._clock_s()))
 
     def abort(self, reason: str) -> None:
-        """Cut the link now."""
+        """Close the connection immediately, discarding unsent data."""
         self._reason = self._reason or reason
         if self._transport is not None:
             self._transport.abort()
 
     def close(self, reason: str) -> None:
-        """Close once everything is written."""
+        """Close the connection once all buffered data is written."""
         self._close(reason)
 
     def write_now(self, data: bytes) -> None:
-        """Put bytes on the wire."""
+        """Write to the transport, bypassing the `write` hook. Abort if the peer leaves too much unread."""
         transport = self._transport
         if transport is None or transport.is_closing():
             return
@@ -154,7 +154,7 @@ class FixConnection(asyncio.Protocol):
                 self._close(effect.reason)
 
     def _resend_later(self) -> None:
-        """What the other side missed goes out in slices, between everything else, and no faster than it is taken."""
+        """Schedule the next slice of a resend, so that other work runs in between and the peer's pace is respected."""
         if self.session is None or not self.session.is_resending or self._resend_timer is not None:
             return
         waiting = self._transport.get_write_buffer_size() if self._transport is not None else 0

@@ -16,24 +16,24 @@ BEGIN_STRING: Final = b"FIX.4.4"
 MESSAGE_BYTES_MAX: Final = 1 << 20
 
 STRANGE_BYTES_MAX: Final = 4_096
-"""So much that begins no message may stand before one."""
+"""Maximum number of stray bytes that are buffered while searching for the start of a message."""
 
 _HEADER: Final = frozenset({8, 9, 35, 34, 49, 56, 52, 43, 122, 97, 10})
 
 _DATA_AFTER: Final = {93: 89, 90: 91, 95: 96, 212: 213, 348: 349, 350: 351, 352: 353, 354: 355, 356: 357, 358: 359}
 _DATA_AFTER.update({360: 361, 362: 363, 364: 365, 445: 446, 618: 619, 621: 622})
-"""Tags of a length, and of the data behind it, which may hold any byte."""
+"""Maps each length tag to the tag of the data field that follows it, which may contain any byte."""
 
 Fields = Sequence[tuple[int, str | int]]
 Pairs = list[tuple[int, str | int]]
 
 
 class FixError(ValueError):
-    """Bytes that are no FIX 4.4 message; the text says why."""
+    """The data is not a valid FIX 4.4 message."""
 
 
 class TagError(FixError):
-    """One field of a message is wrong, or (`tag` None) more than one. `reason` is a SessionRejectReason (373)."""
+    """A field is invalid; `tag` is None if no single field is at fault. `reason` is a SessionRejectReason (373)."""
 
     def __init__(self, tag: int | None, reason: int, text: str) -> None:
         super().__init__(text)
@@ -47,16 +47,16 @@ MISSING, NO_VALUE, BAD_VALUE, BAD_FORMAT = 1, 4, 5, 6
 
 @dataclass(frozen=True, slots=True)
 class FixMessage:
-    """One message that arrived. `pairs` in the order of the wire, header and trailer included."""
+    """A received FIX message. `pairs` holds its fields in wire order, including the header and trailer."""
 
     pairs: tuple[tuple[int, bytes], ...]
 
     def get(self, tag: int, default: str | None = None) -> str | None:
-        """The first value of a tag as text, or `default`."""
+        """Return the first value of a tag as text, or `default`."""
         return next((_text(value) for found, value in self.pairs if found == tag), default)
 
     def text(self, tag: int) -> str:
-        """Raises TagError for a tag that is missing or empty."""
+        """Return a required tag's value. Raises TagError if it is missing or empty."""
         value = self.get(tag)
         if value is None:
             raise TagError(tag, MISSING, f"required FIX tag {tag} is missing")
@@ -65,7 +65,7 @@ class FixMessage:
         return value
 
     def integer(self, tag: int, default: int | None = None) -> int:
-        """Raises TagError for a tag that is missing (without a default) or no whole number."""
+        """Return a tag's integer value. Raises TagError if it is malformed, or missing without a default."""
         value = self.get(tag)
         if value is None and default is not None:
             return default
@@ -76,7 +76,7 @@ class FixMessage:
         return int(value)
 
     def time(self, tag: int) -> float:
-        """A UTCTimestamp in Unix seconds. Raises TagError for a tag that is missing or no such time."""
+        """Return a UTCTimestamp tag as Unix seconds. Raises TagError if it is missing or malformed."""
         value = self.text(tag)
         try:
             return unix_of(value)
@@ -99,15 +99,17 @@ class FixMessage:
 
 
 class FixParser:
-    """Bytes in, messages out."""
+    """Splits a byte stream into FIX messages."""
 
     def __init__(self) -> None:
         self._waiting = bytearray()
 
     def feed(self, data: bytes) -> Iterator[FixMessage]:
-        """Every message that is whole by now. Those with a wrong checksum or length are ignored, as the protocol says:
-        the gap in the numbers brings them again. Raises FixError for bytes that begin no message, and for more of them
-        than a message may have."""
+        """Append `data` and yield every complete message.
+
+        Messages with a wrong checksum or length are ignored, as the protocol specifies: the resulting sequence gap
+        triggers a resend. Raises FixError if too many bytes arrive without the start of a message, or without its end.
+        """
         self._waiting += data
         while (raw := self._next()) is not None:
             pairs = _pairs_of(raw)
@@ -117,7 +119,7 @@ class FixParser:
             raise FixError(f"{len(self._waiting)} bytes received without a complete FIX message")
 
     def _next(self) -> bytes | None:
-        """The bytes from a BeginString to the end of the next CheckSum that its BodyLength does not cover."""
+        """Remove and return the bytes from the next BeginString through the first CheckSum after the declared body."""
         waiting = self._waiting
         begin = waiting.find(b"8=FIX")
         if begin < 0 and len(waiting) > STRANGE_BYTES_MAX:
@@ -140,7 +142,7 @@ _TAG: Final = re.compile(rb"-?\d{1,9}")
 
 
 def _pairs_of(raw: bytes) -> tuple[tuple[int, bytes], ...] | None:
-    """The fields of a message; None where it is garbled."""
+    """Split a raw message into its fields, or return None if it is garbled."""
     length, end = _LENGTH.match(raw), raw.rfind(b"\x0110=") + 1
     checksum = raw[end + 3 : -1]
     if length is None or int(length[1]) != end - length.end() or not raw.startswith(b"35=", length.end()):
@@ -176,7 +178,7 @@ def encode(
     *,
     originally_sent: str = "",
 ) -> bytes:
-    """One message. `sent` and `originally_sent` are UTC timestamps (`timestamp`); the latter marks a duplicate."""
+    """Serialise a message. `sent` and `originally_sent` come from `timestamp`; the latter also sets PossDupFlag."""
     header: Pairs = [(35, kind), (34, sequence), (49, sender), (56, target)]
     header += [(43, "Y"), (52, sent), (122, originally_sent)] if originally_sent else [(52, sent)]
     body = "".join(f"{tag}={value}\x01" for tag, value in (*header, *fields)).encode()
@@ -185,7 +187,7 @@ def encode(
 
 
 def body_of(message: FixMessage) -> list[tuple[int, str]]:
-    """The fields without header and trailer."""
+    """Return the message's fields without the header and trailer."""
     return [(tag, _text(value)) for tag, value in message.pairs if tag not in _HEADER]
 
 
@@ -198,13 +200,13 @@ def _text(value: bytes) -> str:
 
 
 def timestamp(unix_s: float) -> str:
-    """UTCTimestamp with milliseconds."""
+    """Format Unix seconds as a UTCTimestamp with milliseconds."""
     moment = datetime.fromtimestamp(unix_s, UTC)
     return f"{moment:%Y%m%d-%H:%M:%S}.{moment.microsecond // 1000:03d}"
 
 
 def unix_of(text: str) -> float:
-    """Unix seconds of a UTCTimestamp, with or without a fraction. Raises FixError."""
+    """Convert a UTCTimestamp, with or without a fraction, to Unix seconds. Raises FixError."""
     try:
         whole, _, fraction = text.partition(".")
         if fraction and not fraction.isdecimal():
@@ -216,4 +218,4 @@ def unix_of(text: str) -> float:
 
 
 PRICE_STEP, LOT_STEP = 969, 25039
-"""MinPriceIncrement (FIX 5.0) and MinQtyIncrement, as Binance's FIX 4.4 lists them: 4.4 itself has no tags for them."""
+"""MinPriceIncrement (from FIX 5.0) and MinQtyIncrement, as in Binance's FIX API. FIX 4.4 has no tags for them."""

@@ -13,49 +13,49 @@ from core.protocols.fix_session import COMP_ID, logon_signature
 SENDER: Final = "GATEWAY"
 
 ORDERS, TRADES, POSITIONS, SECURITIES = QUESTIONS = ("orders", "trades", "positions", "securities")
-"""What a counterparty may answer beside the status of one order: OrderMassStatusRequest, TradeCaptureReportRequest,
-RequestForPositions, SecurityListRequest."""
+"""Queries that a counterparty may support besides a single order's status: OrderMassStatusRequest,
+TradeCaptureReportRequest, RequestForPositions and SecurityListRequest."""
 
 OF_ANY: Final = frozenset({1, 22, 48, 65, 167, 200, 207, 460, 461, 541})
-"""Account and instrument, which cancels and questions name as orders do."""
+"""Tags for the account and the instrument, which cancels and queries must carry just as orders do."""
 
 
 @dataclass(frozen=True, slots=True)
 class Counterparty:
-    """The venue as its operator describes it. By default it is ours."""
+    """A FIX counterparty's requirements, as configured by the operator. The defaults fit the embedded venue."""
 
     sender: str = SENDER
     """Our CompID."""
     target: str = COMP_ID
-    """Theirs."""
+    """The counterparty's CompID."""
     logon: Literal["signature", "password", "none"] = "signature"
-    """What proves who we are: a signature as our venue wants it, Username and Password, or nothing."""
+    """How the Logon authenticates: with the embedded venue's signature, with Username and Password, or not at all."""
     resets: bool = False
-    """Each Logon begins at number 1 again (ResetSeqNumFlag)."""
+    """Whether each Logon resets the sequence numbers to 1 (ResetSeqNumFlag)."""
     questions: frozenset[str] = frozenset(QUESTIONS)
-    """Which of `QUESTIONS` it answers. Without `trades`, fills are known by reports alone; without `positions`, they
-    are what we traded."""
+    """The supported subset of `QUESTIONS`. Without `trades`, fills are known only from execution reports; without
+    `positions`, positions are derived from our own trades."""
     order_fields: tuple[tuple[int, str], ...] = ()
-    """What every order carries beside its terms, such as Account (1)."""
+    """Extra fields for every order, such as Account (1)."""
     heartbeat_s: int = 0
-    """Seconds between heartbeats; 0: by the gateway's settings."""
+    """Seconds between heartbeats; 0 uses the gateway's setting."""
 
     def logon_fields(self, keys: Credentials, sequence: int, sent: str) -> Pairs:
-        """What a Logon with this number and time proves itself by."""
+        """Return the authentication fields for a Logon with this MsgSeqNum and SendingTime."""
         if self.logon == "password":
             return [(553, keys.api_key), (554, keys.secret)]
         signature = logon_signature(keys.secret, self.sender, self.target, sequence, sent)
         return [(553, keys.api_key), (95, len(signature)), (96, signature)]
 
     def with_fields(self, pairs: Pairs, of: Set[int] | None = None) -> Pairs:
-        """The fields of an order with what it must carry; of those tags only, where `of` names some."""
+        """Return `pairs` plus the `order_fields` that it lacks, restricted to the tags in `of` if that is given."""
         taken = {tag for tag, _ in pairs}
         more = [(tag, value) for tag, value in self.order_fields if tag not in taken and (of is None or tag in of)]
         return [*pairs, *more]
 
 
 def parse_questions(text: str) -> frozenset[str]:
-    """`orders,trades` as some of `QUESTIONS`. Raises ValueError that names the bad part."""
+    """Parse a subset of `QUESTIONS`, such as `orders,trades`. Raises ValueError for an unknown query."""
     found = frozenset(part.strip() for part in text.split(",") if part.strip())
     for unknown in sorted(found.difference(QUESTIONS)):
         raise ValueError(f"unknown FIX query {unknown!r}: expected one of {', '.join(QUESTIONS)}")
@@ -63,7 +63,7 @@ def parse_questions(text: str) -> frozenset[str]:
 
 
 def parse_fields(text: str) -> tuple[tuple[int, str], ...]:
-    """`1=ACCOUNT,21=1` as tags and values. Raises ValueError that names the bad part."""
+    """Parse text such as `1=ACCOUNT,21=1` into (tag, value) pairs. Raises ValueError for an invalid field."""
     found = []
     for part in filter(None, text.split(",")):
         tag, _, value = part.strip().partition("=")

@@ -38,10 +38,10 @@ _ADMINISTRATIVE: Final[dict[str, frozenset[int]]] = {
     "5": frozenset({58, 354, 355}),
     "A": frozenset({95, 96, 98, 108, 141, 372, 383, 384, 385, 464, 553, 554, 789}),
 }
-"""The fields of each message of the session itself."""
+"""The body tags allowed in each administrative message, by MsgType."""
 
 _GROUPS: Final = {78: 79, 232: 233, 384: 372, 386: 336, 453: 448, 454: 455, 711: 311, 864: 865}
-"""What counts the members of a group, and the field that begins each of them."""
+"""Maps the count tag of each repeating group to the tag that starts each of its entries."""
 
 _NUMBER: Final = re.compile(r"-?(\d+(\.\d*)?|\.\d+)")
 _TIME: Final = re.compile(r"\d{8}-\d\d:\d\d:\d\d(\.\d+)?")
@@ -54,12 +54,12 @@ _VALUES: Final = dict.fromkeys((43, 97, 123, 141), _YES_OR_NO) | {
     40: re.compile("[1-46-9DEGI-MP]"),
     54: re.compile("[1-9A-G]"),
     59: re.compile("[0-7]"),
-    167: re.compile("CS|PS|FUT|OPT|FOR|MF|NONE"),  # what the instruments of a venue of ours can be
+    167: re.compile("CS|PS|FUT|OPT|FOR|MF|NONE"),  # the security types that our venue supports
 }
 
 
 def check(message: FixMessage, agreed: Set[int] = frozenset()) -> None:
-    """Raises TagError for the first field that breaks a rule. `agreed`: tags beyond the standard that are known."""
+    """Raise TagError for the first field that breaks a rule. `agreed` holds the accepted non-standard tags."""
     kind, seen, is_body, has_groups = message.kind, set[int](), False, False
     if not _KINDS.fullmatch(kind):
         raise TagError(None, NO_SUCH_KIND, f"unknown MsgType {kind}")

@@ -1,10 +1,10 @@
 """The FIX 4.4 session, sans-I/O: logon, heartbeats, gap recovery, duplicate detection and logout.
 
-Source: FIX 4.4 specification, volume 2, and the FIX session test cases. Messages and times go in, effects come out. An
-application message is delivered once and in order, however often the link breaks: what is missing is asked for
-(ResendRequest), once a gap; what came too early waits; what comes again is recognised by its number.
+Methods take messages and times, and return effects. An application message is delivered once and in order, however
+often the connection breaks: each gap triggers one ResendRequest, early messages are queued, and duplicates are
+recognised by their sequence number. An invalid message gets a Reject, counts as received, and is never delivered.
 
-A message that breaks a rule is answered by Reject, counts as received, and is never delivered.
+Source: FIX 4.4 specification, volume 2, and the FIX session test cases.
 """
 
 from __future__ import annotations
@@ -32,56 +32,58 @@ HEARTBEAT, TEST_REQUEST, RESEND_REQUEST, REJECT, SEQUENCE_RESET, LOGOUT, LOGON =
 ADMINISTRATIVE: Final = frozenset({HEARTBEAT, TEST_REQUEST, RESEND_REQUEST, REJECT, SEQUENCE_RESET, LOGOUT, LOGON})
 
 CLOCK_TOLERANCE_S: Final = 120.0
-"""SendingTime further from ours than this is refused (SessionRejectReason 10)."""
+"""A message whose SendingTime differs from our clock by more than this is rejected (SessionRejectReason 10)."""
 
 LOGOUT_WAIT_S: Final = 2.0
 
 RESEND_SLICE: Final = 256
-"""Messages that are sent again in one go; see `FixSession.resend_more`."""
+"""Number of messages resent at a time; see `FixSession.resend_more`."""
 
 EARLY_MAX: Final = 1_024
-"""Messages behind a gap that wait for it to be filled; more are dropped, as they come again."""
+"""Maximum number of messages queued until a gap is filled. Further ones are dropped, since they will be resent."""
 
 EARLY_FIELDS_MAX: Final = 256
 EARLY_BYTES_MAX: Final = 16_384
-"""A message with more fields or bytes does not wait either, which bounds the memory of those that do."""
+"""A message with more fields or bytes than these limits is not queued, which bounds the queue's memory."""
 
 GAP_WAIT_S: Final = 10.0
-"""What is missing is asked for again after so long without any of it."""
+"""The ResendRequest is repeated if none of the missing messages arrives for this long."""
 
 COMP_ID_PROBLEM, SENDING_TIME = 9, 10
 """Values of SessionRejectReason (373)."""
 
 _WAY_BACK: Final = {115: 128, 128: 115, 116: 129, 129: 116, 144: 145, 145: 144}
-"""Who a message comes from or goes to beyond the two sides (OnBehalfOf…, DeliverTo…), and the same on its way back."""
+"""Maps each routing tag (OnBehalfOf…, DeliverTo…) to its counterpart in a response."""
 
 TEST_AFTER: Final = 1.2
-"""Silence of so many heartbeat intervals brings a TestRequest, of twice as many the end of the link."""
+"""Heartbeat intervals of silence before a TestRequest is sent. After twice as many, the connection is closed."""
 
 
 @dataclass(frozen=True, slots=True)
 class SendBytes:
-    """These bytes go out."""
+    """Effect: write these bytes to the connection."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """An application message, or a Reject of one of ours to who initiates, in order and for the first time; once dealt
-    with, call `done`."""
+    """Effect: pass a new application message to the owner, who then calls `FixSession.done`.
+
+    An initiator also receives the Rejects of its own messages this way.
+    """
 
     message: FixMessage
 
 
 @dataclass(frozen=True, slots=True)
 class LoggedOn:
-    """Application messages may be sent."""
+    """Effect: the logon is complete, and application messages may be sent."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disconnect:
-    """The link must be closed (after what was sent before)."""
+    """Effect: close the connection, after writing the bytes of earlier effects."""
 
     reason: str
 
@@ -91,21 +93,22 @@ Effect = SendBytes | Deliver | LoggedOn | Disconnect
 
 @dataclass(frozen=True, slots=True)
 class SessionIdentity:
-    """Who speaks to whom."""
+    """The two parties of a FIX session, and our role and options in it."""
 
     sender: str
     """Our CompID."""
     target: str
-    """Theirs."""
+    """The counterparty's CompID."""
     initiates: bool
     heartbeat_s: int = 30
     reset_on_logon: bool = False
     resends: bool = True
-    """False: what a link lost is filled over, never sent again. So must be whoever sends orders: a late one kills."""
+    """If False, lost messages are gap-filled instead of resent. Required for an order sender: a late order is
+    harmful."""
 
 
 class FixSession:
-    """One session over any number of links, one at a time. Times are Unix seconds, handed in."""
+    """A FIX session that spans successive connections. The caller passes the current time in Unix seconds."""
 
     def __init__(
         self,
@@ -114,8 +117,10 @@ class FixSession:
         logon_fields: Callable[[int, str], Fields] | None = None,
         check: Callable[[FixMessage], None] = lambda message: None,
     ) -> None:
-        """`logon_fields(MsgSeqNum, SendingTime)` adds to our Logon what authenticates us. `check` raises TagError for
-        a message that is to be rejected."""
+        """`logon_fields(MsgSeqNum, SendingTime)` returns the authentication fields for our Logon.
+
+        `check` raises TagError for a message that must be rejected.
+        """
         self._identity = identity
         self._store = store
         self._logon_fields = logon_fields
@@ -126,21 +131,21 @@ class FixSession:
         self._logout_s: float | None = None
         self._check = check
         self._leaving = ""
-        """Why we have said Logout, where it was for a fault of the other side."""
+        """The reason for our Logout if the peer's error caused it; otherwise empty."""
         self._gap_until = 0
-        """The message that showed a gap; below it something is missing, and was asked for."""
+        """Sequence number of the message that revealed a gap. The missing messages before it have been requested."""
         self._asked_s = 0.0
         self._early: dict[int, FixMessage] = {}
         self._resending: tuple[int, int] | None = None
-        """First and last number that are still to be sent again."""
+        """The first and last sequence numbers that remain to be resent."""
         self._held = 0
-        """The first message that waits for the end of a resend, since nobody takes it before; 0: none."""
+        """Sequence number of the first new message that is held back until the resend ends; 0 if there is none."""
         self.is_logged_on = False
 
-    # What the owner does
+    # Called by the owner
 
     def connected(self, now: float) -> list[Effect]:
-        """A new link is up: an initiator says Logon."""
+        """Handle a new connection. An initiator sends its Logon."""
         self._is_linked, self.is_logged_on, self._tested, self._logout_s = True, False, False, None
         self._gap_until = self._held = 0
         self._leaving = ""
@@ -155,13 +160,16 @@ class FixSession:
         return [self._logon(now, reset=self._identity.reset_on_logon)]
 
     def lost(self) -> None:
-        """The link is gone; numbers and messages stay."""
+        """Handle the loss of the connection. Sequence numbers and stored messages are kept."""
         self._is_linked = self.is_logged_on = False
         self._resending = None
 
     def send(self, kind: str, fields: Fields, now: float) -> list[Effect]:
-        """An application message. Without a link it is kept, and goes out when the other side asks for the gap; it is
-        dropped where the session does not resend. During a resend it is kept, and goes out after it."""
+        """Send an application message.
+
+        While logged out, the message is stored until the peer requests the gap, or dropped if the session does not
+        resend. During a resend, it is stored and sent afterwards.
+        """
         sent = timestamp(now)
         if not self.is_logged_on and not self._identity.resends:
             return []
@@ -175,14 +183,14 @@ class FixSession:
         return [SendBytes(encode(kind, sequence, self._identity.sender, self._identity.target, fields, sent))]
 
     def logout(self, reason: str, now: float) -> list[Effect]:
-        """Say goodbye; the link ends when the other side answers, or does not in time."""
+        """Send a Logout. The connection ends when the peer responds, or after `LOGOUT_WAIT_S`."""
         if not self._is_linked or self._logout_s is not None:
             return []
         self._logout_s = now
         return [self._admin(LOGOUT, [(58, reason)] if reason else [], now)]
 
     def tick(self, now: float) -> list[Effect]:
-        """Call about once a second: heartbeats, test requests, the end of a silent link."""
+        """Send due heartbeats and test requests, and end a silent connection. Call it about once per second."""
         if not self._is_linked:
             return []
         if self._logout_s is not None and now - self._logout_s > LOGOUT_WAIT_S:
@@ -203,16 +211,16 @@ class FixSession:
         return effects
 
     def receive(self, message: FixMessage, now: float) -> list[Effect]:
-        """A message that arrived whole. Delivered ones count as dealt with when the next call comes."""
+        """Process a received message. If it is delivered, it counts as received only once `done` is called."""
         self._heard_s, self._tested = now, False
         try:
             sequence = message.sequence
         except FixError as error:
-            # Without a readable number the order of things is lost: FIX says to log out.
+            # Without a readable sequence number the order is lost, and FIX requires a Logout.
             return self._leave(str(error), now)
         if self._leaving:
             if message.kind != LOGOUT:
-                return []  # not counted, so that it comes again with the next link
+                return []  # not counted, so that it is resent on the next connection
             self._count(sequence)
             return self._end(self._leaving)
         try:
@@ -227,15 +235,17 @@ class FixSession:
             return self._leave(str(error), now)
 
     def receive_early(self, now: float) -> list[Effect] | None:
-        """The next message that came before its turn, if that has come; None: there is none. Call it until then, after
-        each `receive`."""
+        """Process the next queued message if it is in sequence, or else return None.
+
+        After each `receive`, call this method until it returns None.
+        """
         message = self._early.pop(self._store.next_in, None)
         if message is None or not self.is_logged_on or self._leaving:
             if self._gap_until < self._store.next_in:
                 self._early = {n: early for n, early in self._early.items() if n > self._store.next_in}
             return None
         try:
-            if message.kind in (LOGON, RESEND_REQUEST):  # answered when it came
+            if message.kind in (LOGON, RESEND_REQUEST):  # already responded to on arrival
                 self._count(message.sequence)
                 return []
             self._check(message)
@@ -244,14 +254,14 @@ class FixSession:
             return self.reject(message, error, now)
 
     def reject(self, message: FixMessage, error: TagError, now: float) -> list[Effect]:
-        """Say that a message breaks a rule of the session. It counts as received where it was its turn."""
+        """Send a Reject for an invalid message. The message counts as received if it was next in sequence."""
         kind, sequence = message.kind, message.sequence
         if not self.is_logged_on:
             return self._leave(str(error), now)
         if kind != SEQUENCE_RESET:
             self._count(sequence)
         if kind == REJECT:
-            return []  # nobody rejects a Reject: two sides would never end
+            return []  # never reject a Reject, or the two sides could loop forever
         route = [(_WAY_BACK[tag], value.decode("latin-1")) for tag, value in message.pairs if tag in _WAY_BACK]
         fields: Pairs = [(tag, value) for tag, value in route if value]
         fields += [(45, sequence), (372, kind), (373, error.reason), (58, str(error))]
@@ -260,15 +270,16 @@ class FixSession:
         effects = [self._admin(REJECT, fields, now)]
         return [*effects, *self._leave(str(error), now)] if error.reason in (COMP_ID_PROBLEM, SENDING_TIME) else effects
 
-    # Inside
+    # Internals
 
     def _count(self, sequence: int) -> None:
-        """A message needs nothing more; one that comes before or after its turn counts for nothing."""
+        """Count a message as received if it is next in sequence."""
         if sequence == self._store.next_in:
             self._store.received(sequence + 1)
 
     def _leave(self, reason: str, now: float) -> list[Effect]:
-        """Say Logout for a fault of the other side. It gets a moment to answer, so that it reads what we said."""
+        """Send a Logout for the peer's error. If logged on, wait briefly for a response, so the peer reads the
+        reason."""
         logout = self._admin(LOGOUT, [(58, reason)], now)
         if not self.is_logged_on:
             return [logout, *self._end(reason)]
@@ -276,7 +287,7 @@ class FixSession:
         return [logout]
 
     def _check_header(self, message: FixMessage, now: float) -> None:
-        """Raises TagError for a message that is not of this session, FixError for one that is no FIX 4.4."""
+        """Raise TagError for wrong CompIDs or sending times, and FixError for a version other than FIX 4.4."""
         if message.get(8) != BEGIN_STRING.decode():
             raise FixError(f"BeginString {message.get(8)} is not FIX.4.4")
         names = message.text(49), message.text(56)
@@ -287,7 +298,7 @@ class FixSession:
         sent_s = message.time(52)
         if abs(sent_s - now) > CLOCK_TOLERANCE_S:
             raise TagError(None, SENDING_TIME, "SendingTime accuracy problem")
-        # Whoever initiates trades: a report sent again must not be lost for want of a time.
+        # An initiator places orders, so it must not lose a resent report just because OrigSendingTime is missing.
         is_timed = message.get(122) is not None or not self._identity.initiates
         is_again = message.is_possible_duplicate and message.kind != SEQUENCE_RESET
         if is_again and is_timed and message.time(122) > sent_s + 0.001:
@@ -332,7 +343,8 @@ class FixSession:
         return effects
 
     def _reset(self, now: float, is_answered: bool) -> None:
-        """Both sides begin at 1 again. `is_answered`: our Logon, which went before, was number 1."""
+        """Reset both sequence numbers to 1. If `is_answered`, the Logon that we have already sent counts as number
+        1."""
         self._store.reset()
         self._early.clear()
         self._gap_until = self._held = 0
@@ -341,7 +353,7 @@ class FixSession:
             self._store.sent(LOGON, None, timestamp(now))
 
     def _on_reset(self, message: FixMessage) -> list[Effect]:
-        """SequenceReset without GapFill: the other side gives up what is missing, whatever its own number."""
+        """Handle a SequenceReset without GapFill, which skips the missing messages regardless of its own MsgSeqNum."""
         following = message.integer(36)
         if following < self._store.next_in:
             raise TagError(
@@ -351,10 +363,10 @@ class FixSession:
         return []
 
     def _on_gap(self, message: FixMessage, kind: str, sequence: int, now: float) -> list[Effect]:
-        """A number too high: ask for what is missing, and keep what came too early."""
+        """Handle a sequence number that is too high: queue the message, and request the missing ones."""
         effects: list[Effect] = []
         if kind == RESEND_REQUEST:
-            # Answered out of order, else two sides that both miss something would wait for each other.
+            # Respond out of order; otherwise two sides that both have a gap would wait for each other.
             effects += self._resend(message, now)
         if kind == LOGOUT:
             return [self._admin(LOGOUT, [], now), *self._end(_logged_out(message))]
@@ -375,7 +387,7 @@ class FixSession:
     def _in_order(self, message: FixMessage, kind: str, sequence: int, now: float) -> list[Effect]:
         self._asked_s = now
         if kind not in ADMINISTRATIVE or (kind == REJECT and self._identity.initiates):
-            # Counted once the owner has dealt with it: a crash before that brings it again.
+            # Counted only once the owner has processed it, so that it is resent after a crash.
             return [Deliver(message)]
         following = sequence + 1
         effects: list[Effect] = []
@@ -397,25 +409,24 @@ class FixSession:
         return effects
 
     def done(self, message: FixMessage) -> None:
-        """A delivered message was dealt with. A restart brings it again until `settled`."""
+        """Count a delivered message as processed. Until `settled` is called, a restart delivers it again."""
         self._store.received(message.sequence + 1)
 
     def settled(self) -> None:
-        """What follows from every message that was dealt with is durable."""
+        """Persist the incoming sequence number. Call it once the effects of all processed messages are durable."""
         self._store.keep_received()
 
     @property
     def is_resending(self) -> bool:
-        """A slice of what the other side missed went out, and more is left."""
+        """Whether a resend is in progress and has slices left to send."""
         return self._resending is not None
 
     def resend_more(self, now: float) -> list[Effect]:
-        """The next slice; call it while `is_resending`, once the link has taken the last."""
+        """Resend the next slice. Call it while `is_resending`, whenever the connection has accepted the last slice."""
         return [] if self._resending is None else self._resend_slice(*self._resending, now)
 
     def _resend(self, message: FixMessage, now: float) -> list[Effect]:
-        """Application messages again, marked as duplicates; gap fills over everything else, and over what is no longer
-        kept."""
+        """Handle a ResendRequest: resend stored application messages as possible duplicates, and gap-fill the rest."""
         first, last = message.integer(7), message.integer(16)
         newest = self._store.next_out - 1
         return self._resend_slice(max(1, first), newest if last == 0 else min(last, newest), now)
@@ -478,6 +489,6 @@ ADVANCE, ADVANCED, STEP_TAG = "UAD", "UAE", 5001
 
 
 def logon_signature(secret: str, sender: str, target: str, sequence: int, sent: str) -> str:
-    """RawData of a Logon."""
+    """Return the HMAC signature that a Logon carries in RawData (96)."""
     text = "\x01".join((LOGON, sender, target, str(sequence), sent))
     return hmac.digest(secret.encode(), text.encode(), "sha256").hex()

@@ -18,24 +18,23 @@ CREATE TABLE IF NOT EXISTS sent (
 CREATE TABLE IF NOT EXISTS numbers (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 """
 SENT_MAX: Final = 20_000
-"""Messages kept, by their numbers, also for a side that stays away. Whoever misses older ones gets a gap fill over
-them, and learns from his own questions (mass status, trades, positions) what they told."""
+"""How many of the latest sequence numbers keep their messages, even while the peer is disconnected. A peer that misses
+older messages gets a gap fill, and must query the orders, trades and positions instead."""
 RESERVED: Final = 1_000
-"""Numbers that are set aside in one go."""
+"""Number of outgoing sequence numbers reserved at a time."""
 _PUT_NUMBER: Final = "INSERT OR REPLACE INTO numbers VALUES (?, ?)"
 
 
 class MessageStore:
-    """A session's numbers and messages in SQLite (WAL), kept over restarts; `path` None keeps them in memory.
+    """Stores a session's sequence numbers and sent messages in SQLite (WAL), or in memory if `path` is None.
 
-    What is written survives the death of the process, and a power cut takes the newest of it. But a number that was
-    used must not be used again, or the other side refuses all that follows. So numbers are set aside before use, on the
-    disk for certain. Whoever did not get to say which of them were used goes on behind them all, and the other side
-    sees a gap, which is filled.
+    Writes survive the death of the process, but a power cut may lose the newest. A sequence number must never be
+    reused, or the peer refuses all later messages. Numbers are therefore reserved in blocks, with a full sync, before
+    use. After an unclean shutdown the store continues after the whole block; the peer sees a gap, which is gap-filled.
     """
 
     def __init__(self, path: Path | None, kept_max: int = SENT_MAX) -> None:
-        """Raises sqlite3.Error for a file that is no store."""
+        """Open or create the store. Raises sqlite3.Error if the file is not a valid store."""
         self._kept_max = kept_max
         if path is not None:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -45,7 +44,7 @@ class MessageStore:
         self._db.execute("PRAGMA synchronous = NORMAL")
         self._db.executescript(_SCHEMA)
         self._reserved = self._number("reserved")
-        """Numbers below it may have been used."""
+        """Sequence numbers below this value may have been used."""
         self.next_out = max(self._number("next_out"), self._reserved)
         """MsgSeqNum of the next message that we send."""
         self.next_in = self._durable_in = self._number("next_in")
@@ -56,7 +55,7 @@ class MessageStore:
         return 1 if row is None else int(row[0])
 
     def sent(self, kind: str, fields: Fields | None, sent: str) -> int:
-        """Number a message, and keep it where `fields` are given (application messages). Returns its MsgSeqNum."""
+        """Assign and return the next outgoing MsgSeqNum. If `fields` is given, store the message for resending."""
         sequence = self.next_out
         if sequence >= self._reserved:
             self._db.execute("PRAGMA synchronous = FULL")
@@ -77,21 +76,21 @@ class MessageStore:
         self._reserved = number
 
     def rest(self) -> None:
-        """No message for a while: whoever opens the store next goes on with the next number."""
+        """Give up the unused reserved numbers, so that the store can be reopened without a gap."""
         self._reserve(self.next_out)
 
     def received(self, next_in: int) -> None:
-        """Every message below `next_in` was dealt with; a restart asks for them again until `keep_received`."""
+        """Mark all messages below `next_in` as processed. Until `keep_received`, a restart requests them again."""
         self.next_in = next_in
 
     def keep_received(self) -> None:
-        """What follows from every message that was dealt with is durable: none of them is asked for again."""
+        """Persist `next_in`, so that the processed messages are never requested again."""
         if self._durable_in != self.next_in:
             self._db.execute(_PUT_NUMBER, ("next_in", self.next_in))
             self._durable_in = self.next_in
 
     def messages(self, first: int, last: int, limit: int) -> list[tuple[int, str, str, Fields]]:
-        """MsgSeqNum, kind, time and fields of the kept messages from `first` to `last`, in order, at most `limit`."""
+        """Return up to `limit` stored messages from `first` to `last`, in order, as (MsgSeqNum, kind, time, fields)."""
         rows = self._db.execute(
             "SELECT sequence, kind, sent, fields FROM sent WHERE sequence BETWEEN ? AND ? ORDER BY sequence LIMIT ?",
             (first, last, limit),
@@ -102,7 +101,7 @@ class MessageStore:
         ]
 
     def reset(self) -> None:
-        """Both sides begin at 1 again."""
+        """Reset both sequence numbers to 1, and delete the stored messages."""
         self._db.execute("BEGIN")
         self._db.execute("DELETE FROM sent")
         self._db.execute("DELETE FROM numbers")

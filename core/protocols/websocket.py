@@ -1,11 +1,11 @@
-"""One WebSocket connection as an asyncio protocol over the sans-I/O half of `websockets`.
+"""One WebSocket connection as an asyncio protocol, built on the sans-I/O layer of `websockets`.
 
-Frames are handled where they arrive, in `data_received`: no task, no queue between socket and handler, and everything
-that a handler sends in answer to one read leaves in one write. So does what is sent in one turn of the loop: the other
-side wakes once for all orders of a cycle. Text messages only; no compression.
+Frames are handled directly in `data_received`, with no task or queue between the socket and the handler. Everything
+that a handler sends in response to one read goes out in one write, as does everything sent in one iteration of the
+event loop, so the peer wakes once for all orders of a cycle. Only uncompressed text messages are supported.
 
-A short text message in one frame is read and written here, because the library makes a dozen calls for each frame. The
-handshake and every other frame, including every invalid one, go through the library.
+This module parses and writes short single-frame text messages itself, because the library makes a dozen calls per
+frame. The handshake and all other frames, including invalid ones, go through the library.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ANSWER_BYTES_MAX: Final = 16 << 20
 """Size limit for a message to a client. The largest response lists 10,000 open orders of about 500 bytes."""
 
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
-"""A peer that leaves more than this unread is cut off."""
+"""A peer that leaves more than this unread is disconnected."""
 
 # Bits and values of a frame's first two bytes; RFC 6455, section 5.2.
 _FINAL: Final = 0x80
@@ -49,23 +49,23 @@ _SHORT_BYTES_MAX: Final = 0xFFFF
 
 
 class ConnectionHandler(Protocol):
-    """What the owner of a connection is told."""
+    """Receives the events of a WebSocket connection."""
 
     def opened(self, connection: WebSocketConnection) -> None:
-        """The handshake is done; messages may be sent."""
+        """Handle a completed handshake, after which messages may be sent."""
 
     def message(self, connection: WebSocketConnection, data: bytes) -> None:
-        """One whole text message, as UTF-8."""
+        """Handle one complete text message, given as UTF-8 bytes."""
 
     def drained(self, connection: WebSocketConnection) -> None:
-        """Every message of one read was handed over."""
+        """Handle the end of a read, after all of its messages have been delivered."""
 
     def closed(self, connection: WebSocketConnection, reason: str) -> None:
-        """The connection is gone (also if it never opened). Told exactly once."""
+        """Handle the end of the connection. Called exactly once, even if the connection never opened."""
 
 
 class WebSocketConnection(asyncio.Protocol):
-    """Either end of one connection."""
+    """The client's or the server's end of one WebSocket connection."""
 
     def __init__(
         self,
@@ -75,8 +75,9 @@ class WebSocketConnection(asyncio.Protocol):
         also: str = "",
         *more: str,
     ) -> None:
-        """`path` is what a server accepts, and paths at or below `also` and `more`; every other is answered 404.
-        `last_heard_s` is on `time.monotonic`.
+        """A server accepts `path`, and any path at or below `also` and `more`. Other paths get a 404 response.
+
+        `last_heard_s` is the `time.monotonic` time of the last read.
         """
         self._protocol = protocol
         self._handler = handler
@@ -93,7 +94,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._unread = b""
         """The start of a short frame, or of any frame's header, whose rest has not arrived."""
         self._library_bytes = 0
-        """Bytes that the library still needs of the frame that it is reading."""
+        """Bytes of the current frame that have yet to be passed to the library."""
         self._is_fragmented = False
         self._texts: list[bytes] = []
         """Messages to send, not yet framed."""
@@ -101,14 +102,14 @@ class WebSocketConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._fragments = bytearray()
         self._delivers = False
-        """True from a successful handshake until a message is refused: one read may hold frames on either side."""
+        """True from a successful handshake until a message is refused. Either can happen in the middle of a read."""
         self._reason = ""
         self._reading = False
         self._flush_due = False
         self.last_heard_s = 0.0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop has transports of its own that are no subclass.
+        # uvloop's transports are not subclasses of asyncio.Transport.
         transport = cast(asyncio.Transport, transport)
         self._transport = transport
         sock = transport.get_extra_info("socket")
@@ -129,7 +130,7 @@ class WebSocketConnection(asyncio.Protocol):
                 self._receive(data[at:end])
                 at = end
             self._read_frames(data, at)
-            # What the handler sent leaves before it tidies up (a journal's sync must not hold the next order back).
+            # Flush before `drained`, so that a journal sync there does not delay the next order.
             self._flush()
             if self._is_open:
                 self._handler.drained(self)
@@ -192,12 +193,12 @@ class WebSocketConnection(asyncio.Protocol):
 
     @property
     def refusal(self) -> Response | None:
-        """A server's answer to our handshake, where that was no."""
+        """The server's HTTP response if it refused our handshake; otherwise None."""
         cause = self._protocol.handshake_exc
         return cause.response if isinstance(cause, InvalidStatus) else None
 
     def send(self, data: bytes) -> None:
-        """Send one text message; does nothing on a connection that is no longer open (`closed` was or will be told)."""
+        """Send one text message. Do nothing if the connection is not open; the handler's `closed` reports that."""
         if not self._is_open:
             return
         self._texts.append(data)
@@ -206,14 +207,14 @@ class WebSocketConnection(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._flush)
 
     def ping(self) -> None:
-        """Ask for a sign of life; `last_heard` moves when it comes."""
+        """Send a ping. `last_heard_s` is updated when the pong arrives."""
         if self.is_open:
             self._protocol.send_ping(b"")
             self._collect()
             self._flush()
 
     def close(self, reason: str) -> None:
-        """Say goodbye and close."""
+        """Send a close frame, and close the connection."""
         self._reason = self._reason or reason
         if self.is_open:
             # A close frame has room for 123 bytes, not characters.
@@ -224,7 +225,7 @@ class WebSocketConnection(asyncio.Protocol):
             self._transport.close()
 
     def abort(self, reason: str) -> None:
-        """Cut the connection now."""
+        """Close the connection immediately, without a close frame."""
         self._reason = self._reason or reason
         if self._flush_due:
             self._flush()
@@ -266,7 +267,7 @@ class WebSocketConnection(asyncio.Protocol):
             self.close("binary messages are not part of this protocol")
 
     def _collect(self) -> None:
-        """Take the library's output and state. Call it after each use of the library, to keep the order of frames."""
+        """Collect the library's output and state. Call it after each use of the library, to keep frames in order."""
         self._frame_texts()
         self._output += self._protocol.data_to_send()
         self._is_open = self._transport is not None and self._protocol.state is State.OPEN
@@ -300,7 +301,7 @@ class WebSocketConnection(asyncio.Protocol):
         if pieces and pieces[-1] == b"" and transport.can_write_eof():
             transport.write_eof()
         if not self._is_open and self._protocol.close_expected():
-            # A message that we refused is our word, not the other side's: say which.
+            # If we refused the handshake or a frame, report that cause instead of blaming the peer for closing.
             cause = self._protocol.handshake_exc or self._protocol.parser_exc
             self._reason = self._reason or (f"{cause}" if cause else "closed by the other side")
             transport.close()
