@@ -2,5 +2,5 @@
 
 from kernels import cache
 
-# before any kernel imports numba, which reads the directory once
+# This must run before any kernel imports numba, which reads its cache directory only once.
 cache.use()

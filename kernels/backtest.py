@@ -1,4 +1,4 @@
-"""Tests whether a value at risk was right: how often it was exceeded, and whether that came in clusters."""
+"""Backtests of value at risk: how often losses exceeded it, and whether those violations came in clusters."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from kernels.checks import checked_level
 
 
 class LikelihoodRatio(NamedTuple):
-    """A test's statistic and the probability of a larger one if the model is right."""
+    """A likelihood-ratio statistic and its p-value."""
 
     statistic: float
     p_value: float
 
 
 class TrafficLight(NamedTuple):
-    """Basel's verdict: zone, the probability of as many violations or fewer, and the factor's increase if published."""
+    """The result of Basel's traffic-light test: zone, cumulative binomial probability, and multiplier increase."""
 
     zone: str
     cumulative: float
@@ -27,7 +27,7 @@ class TrafficLight(NamedTuple):
 
 
 def kupiec(violations: int, steps: int, level: float) -> LikelihoodRatio:
-    """Proportion of failures: are violations as frequent as 1 - level? Chi-squared with one degree of freedom.
+    """Test whether violations occur at the rate 1 - level (proportion of failures; chi-squared, 1 degree of freedom).
 
     Source: Kupiec 1995, Techniques for verifying the accuracy of risk measurement models. Raises ValueError for counts
     out of range or a bad level.
@@ -44,10 +44,10 @@ def kupiec(violations: int, steps: int, level: float) -> LikelihoodRatio:
 
 
 def christoffersen(violations: NDArray[np.bool_]) -> LikelihoodRatio:
-    """Independence: is a violation as likely after one as after none? Chi-squared with one degree of freedom.
+    """Test whether a violation is independent of one at the previous step (chi-squared, 1 degree of freedom).
 
-    violations: bool [t], t >= 2, in order of time. Where no step followed a violation, or all did, nothing can be said:
-    statistic 0. Source: Christoffersen 1998, Evaluating interval forecasts. Raises ValueError on another dtype or rank.
+    violations: bool [t], t >= 2, in time order. The statistic is 0 if no step, or every step, follows a violation.
+    Source: Christoffersen 1998, Evaluating interval forecasts. Raises ValueError on another dtype or rank.
     """
     hits = _checked_hits(violations)
     counts = np.zeros((2, 2), np.int64)
@@ -60,7 +60,7 @@ def christoffersen(violations: NDArray[np.bool_]) -> LikelihoodRatio:
 
 
 def conditional_coverage(violations: NDArray[np.bool_], level: float) -> LikelihoodRatio:
-    """Frequency and independence at once: the sum of both statistics, chi-squared with two degrees of freedom."""
+    """Test rate and independence together, by the sum of both statistics (chi-squared, 2 degrees of freedom)."""
     hits = _checked_hits(violations)
     statistic = kupiec(int(hits.sum()), hits.size, level).statistic + christoffersen(hits).statistic
     return LikelihoodRatio(statistic, math.exp(-statistic / 2.0))
@@ -70,11 +70,11 @@ _INCREASES = (0.0, 0.0, 0.0, 0.0, 0.0, 0.40, 0.50, 0.65, 0.75, 0.85, 1.0)
 
 
 def traffic_light(violations: int, steps: int = 250, level: float = 0.99) -> TrafficLight:
-    """Basel's zones: green below a cumulative probability of 95 %, yellow below 99.99 %, then red.
+    """Return Basel's zone: green below a cumulative probability of 95 %, yellow below 99.99 %, otherwise red.
 
-    The increase of the factor is published for 250 steps at 99 % alone, and None elsewhere. Source: Basel Committee
-    1996, Supervisory framework for the use of backtesting, table 2. Raises ValueError for counts out of range or a bad
-    level.
+    The increase of the capital multiplier is published only for 250 steps at 99 %, and is None otherwise. Source: Basel
+    Committee 1996, Supervisory framework for the use of backtesting, table 2. Raises ValueError for counts out of range
+    or a bad level.
     """
     _check_counts(violations, steps)
     cumulative = _binomial_cumulative(violations, steps, 1.0 - checked_level(level))
@@ -97,7 +97,7 @@ def _binomial_cumulative(count: int, trials: int, probability: float) -> float:
 
 
 def _log_likelihood(calm: int, hit: int, probability: float) -> float:
-    """0 log 0 is 0."""
+    """Return the Bernoulli log-likelihood of `hit` violations and `calm` other steps, taking 0 log 0 as 0."""
     total = hit * math.log(probability) if hit else 0.0
     return total + (calm * math.log1p(-probability) if calm else 0.0)
 

@@ -29,17 +29,17 @@ from kernels.numba_version import internals_known
 
 VARIABLE: Final = "NUMBA_CACHE_DIR"
 UNUSED_DAYS_MAX: Final = 7
-"""Other states' directories that no process has opened for this long are removed."""
+"""Days without use after which the cache directory of another version of the kernels is removed."""
 
 _OURS: Final = "TRADETUI_NUMBA_CACHE_DIR"
-"""Marks, for child processes, a directory that this module chose and the user did not."""
+"""Environment variable that tells child processes that this module, not the user, chose the cache directory."""
 
 
 def use() -> Path:
-    """Set NUMBA_CACHE_DIR to a directory for this state of the kernels, unless the user set it. Returns the directory.
+    """Set NUMBA_CACHE_DIR to a directory for the current `state()`, unless the user set it, and return the directory.
 
-    The user's cache folder, or a private temporary one where that cannot be written. A child process takes over its
-    parent's when it runs the same kernels.
+    It lies in the user's cache folder, or in a private temporary folder if that cannot be written. A child process that
+    runs the same kernels reuses its parent's directory.
     """
     chosen = os.environ.get(VARIABLE)
     key = state()
@@ -56,9 +56,9 @@ def use() -> Path:
 
 
 def remove_stale(now_s: float | None = None) -> list[Path]:
-    """Remove the directories of other states, unused for `UNUSED_DAYS_MAX` days; returns what was removed.
+    """Remove other kernel versions' directories that were unused for `UNUSED_DAYS_MAX` days, and return their paths.
 
-    now_s: Unix time, the present by default. Nothing is removed where the user chose the directory.
+    now_s: Unix time, by default the current time. Nothing is removed if the user chose the cache directory.
     """
     current = use()
     if os.environ.get(VARIABLE) != os.environ.get(_OURS):
@@ -72,7 +72,7 @@ def remove_stale(now_s: float | None = None) -> list[Path]:
                 continue
             directory.rename(doomed)
         except FileNotFoundError:
-            # another process of ours, starting at the same time, has removed it
+            # Another process, starting at the same time, has already removed it.
             continue
         shutil.rmtree(doomed)
         removed.append(directory)
@@ -80,25 +80,25 @@ def remove_stale(now_s: float | None = None) -> list[Path]:
 
 
 def mark_compiled(name: str) -> None:
-    """Note that the cache holds this kernel in its present state. Raises OSError where that cannot be written."""
+    """Record that the cache holds the current version of kernel `name`. Raises OSError if it cannot be written."""
     directory = use()
     directory.mkdir(parents=True, exist_ok=True)
     _mark(name).touch()
 
 
 def is_compiled(name: str) -> bool:
-    """Whether some process has marked this kernel, in its present state, as compiled."""
+    """Return whether any process has marked the current version of kernel `name` as compiled."""
     return _mark(name).exists()
 
 
 def _mark(name: str) -> Path:
-    # the key is in the name too: a directory that the user chose outlives an edit
+    # The file name includes the key, because a directory that the user chose stays the same after a source edit.
     return use() / f"{state()}.{name}.compiled"
 
 
 @contextmanager
 def one_compiler() -> Iterator[None]:
-    """Waits until no other process that shares the cache is inside. Raises OSError as `mark_compiled`."""
+    """Hold the cache's lock, so that only one process compiles at a time. Raises OSError if the cache is unwritable."""
     directory = use()
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / "compiling.lock").open("w", encoding="utf-8") as lock:
@@ -108,7 +108,7 @@ def one_compiler() -> Iterator[None]:
 
 @functools.cache
 def state() -> str:
-    """What a compiled kernel depends on: version, then a hash of the sources, Python, numba and the processor."""
+    """Return the cache key: tradetui's version and a hash of the kernel sources, Python, numba and the processor."""
     compiler = f"{sys.implementation.cache_tag} {version('numba')} {internals_known()}"
     digest = hashlib.sha256(f"{compiler}\n{_processor()}".encode())
     for source in sorted(Path(__file__).parent.rglob("*.py")):
@@ -124,9 +124,7 @@ def _version() -> str:
 
 
 def _processor() -> str:
-    """Name and instruction sets, and those that the environment forces, without loading LLVM (which takes longer than
-    everything else here).
-    """
+    """Describe the processor's name and features, including environment overrides, without the slow load of LLVM."""
     forced = (os.environ.get(name, "") for name in ("NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES"))
     words = [platform.machine(), platform.processor(), *forced]
     information = Path("/proc/cpuinfo")
@@ -146,11 +144,11 @@ def _first_usable(roots: Iterable[Path], key: str) -> Path:
     for root in roots:
         try:
             root.mkdir(mode=0o700, parents=True, exist_ok=True)
-            # a link could be turned elsewhere after the check
+            # Resolve symbolic links, which could be redirected after the ownership check.
             directory = root.resolve() / key
             directory.mkdir(mode=0o700, exist_ok=True)
         except OSError:
-            # read-only or full: the next one
+            # Read-only or full: try the next candidate.
             continue
         if _usable(directory):
             return directory
@@ -160,7 +158,7 @@ def _first_usable(roots: Iterable[Path], key: str) -> Path:
 
 
 def _usable(directory: Path) -> bool:
-    """Writable, and nobody else may put a file there. Notes the time of use."""
+    """Return whether this user, and no other, can write to `directory`. Also update its time of last use."""
     try:
         os.utime(directory)
         owned = [path.stat() for path in (directory, directory.parent)]

@@ -8,22 +8,22 @@ import numpy as np
 from numpy.typing import NDArray
 
 LARGEST: Final = 1e15
-"""Squared differences of larger numbers would overflow float32."""
+"""Largest magnitude accepted in an array; sums of squared differences of larger numbers could overflow float32."""
 
 _SMALL: Final = 10_000
-"""Above, BLAS would wake other threads."""
+"""Largest array size for the fast check by dot product; for larger arrays BLAS would start other threads."""
 
 _RANK: Final = {1: "one dimension", 2: "two dimensions", 3: "three dimensions"}
 
 
 def checked(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray[Any]:
-    """A read-only view of the array, C-contiguous (copied if it was not).
+    """Validate `array` and return a read-only, C-contiguous view of it, copying only if it is not contiguous.
 
-    Raises ValueError when it is no numpy array of that dtype and rank, or holds NaN, infinity or a magnitude above
+    Raises ValueError if it is not a numpy array of that dtype and rank, or holds NaN, infinity or a magnitude above
     `LARGEST`.
     """
     values = shaped(name, array, dtype, rank)
-    # the sum of their squares tells in half the time that small arrays are sound; NaN fails all comparisons
+    # For small arrays, checking the sum of squares takes half the time. NaN fails the comparison.
     if values.size <= _SMALL and values.dtype.kind == "f" and np.vdot(values, values) <= LARGEST:
         return values
     if values.size and not (values.max() <= LARGEST and values.min() >= -LARGEST):
@@ -47,10 +47,10 @@ def shaped(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray
 
 
 def read_only(array: NDArray[Any]) -> NDArray[Any]:
-    """A view that nobody can write to.
+    """Return a read-only view of `array`.
 
-    Whatever a compiled function only reads goes to it like this: numba compiles it once for arrays that can be written
-    and once more for those that cannot, and the second time would be while a node trades.
+    Pass every input of a compiled function this way. numba compiles separately for writable and read-only arrays, and
+    the second compilation would happen while a node trades.
     """
     view = array.view()
     view.setflags(write=False)
@@ -58,7 +58,7 @@ def read_only(array: NDArray[Any]) -> NDArray[Any]:
 
 
 def checked_series(name: str, values: Any) -> NDArray[np.float64]:
-    """A series as float64 [m], m >= 1. Raises ValueError as `checked` for float32 or float64, and when it is empty."""
+    """Validate a non-empty float32 or float64 series like `checked`, and return it as float64 [m]."""
     dtype = np.float32 if getattr(values, "dtype", None) == np.float32 else np.float64
     series = checked(name, values, dtype, 1).astype(np.float64)
     if not series.size:
@@ -67,14 +67,14 @@ def checked_series(name: str, values: Any) -> NDArray[np.float64]:
 
 
 def checked_band(band: int) -> int:
-    """A Sakoe-Chiba half width. Raises ValueError when it is negative or not a whole number."""
+    """Validate and return the half-width of a Sakoe-Chiba band. Raises ValueError unless it is an integer >= 0."""
     if isinstance(band, bool) or not isinstance(band, (int, np.integer)) or band < 0:
         raise ValueError(f"band must be a whole number of steps, 0 or more, got {band!r}")
     return int(band)
 
 
 def checked_level(level: float) -> float:
-    """A confidence level. Raises ValueError outside (0.5, 1)."""
+    """Validate and return a confidence level. Raises ValueError outside (0.5, 1)."""
     if not 0.5 < level < 1.0:
         raise ValueError(f"level must lie between 0.5 and 1 (0.95 is 95 %), got {level!r}")
     return float(level)

@@ -17,9 +17,9 @@ from kernels.numba_version import internals_known
 __all__ = ["BORROWING", "njit"]
 
 BORROWING: Final[dict[str, Any]] = {"_nrt": False} if internals_known() else {}
-"""Options of `njit` for an inner function that neither makes nor returns an array.
+"""`njit` options that turn off reference counting, for an inner function that neither allocates nor returns an array.
 
-Without them numba counts the references to each array in each call: atomically, and with all vector registers saved.
+Otherwise numba counts the references to each array in each call, atomically and with all vector registers saved.
 """
 
 _HERE: Final = Path(__file__).resolve().parent
@@ -29,11 +29,11 @@ if internals_known():
     from numba.core.runtime.nrt import rtsys
 
     class KernelLocator(UserProvidedCacheLocator):
-        """Has all installations of one state of the kernels use one folder of `cache.use()`."""
+        """Makes all installations of the same kernel sources share one cache folder within `cache.use()`."""
 
         @classmethod
         def from_function(cls, py_func: Any, py_file: str) -> Any:
-            """None, which leaves a function to numba's own locators, for one that is not ours."""
+            """Return None for a function outside `kernels`, which leaves it to numba's own locators."""
             if _HERE not in Path(py_file).resolve().parents:
                 return None
             return super().from_function(py_func, py_file)  # type: ignore[no-untyped-call]

@@ -23,13 +23,13 @@ from kernels.dtw_pair import pair_distance
 from kernels.readiness import is_compiled
 
 CONSTANT: Final = 1e-7
-"""A row that departs from its mean by no more than this share of its largest magnitude is constant: rounding."""
+"""A row counts as constant if it deviates from its mean by at most this fraction of its largest magnitude."""
 TINY: Final = float(np.finfo(np.float64).tiny / np.finfo(np.float64).eps)
-"""So is one that departs by less than this: its mean has no digits left."""
+"""A row also counts as constant if it deviates from its mean by at most this, where float64 underflows."""
 
 
 def z_normalise(windows: NDArray[Any]) -> NDArray[np.float32]:
-    """Each row minus its mean, over its population standard deviation.
+    """Return each row minus its mean, divided by its population standard deviation.
 
     windows: float32 or float64 [n, m], m >= 1. Returns float32 [n, m]; a constant row becomes zeros. Computed in
     float64. Raises ValueError on NaN, infinity, or another dtype or rank.
@@ -41,7 +41,7 @@ def z_normalise(windows: NDArray[Any]) -> NDArray[np.float32]:
     rows -= rows.mean(axis=1, keepdims=True)
     peak = np.abs(rows).max(axis=1, keepdims=True)
     constant = peak <= np.maximum(CONSTANT * np.abs(windows).max(axis=1, keepdims=True), TINY)
-    # By the peak first: squares of very small numbers leave the range of float64.
+    # Divide by the peak first, because the squares of very small numbers underflow float64.
     rows /= np.where(constant, 1.0, peak)
     deviation = np.sqrt((rows * rows).mean(axis=1, keepdims=True))
     rows /= np.where(constant, 1.0, deviation)
@@ -50,7 +50,7 @@ def z_normalise(windows: NDArray[Any]) -> NDArray[np.float32]:
 
 
 def dtw_distance_python(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
-    """The distance of two series in plain Python: the baseline that everything else is held against.
+    """Return the DTW distance of two series in plain Python. This is the reference for all other implementations.
 
     a, b: float32 or float64 [m], m >= 1. Raises ValueError on unequal or no length, NaN, infinity, or a negative band.
     """
@@ -72,7 +72,7 @@ def _distance_of_lists(a: list[float], b: list[float], band: int) -> float:
 
 
 def library_distances_python(window: NDArray[np.float32], patterns: NDArray[np.float32], band: int) -> NDArray[Any]:
-    """One window against every pattern in plain Python.
+    """Return the DTW distance from one window to every pattern, computed in plain Python.
 
     window: float32 [m]; patterns: float32 [n, m]. Returns float32 [n]. Raises ValueError as `dtw_distance_python`.
     """
@@ -96,7 +96,7 @@ def library_distances_python_range(
 
 
 def dtw_distance(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
-    """The distance of two series, compiled, in float64: the bits of `dtw_distance_python`.
+    """Return the DTW distance of two series from a compiled float64 kernel, bit-identical to `dtw_distance_python`.
 
     a, b: float32 or float64 [m], m >= 1. Raises ValueError on unequal or no length, NaN, infinity, or a negative band.
     """
@@ -107,7 +107,7 @@ def dtw_distance(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
 def library_distances_scalar(
     window: NDArray[np.float32], patterns: NDArray[np.float32], band: int
 ) -> NDArray[np.float32]:
-    """One window against every pattern, one pair after another, compiled, float64 inside.
+    """Return the DTW distance from one window to every pattern, from a compiled float64 kernel, one pair at a time.
 
     window: float32 [m]; patterns: float32 [n, m]. Returns float32 [n]. Raises ValueError as `dtw_distance`.
     """

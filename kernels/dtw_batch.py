@@ -1,15 +1,14 @@
 """Dynamic time warping of windows against a whole library: LANES patterns per vector, TILE window steps per tile.
 
-Same convention as `kernels.dtw`. The library is kept as structure of arrays, `blocks[block, step, lane]`, so that one
-load takes one step of LANES patterns. The recurrence runs over tiles of a few window steps whose cells stay in
-registers; only the tile's last row goes to memory. How many fit is in `kernels.instruction_sets`. Nothing allocates
-inside the loops.
+Same convention as `kernels.dtw`. The library is kept as a structure of arrays, `blocks[block, step, lane]`, so that one
+load reads one step of LANES patterns. The recurrence runs over tiles of a few window steps whose cells stay in
+registers; only a tile's last row goes to memory. `kernels.instruction_sets` gives the sizes. The loops do not allocate.
 
-One thread, on purpose. Two over numba's omp layer were measured on two shared cores, 60 interleaved rounds while other
-processes wanted those cores (load 24), as they do in a swarm. On their best rounds they take half the time (20 windows,
-1,000 patterns, m = 64: 453 against 891 us); on the median round one thread waits at the barrier for the other, which is
-not running: 28,000 against 990 us. No size from 11 us to 67 ms of work won with 95 % confidence; the nearest was 10,000
-patterns, 1.07 times (0.96 to 1.27). Processes share the work better: each node, or worker of mining, has its own.
+The kernel is single-threaded on purpose. Two threads (numba's omp layer) were measured in 60 interleaved rounds on two
+cores that other processes also used (load 24), as in a swarm. With 20 windows, 1,000 patterns and m = 64, their best
+round took 453 us against 891 us. Their median took 28,000 us against 990 us, because one thread waits at the barrier
+while the other is descheduled. No workload from 11 us to 67 ms gained with 95 % confidence; the closest was 10,000
+patterns, at 1.07 times (0.96 to 1.27). Parallelism comes from processes instead: nodes and mining workers.
 """
 
 from __future__ import annotations
@@ -39,18 +38,18 @@ from kernels.simd import (
 )
 
 TILE: Final = INSTRUCTIONS.tile
-"""Window steps to a tile. Rows of a tile overlap in at least one column only if TILE <= 2 * band + 2."""
+"""Window steps per tile. The rows of a tile share at least one column only if TILE <= 2 * band + 2."""
 
 _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
 
 
 def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
-    """The library as structure of arrays.
+    """Rearrange the patterns into blocks of LANES, as a structure of arrays.
 
-    patterns: float32 [n, m], n and m >= 1. Returns float32 [ceil(n / LANES), m, LANES], the last block filled up
-    with zeros; not to be stored, the lanes depend on the processor. Raises ValueError on NaN, infinity, magnitudes
-    above 1e15, or another dtype, rank or no size.
+    patterns: float32 [n, m], n and m >= 1. Returns float32 [ceil(n / LANES), m, LANES], the last block padded with
+    zeros. Do not store the result: LANES depends on the processor. Raises ValueError on NaN, infinity, magnitudes above
+    1e15, another dtype or rank, or an empty array.
     """
     patterns = checked("patterns", patterns, np.float32, 2)
     n, m = patterns.shape
@@ -67,11 +66,11 @@ def pack_patterns(patterns: NDArray[np.float32]) -> NDArray[np.float32]:
 def library_distances_batch(
     windows: NDArray[np.float32], blocks: NDArray[np.float32], n: int, band: int
 ) -> NDArray[np.float32]:
-    """Every window against every pattern in one compiled call that releases the interpreter lock.
+    """Return the DTW distance from every window to every pattern, in one compiled call that releases the GIL.
 
-    windows: float32 [q, m]; blocks: of `pack_patterns`; n: the count of patterns. Returns float32 [q, n]. Sums are
-    float32: they agree with the float64 reference to its rounding (relative error about 1e-6 at m = 64). Raises
-    ValueError on NaN, infinity, magnitudes above 1e15, or wrong dtype, rank or shape.
+    windows: float32 [q, m]; blocks: from `pack_patterns`; n: the number of patterns. Returns float32 [q, n]. Sums are
+    float32, so the relative error against the float64 reference is about 1e-6 at m = 64. Raises ValueError on NaN,
+    infinity, magnitudes above 1e15, or wrong dtype, rank or shape.
     """
     windows = checked("windows", windows, np.float32, 2)
     blocks = checked_blocks(blocks, n, windows.shape[1])
@@ -85,7 +84,7 @@ def library_distances_batch(
 
 
 def checked_blocks(blocks: Any, n: int, m: int) -> NDArray[np.float32]:
-    """The packed library, if it fits n patterns of m steps; else ValueError."""
+    """Return `blocks` as a read-only view. Raises ValueError unless its shape fits n patterns of m steps."""
     packed = shaped("blocks", blocks, np.float32, 3)
     if n < 1 or packed.shape != (-(-n // LANES), m, LANES):
         wanted = (-(-n // LANES), m, LANES)
@@ -95,14 +94,14 @@ def checked_blocks(blocks: Any, n: int, m: int) -> NDArray[np.float32]:
 
 @njit(cache=True)
 def cell(q: Any, y: Any, above: Any, diagonal: Any, left: Any) -> Any:
-    """One cell of LANES warping matrices."""
+    """Compute one cell of LANES warping matrices at once."""
     difference = subtract(q, y)
     return multiply_add(difference, difference, minimum_non_negative(minimum_non_negative(above, diagonal), left))
 
 
 @njit(cache=True, **BORROWING)
 def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int = 0) -> None:
-    """Row i of the matrices of one block. row: the row above, replaced; element `at` is the column before the first."""
+    """Replace row i - 1 of one block's matrices, in `row`, with row i. Element `at` is the column before the first."""
     infinite = splat(_INFINITY)
     q = splat(window[i])
     first = max(0, i - band)
@@ -117,9 +116,9 @@ def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row:
 
 @njit(cache=True, **BORROWING)
 def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int) -> None:
-    """Rows i and i + 1. row: row i - 1 from element `at` on, replaced by row i + 1 from element `at` - 1 on.
+    """Compute rows i and i + 1. `row` holds row i - 1 from element `at`, and receives row i + 1 from element `at` - 1.
 
-    So what is the diagonal of one column is overwritten by the next, and needs no register until then.
+    With this shift a value stays in memory until it has been used as a diagonal, so it needs no register.
     """
     infinite = splat(_INFINITY)
     q0, q1 = splat(window[i]), splat(window[i + 1])
@@ -140,10 +139,10 @@ def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row
 
 @njit(cache=True, **BORROWING)
 def four_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any) -> None:
-    """Rows i to i + 3, band >= 1. row: row i - 1, replaced by row i + 3.
+    """Compute rows i to i + 3, for band >= 1. `row` holds row i - 1, and receives row i + 3.
 
-    Column j of row i + k is open for i + k - band <= j <= i + k + band: the four rows start one after another on the
-    left edge (prologue), run together, and end one after another on the right edge (epilogue).
+    Row i + k covers the columns i + k - band <= j <= i + k + band. So the four rows start one after another on the left
+    edge (prologue), run together, and end one after another on the right edge (epilogue).
     """
     infinite = splat(_INFINITY)
     q0, q1, q2, q3 = splat(window[i]), splat(window[i + 1]), splat(window[i + 2]), splat(window[i + 3])
@@ -198,7 +197,7 @@ def four_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, ro
 
 @njit(cache=True, **BORROWING)
 def _lowest(row: Any, first: int, stop: int) -> Any:
-    """The lowest cost in columns first..stop-1 of the latest row, over all lanes."""
+    """Return the lowest cost in columns first..stop-1 of the latest row, over all lanes."""
     lowest = splat(_INFINITY)
     for j in range(first, stop):
         lowest = minimum_non_negative(lowest, load(row, (j + 1) * LANES))
@@ -207,7 +206,7 @@ def _lowest(row: Any, first: int, stop: int) -> Any:
 
 @njit(cache=True)
 def new_row(m: int) -> Any:
-    """Scratch of `block_distances` for patterns of m steps; it begins at a cache line."""
+    """Allocate the cache-aligned scratch row that `block_distances` needs for patterns of m steps."""
     size = (m + 1 + (m // 2 if TILE == 2 else 0)) * LANES
     room = np.empty(size + CACHE_LINE, np.float32)
     first = -np.int64(room.ctypes.data // 4) % CACHE_LINE
@@ -216,19 +215,19 @@ def new_row(m: int) -> Any:
 
 @njit(cache=True, **BORROWING)
 def block_distances(window: Any, blocks: Any, base: int, band: int, row: Any, out: Any, limit: Any) -> bool:
-    """One window against one block; `out` [LANES] gets the distances. False when all are known to exceed `limit`.
+    """Fill `out` [LANES] with one window's distances to one block. Return False early if all must exceed `limit`.
 
-    row: scratch of `new_row`; (m + 1) * LANES elements are enough, and slower where tiles have two rows. A row's lowest
-    cost never falls from one row to the next, so a row above the limit ends the block.
+    row: scratch from `new_row`; (m + 1) * LANES elements also work, but are slower if TILE is 2. The lowest cost never
+    falls from one row to the next, so a row above the limit ends the block.
     """
     m = window.size
     infinite = splat(_INFINITY)
-    # where the row begins: each tile of two rows moves it down by one
+    # The offset of the current row within `row`; each two-row tile lowers it by one.
     at = row.size // LANES - m - 1 if TILE == 2 else 0
     for j in range(at + 1, at + 1 + (min(m, band + 1) if TILE == 2 else m)):
         store(row, j * LANES, infinite)
     store(row, at * LANES, splat(_ZERO))
-    # for a literal 0 numba would compile the rows once more
+    # A literal 0 would make numba compile the row functions a second time.
     i: Any = np.int64(0)
     while i < m:
         if TILE == 2 and at > 0 and i + 2 <= m:

@@ -1,8 +1,8 @@
 """Dynamic time warping of one pair inside compiled code: four rows per tile, their cells in registers, float64.
 
-Same convention as `kernels.dtw`. One row after another waits for each cell's left neighbour, a minimum and a sum; four
-rows at once run as a wave front, so four such chains overlap. The operations of every cell are those of the plain form,
-so the result is the same to the last bit. Other kernels may call `pair_distance`; it checks nothing.
+Same convention as `kernels.dtw`. Within a row, each cell must wait for its left neighbour; computing four rows as a
+wavefront overlaps four such dependency chains. Each cell's operations are those of the plain Python version, so the
+result is bit-identical. Other kernels may call `pair_distance`; it does not check its arguments.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ _INFINITY: Final = math.inf
 
 @njit(cache=True, nogil=True, **BORROWING)
 def pair_distance(a: Any, b: Any, band: int, row: Any) -> float:
-    """The distance of a and b, float64 [m] each, m >= 1, |i - j| <= band. row: scratch float64 [m + 1]."""
+    """Return the DTW distance of a and b, float64 [m] each, m >= 1. row: scratch, float64 [m + 1]."""
     m = a.size
     for j in range(m + 1):
         row[j] = _INFINITY
     row[0] = 0.0
     i = 0
-    # rows of a tile overlap only from band 1 on
+    # the rows of a tile overlap only if band >= 1
     while band >= 1 and i + TILE <= m:
         _four_rows(a, i, b, band, row)
         # only the very first cell may be reached from outside the matrix
@@ -40,7 +40,7 @@ def pair_distance(a: Any, b: Any, band: int, row: Any) -> float:
 @njit(inline="always")
 def _cell(q: float, y: float, above: float, diagonal: float, left: float) -> float:
     difference = q - y
-    # numba's min() also looks for NaN, and there is none
+    # numba's min() would also test for NaN, which cannot occur here
     lowest = above if above < diagonal else diagonal
     lowest = lowest if lowest < left else left
     return difference * difference + lowest
@@ -48,7 +48,7 @@ def _cell(q: float, y: float, above: float, diagonal: float, left: float) -> flo
 
 @njit(cache=True, **BORROWING)
 def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
-    """Row i; row: the row above, replaced; element 0 is the column before the first."""
+    """Replace row i - 1, in `row`, with row i. Element 0 is the column before the first."""
     q = a[i]
     first = max(0, i - band)
     diagonal = row[first]
@@ -62,7 +62,7 @@ def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
 
 @njit(cache=True, **BORROWING)
 def _four_rows(a: Any, i: int, b: Any, band: int, row: Any) -> None:
-    """Rows i to i + 3; the columns start and end as in `kernels.dtw_batch.four_rows`."""
+    """Compute rows i to i + 3, with the same prologue and epilogue as `kernels.dtw_batch.four_rows`."""
     m = b.size
     q0, q1, q2, q3 = a[i], a[i + 1], a[i + 2], a[i + 3]
     c0 = c1 = c2 = c3 = _INFINITY

@@ -1,8 +1,8 @@
-"""The warping path of one pair of series of any lengths, within any region.
+"""Computes the DTW path of two series of any lengths, within any region.
 
-Same cost as `kernels.dtw`. A *region* says which cells (i, j) a path may use: `first[i] <= j < stop[i]`. Two are
-given: the Sakoe-Chiba band (1978), around the straight line between the corners where lengths differ, and the Itakura
-parallelogram (1975).
+Same cost as `kernels.dtw`. A *region* defines the cells (i, j) that a path may use: `first[i] <= j < stop[i]`. Two are
+provided: the Sakoe-Chiba band (1978), which follows the straight line between the corners if the lengths differ, and
+the Itakura parallelogram (1975).
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ class Region(NamedTuple):
     first: NDArray[np.int64]
     """int64 [n], first column of each row."""
     stop: NDArray[np.int64]
-    """int64 [n], the column after its last."""
+    """int64 [n], one past the last column of each row."""
     columns: int
 
 
 def sakoe_chiba(n: int, m: int, band: int) -> Region:
-    """Cells at most `band` steps of the longer series from the line between the corners; |i - j| <= band where n = m.
+    """Return the region within `band` steps of the line between the corners; for n = m, that is |i - j| <= band.
 
-    A series of one step meets every step of the other. Raises ValueError for a length below 1, or a band too narrow for
-    any path, and says how wide it must be.
+    The band is measured in steps of the longer series. A series of length 1 matches every step of the other. Raises
+    ValueError for a length below 1, or for a band too narrow for any path; the message gives the minimum.
     """
     _lengths(n, m)
     band = checked_band(band)
@@ -42,7 +42,7 @@ def sakoe_chiba(n: int, m: int, band: int) -> Region:
         return Region(np.zeros(n, np.int64), np.full(n, m, np.int64), m)
     region = _band_region(n, m, band)
     if not _passable(region):
-        # a diagonal step goes longer - shorter off the line, from one side of it to the other at best
+        # A diagonal step drifts `longer - shorter` from the line; at best it crosses from one side to the other.
         least = max(band + 1, -(-(longer - shorter) // (2 * shorter)))
         while not _passable(_band_region(n, m, least)):
             least += 1
@@ -52,7 +52,7 @@ def sakoe_chiba(n: int, m: int, band: int) -> Region:
 
 def _band_region(n: int, m: int, band: int) -> Region:
     reach = band * (min(n, m) - 1)
-    # |i (m - 1) - j (n - 1)| <= reach, in whole numbers
+    # |i (m - 1) - j (n - 1)| <= reach, in integer arithmetic
     centre = np.arange(n, dtype=np.int64) * (m - 1)
     first = -((reach - centre) // (n - 1))
     stop = (centre + reach) // (n - 1) + 1
@@ -60,16 +60,15 @@ def _band_region(n: int, m: int, band: int) -> Region:
 
 
 def _passable(region: Region) -> bool:
-    """Whether a path gets from corner to corner, in a region whose rows begin and end no earlier than those before."""
+    """Return whether a path connects the region's corners. `first` and `stop` must be non-decreasing."""
     first, stop, _ = region
     return not ((first >= stop).any() or (first[1:] > stop[:-1]).any())
 
 
 def itakura(n: int, m: int, slope: float = 2.0) -> Region:
-    """The parallelogram between lines of `slope` and 1 / `slope` times m / n from both corners.
+    """Return the Itakura parallelogram: lines from both corners, at `slope` and 1 / `slope` times m / n.
 
-    slope: above 1. Raises ValueError for a length below 1, a slope of 1 or less, or lengths between which the
-    parallelogram has no path of whole steps.
+    Raises ValueError for a length below 1, a slope of 1 or less, or a parallelogram that contains no path.
     """
     _lengths(n, m)
     if not (slope > 1.0 and math.isfinite(slope)):
@@ -78,7 +77,7 @@ def itakura(n: int, m: int, slope: float = 2.0) -> Region:
         return Region(np.zeros(n, np.int64), np.full(n, m, np.int64), m)
     done = np.arange(n) * ((m - 1) / (n - 1))
     left = (m - 1) - done
-    # a hair's breadth, so that a corner that rounding moved still belongs to it
+    # keeps cells on the boundary inside the region despite rounding
     tolerance = 1e-9 * m
     first = np.ceil(np.maximum(done / slope, (m - 1) - slope * left) - tolerance).astype(np.int64)
     stop = np.floor(np.minimum(slope * done, (m - 1) - left / slope) + tolerance).astype(np.int64) + 1
@@ -89,19 +88,19 @@ def itakura(n: int, m: int, slope: float = 2.0) -> Region:
 
 
 def dtw_distance_within(a: NDArray[Any], b: NDArray[Any], region: Region) -> float:
-    """The distance of two series, float64 inside, along the best path within the region.
+    """Return the DTW distance of two series along the best path within `region`, computed in float64.
 
-    a: float32 or float64 [n]; b: [m]; region: for n and m. Raises ValueError on no length, NaN, infinity, another dtype
-    or rank, or a region for other lengths.
+    a: float32 or float64 [n]; b: [m]; region: for n and m. Raises ValueError on an empty series, NaN, infinity, another
+    dtype or rank, or a region for other lengths.
     """
     first, second = _checked(a, b, region)
     return float(_moves(first, second, region.first, region.stop, np.empty((2, second.size + 1)), None))
 
 
 def dtw_path(a: NDArray[Any], b: NDArray[Any], region: Region) -> tuple[float, NDArray[np.int64]]:
-    """The distance as `dtw_distance_within`, and its path: int64 [k, 2], pairs (i, j) from the first to the last cell.
+    """Return the distance of `dtw_distance_within` and its path: int64 [k, 2], the cells (i, j) from first to last.
 
-    Of equally cheap predecessors the diagonal one is taken, then (i - 1, j). Keeps n * m bytes. Raises ValueError as
+    Ties go to the diagonal predecessor, then to (i - 1, j). Uses n * m bytes. Raises ValueError as
     `dtw_distance_within`.
     """
     first, second = _checked(a, b, region)
@@ -113,7 +112,7 @@ def dtw_path(a: NDArray[Any], b: NDArray[Any], region: Region) -> tuple[float, N
 
 @njit(cache=True, nogil=True)
 def _moves(a: Any, b: Any, first: Any, stop: Any, rows: Any, moves: Any) -> float:
-    """The distance; notes in `moves`, unless None, where each cell came from."""
+    """Return the DTW distance, and record each cell's predecessor in `moves` unless that is None."""
     above, here = rows[0], rows[1]
     for j in range(b.size + 1):
         above[j] = np.inf
@@ -121,7 +120,7 @@ def _moves(a: Any, b: Any, first: Any, stop: Any, rows: Any, moves: Any) -> floa
     above[0] = 0.0
     for i in range(a.size):
         left = np.inf
-        # what row i - 2 left behind on both sides of this row's columns
+        # Clear the stale values of row i - 2 on both sides of this row's columns.
         here[first[i]] = np.inf
         for j in range(first[i], stop[i]):
             lowest, move = above[j], _DIAGONAL
@@ -142,7 +141,7 @@ def _moves(a: Any, b: Any, first: Any, stop: Any, rows: Any, moves: Any) -> floa
 
 @njit(cache=True)
 def _trace(moves: Any, path: Any) -> int:
-    """Fill `path` from its end; returns where it begins."""
+    """Trace `moves` backwards, filling `path` from its end, and return the index of the path's first cell."""
     i, j = moves.shape[0] - 1, moves.shape[1] - 1
     at = path.shape[0] - 1
     path[at] = i, j

@@ -1,9 +1,8 @@
-"""Live windows that slide by one step at a time: normalised, with their envelopes, without starting over.
+"""Updates z-normalised price windows and their envelopes incrementally as they slide by one step.
 
-A step brings one new value a window. Its mean and deviation come from running sums; of its envelope (least and greatest
-value within `band` steps, Lemire 2009) only what the two ends cut off is new, 3 band + 2 values instead of the whole
-length. Envelopes are kept of the prices: normalising is monotone, so that the normalised envelope is, to the bit, the
-envelope of the normalised window.
+Each step adds one value per window. Mean and deviation come from running sums. Of the envelope (the minimum and maximum
+within `band` steps, Lemire 2009), only the two ends are recomputed, from 3 * band + 2 values. Envelopes are kept for
+the raw prices: normalising is monotone, so the normalised envelope is exactly the envelope of the normalised window.
 """
 
 from __future__ import annotations
@@ -21,34 +20,37 @@ from kernels.readiness import is_compiled
 
 _SUM, _SQUARES, _REFERENCE, _PEAK, _SLIDES = range(5)
 _PEAK_MAX: Final = 1e3
-"""Times the present sum of squared deviations that the running sum of squares may have been: above, both are made anew.
-With `_SLIDES_MAX` it bounds what cancels, a drift and a spike that has left alike: 1e3 * 1e3 * 1.1e-16 of the variance.
+"""The running sums are recomputed if their peak sum of squares exceeds this multiple of the current squared deviations.
+
+With `_SLIDES_MAX`, this bounds the cancellation error from a drift or a past spike to 1e3 * 1e3 * 1.1e-16 of the
+variance.
 """
 _SLIDES_MAX: Final = 1_000
 _SMALL: Final = 1e-200
-"""Below, squares come near to the least number there is, and the sums are made anew from scaled values."""
+"""Variance below which squares may underflow, so the statistics are recomputed from scaled values."""
 
 
 class SlidingWindows(NamedTuple):
-    """State of `slide`, and its result; made by `start_sliding`. `slide` writes into these arrays."""
+    """Sliding windows and their running statistics. `start_sliding` creates them, and `slide` updates them in place."""
 
     windows: NDArray[np.float32]
-    """float32 [q, m], as `kernels.dtw.z_normalise` has them to float32 rounding."""
+    """float32 [q, m], the normalised windows; equal to `kernels.dtw.z_normalise` within float32 rounding."""
     hulls: NDArray[np.float32]
-    """float32 [q, 2, m]: least, then greatest of each window within `band` steps; for `library_topk`."""
+    """float32 [q, 2, m], the lower and upper envelope of each normalised window, for `library_topk`."""
     values: NDArray[np.float64]
-    """float64 [q, m], the series as they are, the newest last."""
+    """float64 [q, m], the raw values, newest last."""
     envelopes: NDArray[np.float64]
-    """float64 [q, 2, m] of `values`."""
+    """float64 [q, 2, m], the lower and upper envelopes of `values`."""
     sums: NDArray[np.float64]
-    """float64 [q, 5]: sum and sum of squares of what is above a reference, the reference, the largest sum of squares
-    since these were made, and slides since then."""
+    """float64 [q, 5]: the sum and the sum of squares of the values minus a reference, that reference, and, since the
+    last recomputation, the peak sum of squares and the number of slides."""
     band: int
 
 
 def start_sliding(values: NDArray[np.float64], band: int) -> SlidingWindows:
-    """values: float64 [q, m], m >= 1. Raises ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype or rank,
-    or a negative band.
+    """Create sliding windows from `values`, float64 [q, m], m >= 1.
+
+    Raises ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype or rank, or a negative band.
     """
     values = checked("values", values, np.float64, 2).copy()
     q, m = values.shape
@@ -70,10 +72,10 @@ def start_sliding(values: NDArray[np.float64], band: int) -> SlidingWindows:
 
 
 def slide(state: SlidingWindows, newest: NDArray[np.float64]) -> SlidingWindows:
-    """Every window one step on: its oldest value leaves, `newest` float64 [q] comes. Returns `state`, changed in place.
+    """Drop each window's oldest value and append `newest`, float64 [q]. Returns `state`, changed in place.
 
-    Normalised values differ from `z_normalise` of the same windows by at most 2e-7 and 2e-7 of their size. Raises
-    ValueError as `start_sliding`, or when the sizes do not fit; then nothing is changed.
+    Normalised values match `z_normalise` of the same windows to within 2e-7 plus 2e-7 of their magnitude. Raises
+    ValueError as `start_sliding`, or if the sizes differ; nothing is changed then.
     """
     newest = checked("newest", newest, np.float64, 1)
     if newest.size != state.values.shape[0]:
@@ -88,7 +90,7 @@ def slide(state: SlidingWindows, newest: NDArray[np.float64]) -> SlidingWindows:
 
 
 def _in_numpy(state: SlidingWindows) -> None:
-    """The whole state from its values. Sums are left for the compiled form to make: its reference is never near."""
+    """Recompute the state from its values in numpy. The sums become NaN, so the compiled kernel will rebuild them."""
     state.windows[:] = z_normalise(state.values)
     for place, of_windows, of_values in zip(
         (0, 1),
@@ -151,7 +153,7 @@ def _slide_envelope(row: Any, band: int, bounds: Any) -> None:
         low = min(low, row[j])
         high = max(high, row[j])
     lower[last], upper[last] = low, high
-    # the ends: one value more a step towards the middle
+    # At both ends, each step towards the middle covers one more value.
     low = high = row[0]
     for j in range(band):
         low, high = min(low, row[j]), max(high, row[j])
@@ -168,7 +170,7 @@ def _slide_envelope(row: Any, band: int, bounds: Any) -> None:
 
 @njit(cache=True)
 def _measured_anew(row: Any, running: Any) -> Any:
-    """Mean and standard deviation in two passes, 0 for a constant row; the running sums begin again at that mean."""
+    """Return a row's mean and standard deviation (0 if constant) in two passes, and reset its running sums."""
     m = row.size
     total = 0.0
     largest = 0.0
@@ -196,7 +198,7 @@ def _measured_anew(row: Any, running: Any) -> Any:
 
 @njit(cache=True)
 def _normalise(row: Any, bounds: Any, mean: float, deviation: float, window: Any, hull: Any) -> None:
-    """The same monotone map of the values and of their envelope; zeros for a constant row."""
+    """Normalise `row` into `window` and its envelope `bounds` into `hull`; a constant row gives zeros."""
     m = row.size
     largest = 0.0
     peak = 0.0

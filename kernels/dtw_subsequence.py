@@ -1,12 +1,12 @@
-"""The window of a long series nearest to a query under DTW, each window z-normalised: UCR-style search, exact.
+"""Finds the z-normalised window of a long series that is nearest to a query under DTW: an exact UCR-style search.
 
-Same convention as `kernels.dtw`. After Rakthanmanon et al. 2012, Searching and mining trillions of time series
-subsequences under dynamic time warping: LB_Keogh against the query's envelope, steps in order of the query's magnitude,
-then LB_Keogh the other way round, then the distance, abandoned early. Here neighbouring windows are the lanes of a
-vector, so that a load takes one step of all of them, and survivors are gathered into full vectors first.
+Same convention as `kernels.dtw`. It follows Rakthanmanon et al. 2012, Searching and mining trillions of time series
+subsequences under dynamic time warping: LB_Keogh against the query's envelope, with steps ordered by the query's
+magnitude, then the reverse LB_Keogh, then the distance with early abandoning. Neighbouring windows are the lanes of a
+vector, so one load reads a step of all of them. Windows that pass the bounds are gathered into full vectors.
 
-The bounds work on float32 numbers that differ from the exact ones by rounding. LB_Keogh is a distance to a box, so it
-moves by no more than they do; that slack is taken off it, and no window is lost. Distances are of exact numbers.
+The bounds use float32 values with rounding errors. LB_Keogh is a distance to a box, so its error is no larger than
+theirs; this slack is subtracted, so no window is wrongly pruned. Distances use exactly normalised values.
 """
 
 from __future__ import annotations
@@ -25,21 +25,21 @@ from kernels.dtw_topk import envelope
 from kernels.simd import LANES, load, maximum, multiply, multiply_add, smallest_lane, splat, store, subtract
 
 CHUNK: Final = 1024
-"""Windows whose running sums start afresh from the same origin, which keeps rounding small."""
+"""Number of windows after which the running sums restart from a new origin, to keep rounding errors small."""
 _ROUNDING: Final = 4 * float(np.finfo(np.float32).eps)
 _DOUBTFUL: Final = 1e-5
-"""Windows that deviate by less than this share of their magnitude are compared without a bound."""
+"""A window whose deviation is below this fraction of its magnitude is never pruned by a bound."""
 _STRIDE: Final = 16
 _ZERO: Final = np.float32(0.0)
 _INFINITY: Final = np.float32(np.inf)
 
 
 def subsequence_search(query: NDArray[Any], series: NDArray[np.float64], band: int) -> tuple[int, float]:
-    """Where the nearest window starts, the first of equally near ones, and its distance.
+    """Return the start index and distance of the window nearest to `query`; ties go to the earliest.
 
-    query: float32 or float64 [m], normalised here; series: float64 [n], n >= m. The distance is in float32, as
-    `library_distances_batch` of `z_normalise` gives it to its rounding. Raises ValueError on NaN, infinity, magnitudes
-    above 1e15, wrong dtype or rank, an empty query, or a series shorter than it.
+    query: float32 or float64 [m], normalised here; series: float64 [n], n >= m. The float32 distance equals that of
+    `library_distances_batch` on `z_normalise`d windows within rounding. Raises ValueError on NaN, infinity, magnitudes
+    above 1e15, wrong dtype or rank, an empty query, or a series shorter than the query.
     """
     window = z_normalise(checked_series("query", query)[None])[0]
     series = checked("series", series, np.float64, 1)
@@ -94,7 +94,7 @@ def _compare(
 ) -> Any:
     if block_distances(window, gathered, 0, band, row, out, best):
         for lane in range(count):
-            # windows come in order, so the first of equal ones stays
+            # windows arrive in order, so ties go to the earliest
             if out[lane] < best:
                 best, best_start = out[lane], waiting[lane]
     return best, best_start
@@ -102,7 +102,7 @@ def _compare(
 
 @njit(cache=True)
 def _gather(series: Any, start: int, m: int, lane: int, gathered: Any) -> None:
-    """One window, normalised as `z_normalise` does, into a lane of the block."""
+    """Normalise the window at `start` like `z_normalise`, and write it to one lane of the block `gathered`."""
     total = 0.0
     largest = 0.0
     for j in range(m):
@@ -146,7 +146,7 @@ def _prepare(
         value = series[first + j] - origin
         raw[j] = value
         span = max(span, abs(value))
-    # beyond the series, for lanes that nobody asks about
+    # padding past the end of the series, read only by unused lanes
     raw[steps:] = 0.0
     envelope(raw[:steps], band, low[:steps], high[:steps])
     total = 0.0
@@ -192,7 +192,7 @@ def _block_bounds(
     best: Any,
     bounds: Any,
 ) -> bool:
-    """Lower bounds of LANES neighbouring windows. False when all of them exceed `best`."""
+    """Fill `bounds` with the lower bounds of LANES neighbouring windows. Return False early if all exceed `best`."""
     zero = splat(_ZERO)
     centre, scaled = load(mean, base), load(scale, base)
     most = _ZERO

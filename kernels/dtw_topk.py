@@ -1,12 +1,12 @@
-"""The k nearest patterns, exactly, without computing every distance.
+"""Finds the k nearest patterns exactly, without computing every distance.
 
-Same convention as `kernels.dtw`. A lower bound rules out most patterns: LB_Keogh (Keogh & Ratanamahatana 2005) from
-the window to the pattern's envelope and, the other way round, from the pattern to the window's envelope (Lemire 2009),
-with exact first and last cells as in LB_Kim. It is taken over sums of `_SEGMENT` steps (piecewise aggregation), which
-makes it a little weaker and much cheaper. Patterns then go through the vector kernel a block at a time, roughly in the
-order of their bounds, until the bounds exceed the k-th best distance.
+Same convention as `kernels.dtw`. A lower bound rules out most patterns: LB_Keogh (Keogh & Ratanamahatana 2005) from the
+window to the pattern's envelope and, the other way round, from the pattern to the window's envelope (Lemire 2009), with
+exact first and last cells as in LB_Kim. It is taken over sums of `_SEGMENT` steps (piecewise aggregation), which makes
+it a little weaker and much cheaper. Patterns then go through the vector kernel a block at a time, roughly in the order
+of their bounds, until the bounds exceed the k-th best distance.
 
-Exact even in the last bit: each bound is lowered by more than rounding can have moved it and the computed distance.
+Each bound is lowered by more than its own and the distance's rounding errors, so the result is bit-exact.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
 
 _SEGMENT: Final = 4
-"""Steps that a bound sums up. The first and the last step are segments of their own."""
+"""Number of steps summed into one segment of a lower bound. The first and the last step are segments of their own."""
 
 _ROUNDING: Final = 1e-6
 """Several times the relative error that one float32 operation adds."""
@@ -52,20 +52,20 @@ _SORTED_FRACTION: Final = 0.6
 """Bounds below this fraction of their mean are sorted, into `_BUCKETS` equal ranges. The others seldom matter."""
 
 _PRUNED_STEPS_MIN: Final = 16
-"""In shorter windows every distance costs less than the bounds."""
+"""Minimum window length for pruning; for shorter windows, computing all distances is cheaper than the bounds."""
 
 _TOGETHER: Final = 8
-"""Windows whose bounds are made in one pass over the library: with its envelopes it seldom fits a cache."""
+"""Number of windows whose bounds are computed in one pass over the library, which seldom fits the processor's cache."""
 
 _PART: Final = 8 * LANES
-"""Patterns that they pass over at a time."""
+"""Number of patterns in each part of that pass over the library."""
 
 
 class PackedLibrary(NamedTuple):
     """A pattern library prepared for the search at one band; made by `pack_library`."""
 
     patterns: NDArray[np.float32]
-    """float32 [n, m]"""
+    """float32 [n, m], the patterns before packing."""
     blocks: NDArray[np.float32]
     """The patterns in the layout of `pack_patterns`; also valid input for `library_distances_batch`."""
     lower: NDArray[np.float32]
@@ -80,7 +80,7 @@ class PackedLibrary(NamedTuple):
 
 
 def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
-    """patterns: float32 [n, m], n and m >= 1. Raises ValueError as `pack_patterns`, and on a negative band."""
+    """Pack `patterns`, float32 [n, m], for `library_topk`. Raises ValueError as `pack_patterns`, or if band < 0."""
     blocks = pack_patterns(patterns)
     band = checked_band(band)
     lower, upper = pattern_envelopes(np.ascontiguousarray(patterns), band)
@@ -109,11 +109,11 @@ def library_topk(
     band: int,
     hulls: NDArray[np.float32] | None = None,
 ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-    """The k patterns nearest to each window, nearest first, equal distances by index.
+    """Return the k patterns nearest to each window, nearest first; ties go to the lower index.
 
     windows: float32 [q, m]; 1 <= k <= n; band: the one that the library was packed for; hulls: float32 [q, 2, m], the
-    windows' envelopes at that band where they are known (`kernels.dtw_sliding`), believed. Returns (indices int64
-    [q, k], distances float32 [q, k]), the very numbers that a stable sort of `library_distances_batch` gives. Raises
+    windows' envelopes at that band if known (`kernels.dtw_sliding`), whose values are not verified. Returns indices
+    int64 [q, k] and distances float32 [q, k], identical to a stable sort of `library_distances_batch`. Raises
     ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype, rank or shape, another band, or k out of range.
     """
     windows = checked("windows", windows, np.float32, 2)
@@ -219,7 +219,7 @@ def _search(
             for lane in range(waiting, LANES):
                 starts[lane] = starts[0]
             _gather(patterns, m, starts, block)
-            # In this order blocks seldom end early, so watching for that would cost more than it saves.
+            # With sorted candidates a block is seldom abandoned early, so checking would cost more than it saves.
             block_distances(windows[w], same_block, np.int64(0), band, row, out, _INFINITY)
             for lane in range(waiting):
                 if out[lane] <= best[k - 1]:
@@ -230,7 +230,7 @@ def _search(
 def _order_roughly(bound: Any, order: Any, ends: Any) -> float:
     """Fill order[0] with the patterns, ordered by bucket (a counting sort). The other rows and `ends` are scratch.
 
-    A bucket is the whole part of the bound times the returned scale, or `_BUCKETS` if that is less.
+    A pattern's bucket is the integer part of its bound times the returned scale, capped at `_BUCKETS`.
     """
     n, total = order.shape[1], 0.0
     samples = min(n, _BUCKETS)
@@ -267,7 +267,7 @@ def _smallest(every: Any, indices: Any, distances: Any) -> None:
 
 @njit(cache=True, **BORROWING)
 def _insert(values: Any, indices: Any, value: float, index: int) -> None:
-    """Keep the smallest values in order, equal ones by index."""
+    """Insert `value` and `index` into the sorted arrays of the k smallest values; ties go to the lower index."""
     p = values.size - 1
     if value > values[p] or (value == values[p] and index > indices[p]):
         return
@@ -310,7 +310,7 @@ def _lower_bounds(summary: Any, segments: Any, first: int, bounds: Any) -> None:
 
 @njit(cache=True)
 def envelope(series: Any, band: int, lower: Any, upper: Any) -> None:
-    """The least and the greatest of series[i - band .. i + band], each [m] of the series' dtype; nothing checked."""
+    """Fill `lower` and `upper` [m] with the minimum and maximum of series[i - band .. i + band], without checks."""
     m = series.size
     for i in range(m):
         low = high = series[i]
@@ -323,7 +323,7 @@ def envelope(series: Any, band: int, lower: Any, upper: Any) -> None:
 
 @njit(cache=True)
 def _hulls(windows: Any, band: int) -> Any:
-    """float32 [q, 2, m]: the `envelope` of each window."""
+    """Return the `envelope` of each window, float32 [q, 2, m]."""
     q, m = windows.shape
     hulls = np.empty((q, 2, m), np.float32)
     for w in range(q):

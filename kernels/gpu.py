@@ -1,8 +1,8 @@
 """Batch DTW and Monte Carlo losses on a CUDA device, with the same arguments and results as the CPU functions.
 
-Used where the setting `gpu` or `tradetui risk --gpu` asks for it and there is a device; none was at hand to measure
-where one pays. Without a device `available` is False and both raise; NUMBA_ENABLE_CUDASIM=1 runs them in numba's
-simulator, slowly. One thread has one pair, or one draw.
+They are used if the setting `gpu` or `tradetui risk --gpu` is on and a device exists; their speed has not been measured
+on a real one. Without a device, `available` is False and both raise. NUMBA_ENABLE_CUDASIM=1 runs them slowly in numba's
+simulator. Each GPU thread computes one pair or one draw.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from kernels.checks import checked, checked_band
 from kernels.monte_carlo import check_draws, drawn_stretches, portfolio_loadings
 from kernels.philox import philox
 
-# its annotations lack what a kernel sees
+# numba's type annotations lack the names used inside a CUDA kernel.
 cuda: Any = numba_cuda
 
 _THREADS: Final = 32
@@ -32,14 +32,14 @@ class NoDeviceError(RuntimeError):
 
 
 def available() -> bool:
-    """Whether a CUDA device, or numba's simulator of one, can be used."""
+    """Return whether a CUDA device, or numba's simulator of one, can be used."""
     return bool(cuda.is_available())
 
 
 def library_distances_gpu(
     windows: NDArray[np.float32], patterns: NDArray[np.float32], band: int
 ) -> NDArray[np.float32]:
-    """Every window against every pattern, as `kernels.dtw_batch.library_distances_batch` to float32 rounding.
+    """Return the distances of `kernels.dtw_batch.library_distances_batch`, within float32 rounding, from the GPU.
 
     windows: float32 [q, m]; patterns: float32 [n, m], not packed; m, n and q >= 1. Returns float32 [q, n]. Raises
     ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype, rank or shape; NoDeviceError.
@@ -50,7 +50,7 @@ def library_distances_gpu(
     band = checked_band(band)
     _need_device()
     (q, m), n = windows.shape, len(patterns)
-    # neighbouring threads have neighbouring patterns, so that their loads fall together
+    # Transposed, so that the loads of neighbouring threads coalesce.
     columns = cuda.to_device(np.ascontiguousarray(patterns.T))
     rows = cuda.device_array((q, m + 1, n), np.float32)
     out = cuda.device_array((q, n), np.float32)
@@ -67,10 +67,10 @@ def monte_carlo_losses_gpu(
     *,
     degrees: int | None = None,
 ) -> NDArray[np.float32]:
-    """Losses under fresh shocks: the random draws of `kernels.monte_carlo.monte_carlo_losses`, to float32 rounding.
+    """Return the losses of `kernels.monte_carlo.monte_carlo_losses`, within float32 rounding, from the GPU.
 
-    Arguments, result and ValueError as there; what Student's t stretches the shocks by, one number a path, comes from
-    the processor. Raises NoDeviceError.
+    Arguments and ValueError are the same. The Student-t scale factors, one per path, are computed on the CPU. Raises
+    NoDeviceError.
     """
     loadings, centre = portfolio_loadings(mean, covariance, weights)
     check_draws(paths, 0, seed, degrees)

@@ -1,7 +1,7 @@
-"""The latest value of every indicator of every instrument in one compiled call: the trading loop's form.
+"""Computes the latest value of every indicator of every instrument in one compiled call, for the trading loop.
 
-Incremental: a step takes the same work whatever came before it. Smoothed values go on from their last; those over the
-last `BAND_PERIOD` steps are made anew from the closes kept, which costs that constant and rounds as the whole does.
+Updates are incremental, with constant work per step. Smoothed indicators continue from their last values. Those over
+the last `BAND_PERIOD` steps are recomputed from the stored closes, so they round as a full computation would.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ MACD_SIGNAL_SPAN: Final = 9
 RSI_PERIOD: Final = 14
 ATR_PERIOD: Final = 14
 BAND_PERIOD: Final = 20
-"""Bollinger bands, z-score, Donchian channel, momentum and volatility."""
+"""Period, in steps, of the Bollinger bands, z-score, Donchian channel, momentum and volatility."""
 BAND_WIDTH: Final = 2.0
 STEPS_NEEDED: Final = EMA_SLOW_SPAN + MACD_SIGNAL_SPAN - 1
-"""With a shorter history some columns are NaN. The smoothed ones forget their start after some 100 steps."""
+"""Steps of history needed for no column to be NaN. Smoothed columns take about 100 steps to forget their start."""
 
 
 class Column(IntEnum):
-    """Columns of `indicator_table`; prices in the unit of the closes, volatility a step."""
+    """The columns of `indicator_table`. Prices are in the unit of the closes, and volatility is per step."""
 
     EMA_FAST = 0
     EMA_SLOW = 1
@@ -68,18 +68,18 @@ _KEPT: Final = BAND_PERIOD + 1
 
 
 class IndicatorStream(NamedTuple):
-    """Indicators that follow their prices; made by `start_indicators`. `step_indicators` writes into these arrays."""
+    """The state of incremental indicators. `start_indicators` creates it, and `step_indicators` updates it in place."""
 
     table: NDArray[np.float64]
-    """float64 [n, 15], see `Column`: of the closes so far."""
+    """float64 [n, 15], the latest indicator values; see `Column`."""
     smoothed: NDArray[np.float64]
-    """float64 [n, 10]: steps so far, smoothed values and the sums that they start with."""
+    """float64 [n, 10]: the step count, the smoothed values, and the sums that initialise them."""
     recent: NDArray[np.float64]
-    """float64 [n, 21]: the last closes, the newest last; zeros before the first."""
+    """float64 [n, 21]: the latest closes, newest last, padded with leading zeros."""
 
 
 def start_indicators(closes: NDArray[np.float64]) -> IndicatorStream:
-    """closes: float64 [n, t] prices, the newest last. Raises ValueError as `indicator_table`."""
+    """Start a stream from `closes`, float64 [n, t], newest last. Raises ValueError as `indicator_table`."""
     closes = checked_closes(closes)
     n = closes.shape[0]
     stream = IndicatorStream(np.full((n, COLUMNS), np.nan), np.zeros((n, 10)), np.zeros((n, _KEPT)))
@@ -88,10 +88,10 @@ def start_indicators(closes: NDArray[np.float64]) -> IndicatorStream:
 
 
 def step_indicators(stream: IndicatorStream, newest: NDArray[np.float64]) -> IndicatorStream:
-    """One step on: `newest` float64 [n] prices. Returns `stream`, changed in place.
+    """Advance the indicators by one step with the closes `newest`, float64 [n]. Returns `stream`, changed in place.
 
-    To the bit what `start_indicators` of all closes since its start gives. Raises ValueError as `indicator_table`, or
-    where the sizes do not fit; then nothing is changed.
+    The result is bit-identical to `start_indicators` on all closes so far. Raises ValueError as `indicator_table`, or
+    if the sizes differ; nothing is changed then.
     """
     newest = checked_closes(np.ascontiguousarray(newest)[:, None])
     if len(newest) != len(stream.table):
@@ -101,7 +101,7 @@ def step_indicators(stream: IndicatorStream, newest: NDArray[np.float64]) -> Ind
 
 
 def indicator_table(closes: NDArray[np.float64]) -> NDArray[np.float64]:
-    """The latest value of every indicator.
+    """Return the latest value of every indicator for each instrument.
 
     closes: float64 [n, t] prices, the newest last. Returns float64 [n, 15], see `Column`; each equals the last column
     of its function in `kernels.indicators` at the periods above; NaN where t is too short for it (`STEPS_NEEDED`).
@@ -113,7 +113,7 @@ def indicator_table(closes: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def _table_of_series(closes: NDArray[np.float64]) -> NDArray[np.float64]:
-    """The last column of each function in `kernels.indicators`."""
+    """Build the table in numpy, from the last column of each function in `kernels.indicators`."""
     if not closes.shape[1]:
         return np.full((closes.shape[0], COLUMNS), np.nan)
     series = (
@@ -133,7 +133,7 @@ def _table_of_series(closes: NDArray[np.float64]) -> NDArray[np.float64]:
 
 @njit(cache=True, nogil=True)
 def _advance(table: Any, smoothed: Any, recent: Any, closes: Any) -> None:
-    """Take the columns of `closes` [n, steps] one after another, then fill the table."""
+    """Feed the columns of `closes` [n, steps] into the running state, then fill the table."""
     for i in range(closes.shape[0]):
         for step in range(closes.shape[1]):
             _smooth(smoothed[i], recent[i], closes[i, step])
@@ -145,7 +145,7 @@ def _advance(table: Any, smoothed: Any, recent: Any, closes: Any) -> None:
 
 @njit(cache=True)
 def _smooth(state: Any, recent: Any, close: float) -> None:
-    """Both EMAs, MACD's signal, and Wilder's averages of gains, losses and true range (of closes alone)."""
+    """Update both EMAs, MACD's signal, and Wilder's averages of gains, losses and true range with one close."""
     step = state[_STEPS]
     if step < EMA_FAST_SPAN:
         state[_FAST_SUM] += close
@@ -205,7 +205,7 @@ def _read_smoothed(state: Any, out: Any) -> None:
 
 @njit(cache=True)
 def _read_recent(t: int, recent: Any, out: Any) -> None:
-    """Everything that looks at the last `BAND_PERIOD` steps."""
+    """Fill `out` with the indicators that use the last `BAND_PERIOD` steps."""
     close = recent[BAND_PERIOD]
     if t >= BAND_PERIOD:
         mean = 0.0

@@ -16,7 +16,7 @@ from kernels.checks import checked
 
 
 def checked_closes(closes: Any, name: str = "closes") -> NDArray[np.float64]:
-    """Prices float64 [n, t], all positive and finite; else ValueError."""
+    """Validate and return prices, float64 [n, t]. Raises ValueError unless all are positive and finite."""
     prices = checked(name, closes, np.float64, 2)
     if prices.size and prices.min() <= 0.0:
         row, column = (int(i) for i in np.argwhere(prices <= 0.0)[0])
@@ -25,7 +25,7 @@ def checked_closes(closes: Any, name: str = "closes") -> NDArray[np.float64]:
 
 
 def ema(closes: NDArray[np.float64], span: int) -> NDArray[np.float64]:
-    """Exponential moving average, smoothing 2 / (span + 1), started with the mean of the first `span` values.
+    """Return the exponential moving average with smoothing 2 / (span + 1), seeded with the mean of `span` values.
 
     closes: float64 [n, t] (any finite series). Raises ValueError on NaN, wrong dtype or rank, or span < 1.
     """
@@ -34,7 +34,7 @@ def ema(closes: NDArray[np.float64], span: int) -> NDArray[np.float64]:
 
 
 def rsi(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
-    """Relative strength index, 0 to 100, with Wilder's smoothing; 50 where nothing moved.
+    """Return the relative strength index, 0 to 100, with Wilder's smoothing; 50 if the price has not moved.
 
     closes: float64 [n, t] prices. Source: Wilder 1978, New Concepts in Technical Trading Systems. Raises ValueError on
     a price that is not positive and finite, wrong dtype or rank, or period < 1.
@@ -51,7 +51,7 @@ def rsi(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
 def atr(
     high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64], period: int
 ) -> NDArray[np.float64]:
-    """Average true range with Wilder's smoothing, in price units, from the second step on.
+    """Return the average true range with Wilder's smoothing, in price units, from the second step on.
 
     high, low, closes: float64 [n, t] prices, low <= close <= high. Where only closes are known pass them three times:
     the true range is then the absolute change. Source: Wilder 1978. Raises ValueError on a price that is not positive
@@ -71,7 +71,7 @@ def atr(
 def bollinger_bands(
     closes: NDArray[np.float64], period: int, width: float
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:
-    """Lower band, middle (simple moving average) and upper band, `width` population standard deviations apart.
+    """Return the lower band, simple moving average and upper band, `width` population standard deviations apart.
 
     closes: float64 [n, t] prices. Source: Bollinger 2001, Bollinger on Bollinger Bands. Raises ValueError as `rsi`.
     """
@@ -80,19 +80,19 @@ def bollinger_bands(
 
 
 def z_score(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
-    """How many population standard deviations the close is above its mean of `period` steps; 0 where nothing moved.
+    """Return the close minus its `period`-step mean, in population standard deviations; 0 for a constant price.
 
     closes: float64 [n, t] prices. Raises ValueError as `rsi`.
     """
     closes = checked_closes(closes)
     mean, deviation = _moments(closes, _period("period", period))
-    # a deviation at the level of rounding is none
+    # A deviation as small as a rounding error counts as zero.
     still = deviation <= 1e-12 * closes
     return np.where(still, 0.0, (closes - mean) / np.where(still, 1.0, deviation))
 
 
 def donchian_channel(closes: NDArray[np.float64], period: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Lowest and highest close of the `period` steps **before** each step, so that a breakout lies outside.
+    """Return the lowest and highest close of the `period` steps **before** each step, so a breakout lies outside.
 
     closes: float64 [n, t] prices. Source: Donchian 1960, High finance in copper. Raises ValueError as `rsi`.
     """
@@ -105,7 +105,7 @@ def donchian_channel(closes: NDArray[np.float64], period: int) -> tuple[NDArray[
 
 
 def momentum(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
-    """The simple return over `period` steps. closes: float64 [n, t] prices. Raises ValueError as `rsi`."""
+    """Return the simple return over `period` steps of `closes`, float64 [n, t]. Raises ValueError as `rsi`."""
     closes = checked_closes(closes)
     out = np.full_like(closes, np.nan)
     if closes.shape[1] > _period("period", period):
@@ -114,7 +114,7 @@ def momentum(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
 
 
 def realised_volatility(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
-    """Root mean square of the last `period` log returns, a step (to annualise is the caller's).
+    """Return the root mean square of the last `period` log returns, per step and not annualised.
 
     closes: float64 [n, t] prices. Source: Andersen & Bollerslev 1998, Answering the skeptics. Raises ValueError as
     `rsi`.
@@ -130,7 +130,7 @@ def realised_volatility(closes: NDArray[np.float64], period: int) -> NDArray[np.
 def macd(
     closes: NDArray[np.float64], fast: int, slow: int, signal: int
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:
-    """Moving average convergence divergence: line (fast minus slow EMA), signal (EMA of the line), histogram.
+    """Return the MACD line (fast minus slow EMA), its signal (an EMA of the line) and the histogram.
 
     closes: float64 [n, t] prices, fast < slow. Each average starts with the mean of its own first span. Source: Appel
     2005, Technical Analysis. Raises ValueError as `rsi`, and unless fast < slow.
@@ -144,7 +144,7 @@ def macd(
 
 
 def _smoothed(series: NDArray[np.float64], span: int, weight: float, first: int) -> NDArray[np.float64]:
-    """Exponential smoothing from index `first` on, started with the mean of the first `span` values."""
+    """Smooth `series` exponentially from index `first` on, seeded with the mean of the first `span` values."""
     out = np.full_like(series, np.nan)
     start = first + span - 1
     if series.shape[1] <= start:

@@ -1,6 +1,6 @@
-"""The vector instructions that the kernels know, and what fits the registers of each.
+"""The vector instruction sets that the kernels support, with the vector and tile sizes that fit their registers.
 
-`NUMBA_CPU_NAME` and `NUMBA_CPU_FEATURES` in the environment force one of them, as `InstructionSet.environment` has it.
+The environment variables `NUMBA_CPU_NAME` and `NUMBA_CPU_FEATURES` force a set; see `InstructionSet.environment`.
 """
 
 from __future__ import annotations
@@ -9,22 +9,22 @@ from typing import Final, NamedTuple
 
 
 class InstructionSet(NamedTuple):
-    """Some vector instructions, and the form of DTW that was fastest with them."""
+    """A vector instruction set, and the DTW vector and tile sizes that were fastest with it."""
 
     name: str
     feature: str
     """LLVM's name for the feature; empty if every processor has these instructions."""
     processor: str
-    """LLVM's name for one that has these and no wider ones."""
+    """LLVM's name for a processor that has these instructions and no wider ones."""
     lanes: int
-    """Patterns to a vector, and to a block of the library. A vector takes several registers: one cell of a warping
-    matrix waits for its neighbours, and other patterns fill that time."""
+    """Patterns per vector, and per block of the library. A vector spans several registers, so that other patterns are
+    computed while a cell of one warping matrix waits for its neighbours."""
     tile: int
-    """Window steps to a tile, whose latest costs stay in registers: 4 or 2."""
+    """Window steps per tile, whose latest costs stay in registers: 4 or 2."""
 
     @property
     def environment(self) -> dict[str, str]:
-        """Has a process that starts with it use these instructions; the processor must have them."""
+        """Environment variables that make a new process use this set. The processor must support it."""
         return {"NUMBA_CPU_NAME": self.processor, "NUMBA_CPU_FEATURES": self.feature}
 
 
@@ -34,18 +34,18 @@ INSTRUCTION_SETS: Final = (
     InstructionSet("NEON", "+neon", "generic", lanes=16, tile=2),
     InstructionSet("SSE2", "", "x86-64", lanes=16, tile=2),
 )
-"""The widest first."""
+"""The supported instruction sets, widest first."""
 
 NO_VECTORS: Final = InstructionSet("none", "", "", lanes=1, tile=4)
 
 
 def available(features: str | None = None) -> tuple[InstructionSet, ...]:
-    """What a processor with these features has, the widest first.
+    """Return the instruction sets that a processor with `features` supports, widest first.
 
-    features: LLVM's, such as `+avx2,-avx512f`; of this processor by default, whatever the environment forces.
+    features: in LLVM's format, such as `+avx2,-avx512f`. The default is this processor's, ignoring the environment.
     """
     if features is None:
-        # here, since LLVM takes long to load
+        # Imported late, because LLVM is slow to load.
         from llvmlite import binding
 
         features = str(binding.get_host_cpu_features().flatten())

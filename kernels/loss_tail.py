@@ -16,15 +16,15 @@ from kernels.compiled import njit
 from kernels.simd import PACKED, pack
 
 SAMPLE: Final = 128
-"""Losses that say about where the tail begins."""
+"""Number of losses sampled to estimate where the tail begins."""
 _ABOUT: Final = 1 << 16
-"""Places of float32 within less than a hundredth of a number."""
+"""Search tolerance in float32 ULPs: under 1 % relative error."""
 _INFINITY: Final = np.float32(np.inf)
 _WITHOUT_SIGN: Final = np.int32(0x7FFFFFFF)
 
 
 def loss_tail(losses: NDArray[np.float32], level: float) -> tuple[float, float]:
-    """Value at risk and expected shortfall of equally likely losses float32 [t], t >= 1.
+    """Return the value at risk and expected shortfall of equally likely `losses`, float32 [t], t >= 1.
 
     Raises ValueError on NaN, wrong dtype or rank, no losses, or a level outside (0.5, 1).
     """
@@ -39,7 +39,7 @@ def loss_tail(losses: NDArray[np.float32], level: float) -> tuple[float, float]:
 def tail(losses: Any, level: float) -> Any:
     """Compute `loss_tail` without argument checks, for use by other kernels.
 
-    A sample says about where the tail begins, then only what lies beyond is looked at.
+    A sample gives an estimate of where the tail begins, and only the losses beyond that are ranked.
     """
     n = losses.size
     sample = np.empty(SAMPLE, np.float32)
@@ -49,7 +49,7 @@ def tail(losses: Any, level: float) -> Any:
     threshold = tail_threshold(sample, n, level)
     taken = _beyond(losses, threshold, worst)
     if taken <= whole_losses(n, level):
-        # the sample was unlucky
+        # the sample put the threshold too high
         threshold = -_INFINITY
         taken = _beyond(losses, threshold, worst)
     return tail_of_worst(worst[:taken], threshold, n, level)
@@ -57,13 +57,13 @@ def tail(losses: Any, level: float) -> Any:
 
 @njit(inline="always")
 def whole_losses(n: int, level: float) -> int:
-    """How many of n losses count in full towards the expected shortfall."""
+    """Return how many of n losses count in full towards the expected shortfall."""
     return math.floor((1.0 - level) * n + 1e-9)
 
 
 @njit(cache=True)
 def tail_threshold(sample: Any, n: int, level: float) -> Any:
-    """What about half as many again as needed should exceed, by a sample float32 [SAMPLE] of n losses."""
+    """Estimate from `sample`, float32 [SAMPLE], a threshold that about 1.5 times the tail of n losses exceeds."""
     wanted = int(1.5 * (1.0 - level) * SAMPLE) + 3
     return -_INFINITY if n < 4 * SAMPLE else _ranked(sample, wanted, -_INFINITY, _ABOUT)
 
@@ -81,7 +81,7 @@ def tail_of_worst(worst: Any, threshold: Any, n: int, level: float) -> Any:
 
 @njit(cache=True)
 def _beyond(losses: Any, threshold: Any, worst: Any) -> int:
-    """Gather the losses of `threshold` or more; worst: [n + PACKED]. Returns how many."""
+    """Copy the losses at or above `threshold` to `worst` [n + PACKED], and return their count."""
     taken = 0
     packed = losses.size - losses.size % PACKED
     for p in range(0, packed, PACKED):
@@ -94,9 +94,9 @@ def _beyond(losses: Any, threshold: Any, worst: Any) -> int:
 
 @njit(cache=True)
 def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
-    """The number that `larger` others are ahead of, or one up to `apart` - 1 places below; it is `least` or more.
+    """Return the (`larger` + 1)-th largest of `values`, or a number less than `apart` ULPs below it, but >= `least`.
 
-    Halves the range of the bit patterns, which order as the numbers do: 32 counts at most, each in vector registers.
+    This bisects the bit patterns, which sort like the numbers, so it takes at most 32 vectorised counting passes.
     """
     low, high = np.int64(_place(least)), np.int64(_places_from(values, least)[1]) + 1
     while high - low > apart:
@@ -113,7 +113,7 @@ def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
 
 @njit(cache=True)
 def _places_from(values: Any, least: Any) -> Any:
-    """The places of the smallest value that is `least` or more, and of the largest."""
+    """Return the `_place` of the smallest value at or above `least`, and that of the largest value."""
     lowest, highest = _WITHOUT_SIGN, _place(least)
     for p in range(values.size):
         place = _place(values[p])
@@ -124,14 +124,14 @@ def _places_from(values: Any, least: Any) -> Any:
 
 @njit(cache=True)
 def _place(number: Any) -> Any:
-    """The place of a float32 among all, an int32."""
+    """Map a float32 to an int32 that sorts in the same order, with neighbouring floats one apart."""
     bits = np.float32(number).view(np.int32)
     return np.int32(bits ^ (np.int32(bits >> np.int32(31)) & _WITHOUT_SIGN))
 
 
 @njit(cache=True)
 def _number(place: Any) -> Any:
-    """The inverse of `_place`."""
+    """Return the float32 for an int32 from `_place`."""
     return np.int32(place ^ (np.int32(place >> np.int32(31)) & _WITHOUT_SIGN)).view(np.float32)
 
 
@@ -145,7 +145,7 @@ def _count(values: Any, least: Any) -> Any:
 
 @njit(cache=True, fastmath={"reassoc"})
 def _larger(values: Any, than: float) -> Any:
-    """How many are larger, and their sum in float64."""
+    """Return the count and the float64 sum of the values above `than`."""
     found, total = 0, 0.0
     for p in range(values.size):
         found += values[p] > than

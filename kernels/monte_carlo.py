@@ -1,14 +1,12 @@
-"""Value at risk and expected shortfall by Monte Carlo: correlated normal or Student-t shocks.
+"""Value at risk and expected shortfall by Monte Carlo, with correlated normal or Student-t shocks.
 
-Two modes, never to be confused. *Fresh draws*: `monte_carlo_losses` draws new shocks for its seed, and `loss_tail`
-reads the tail. *Fixed scenarios*: `draw_scenarios` once, then `scenario_var_es` of any weights under the same shocks.
+There are two modes. *Fresh draws*: `monte_carlo_losses` draws new shocks for its seed, and `loss_tail` reads the tail.
+*Fixed scenarios*: call `draw_scenarios` once, then `scenario_var_es` for any weights under the same shocks.
 
-Path p of a seed is a pure function of both: the generator is `kernels.philox`, whose counter holds the path, or the
-shifted Sobol sequence of `kernels.sobol`. So paths may be split over any number of threads or machines, in any order,
-with the same bits. Normals by Box and Muller (1958) in float32 polynomials, which stay in
-vector registers and agree with the exact functions to about 1e-6; a uniform's 24 bits end them at 5.8 deviations.
-
-Quantile convention as in `kernels.risk`.
+A path is a pure function of the seed and the path's number: the generator is `kernels.philox`, with that number as its
+counter, or the shifted Sobol sequence of `kernels.sobol`. So paths may be split over threads or machines in any order,
+with bit-identical results. Normals use Box and Muller (1958) with float32 polynomials, which vectorise and are accurate
+to about 1e-6; the 24-bit uniforms truncate them at 5.8 standard deviations. Quantile convention as in `kernels.risk`.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ from kernels.sobol import DIMENSIONS_MAX, shifts_of, sobol_shocks, sobol_stretch
 
 PATHS_MAX: Final = 2**31
 _WIDTH: Final = 256
-"""Paths at a time: their scratch stays in the first-level cache."""
+"""Number of paths generated at a time, so that their scratch arrays stay in the first-level cache."""
 _DRAWS_AT_ONCE: Final = 16384
 _FLOAT32: Final = np.dtype(np.float32)
 _FLOAT64: Final = np.dtype(np.float64)
@@ -49,14 +47,17 @@ def monte_carlo_losses(
     sobol: bool = False,
     first_path: int = 0,
 ) -> NDArray[np.float32]:
-    """Losses of a portfolio under fresh shocks: paths first_path to first_path + paths - 1 of this seed.
+    """Return a portfolio's losses under fresh shocks, for `paths` paths of this seed starting at `first_path`.
 
-    mean, weights: float64 [n]; covariance: float64 [n, n], positive semidefinite; degrees: of freedom of a multivariate
-    Student-t with that covariance, a whole number above 2, normal where None; antithetic: path 2 k + 1 has the shocks
-    of path 2 k with the sign changed; sobol: shifted Sobol points in place of random draws, an asset a dimension and
-    one more for Student's t, best a power of two of them from path 0 on. Returns float32 [paths], fractions of equity,
-    losses positive. ValueError on NaN, wrong dtype or shape, a covariance that is not positive semidefinite, paths,
-    seed or degrees out of range, more dimensions than `DIMENSIONS_MAX`, or sobol and antithetic together.
+    - mean, weights: float64 [n]; covariance: float64 [n, n], positive semidefinite.
+    - degrees: degrees of freedom of a multivariate Student-t with that covariance, an integer above 2; None for normal.
+    - antithetic: path 2k + 1 has the negated shocks of path 2k.
+    - sobol: use shifted Sobol points instead of random draws, with one dimension per asset and one more for Student's
+      t. This works best with a power of two of paths, starting at path 0.
+
+    Returns float32 [paths], as fractions of equity with losses positive. Raises ValueError on NaN, wrong dtype or
+    shape, a covariance that is not positive semidefinite, paths, seed or degrees out of range, more dimensions than
+    `DIMENSIONS_MAX`, or sobol together with antithetic.
     """
     loadings, centre = portfolio_loadings(mean, covariance, weights, sobol=sobol)
     check_draws(paths, first_path, seed, degrees)
@@ -87,7 +88,7 @@ def draw_scenarios(
     antithetic: bool = False,
     sobol: bool = False,
 ) -> NDArray[np.float32]:
-    """The returns of every asset on every path, to be kept: float32 [n, paths]. Arguments as `monte_carlo_losses`."""
+    """Draw every asset's return on every path, float32 [n, paths], for reuse. Arguments as `monte_carlo_losses`."""
     mean = checked("mean", mean, np.float64, 1)
     factor = _factor(covariance, mean.size, sobol)
     check_draws(paths, 0, seed, degrees)
@@ -104,9 +105,9 @@ def draw_scenarios(
 
 
 def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]) -> NDArray[np.float32]:
-    """Losses of weights float64 [n] under fixed scenarios float32 [n, paths]: float32 [paths].
+    """Return the losses, float32 [paths], of `weights`, float64 [n], under fixed `scenarios`, float32 [n, paths].
 
-    Raises ValueError on wrong dtype or shape, or weights that are not finite. Scenarios are not looked at for NaN.
+    Raises ValueError on wrong dtype or shape, or weights that are not finite. The scenarios are not checked for NaN.
     """
     _check_fit(scenarios, weights)
     weights = checked("weights", weights, np.float64, 1)
@@ -116,7 +117,7 @@ def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]
 
 
 def scenario_var_es(scenarios: NDArray[np.float32], weights: NDArray[np.float64], level: float) -> tuple[float, float]:
-    """`loss_tail` of `scenario_losses`, in one compiled call. Raises ValueError as both."""
+    """Return `loss_tail` of `scenario_losses` in one compiled call. Raises ValueError as those two do."""
     _check_fit(scenarios, weights)
     value_at_risk, shortfall = _weigh_and_tail(scenarios.ravel(), weights, checked_level(level))
     if not (math.isfinite(value_at_risk) and math.isfinite(shortfall)):
@@ -128,10 +129,10 @@ def scenario_var_es(scenarios: NDArray[np.float32], weights: NDArray[np.float64]
 def component_shortfall(
     scenarios: NDArray[np.float32], weights: NDArray[np.float64], level: float
 ) -> NDArray[np.float64]:
-    """What each position adds to the expected shortfall: float64 [n], summing to it (Euler allocation, Tasche 1999).
+    """Return each position's contribution to the expected shortfall, float64 [n] (Euler allocation, Tasche 1999).
 
-    The mean of each position's loss over the worst scenarios of the whole portfolio, the last one counted with its
-    fraction. Arguments and errors as `scenario_var_es`.
+    A contribution is the position's mean loss over the portfolio's worst scenarios, the last of which counts
+    fractionally. The contributions sum to the shortfall. Arguments and errors as `scenario_var_es`.
     """
     losses = scenario_losses(scenarios, weights)
     tail = (1.0 - checked_level(level)) * losses.size
@@ -148,7 +149,7 @@ def component_shortfall(
 def portfolio_loadings(
     mean: Any, covariance: Any, weights: Any, *, sobol: bool = False
 ) -> tuple[NDArray[np.float64], float]:
-    """What each independent shock moves the portfolio by, and its mean return."""
+    """Return the portfolio's sensitivity to each independent shock, and its mean return."""
     mean = checked("mean", mean, np.float64, 1)
     weights = checked("weights", weights, np.float64, 1)
     if mean.size != weights.size:
@@ -157,8 +158,10 @@ def portfolio_loadings(
 
 
 def _factor(covariance: Any, n: int, sobol: bool) -> NDArray[np.float64]:
-    """A square root of the covariance: Cholesky's; for Sobol points, whose first dimensions are the most even, and for
-    a singular covariance, by principal components, the largest first (Acworth, Broadie and Glasserman 1998).
+    """Return a matrix square root of the covariance, normally the Cholesky factor.
+
+    For a singular covariance, and for Sobol points, whose first dimensions are the most uniform, it consists of the
+    principal components, largest first (Acworth, Broadie and Glasserman 1998).
     """
     covariance = checked("covariance", covariance, np.float64, 2)
     if covariance.shape != (n, n) or n == 0:
@@ -167,7 +170,7 @@ def _factor(covariance: Any, n: int, sobol: bool) -> NDArray[np.float64]:
         with contextlib.suppress(np.linalg.LinAlgError):
             return np.linalg.cholesky(covariance)
     variances, components = np.linalg.eigh(covariance)
-    # singular where assets make up others, or are more than the steps that they were seen; below is rounding
+    # Collinear assets, or more assets than observations, make it singular; tiny negative eigenvalues are rounding.
     if variances[0] < -1e-9 * np.abs(variances).max():
         raise ValueError(
             f"covariance must be positive semidefinite; a mix of assets has the variance {variances[0]:.3g}"
@@ -195,7 +198,7 @@ def _check_sobol(assets: int, degrees: int | None, antithetic: bool, sobol: bool
 
 
 def _drawn_shocks(assets: int, seed: int, first: int, draws: int, sobol: bool) -> NDArray[np.float32]:
-    """Standard normal shocks of draws first..: float32 [assets, draws]."""
+    """Return standard normal shocks, float32 [assets, draws], starting at draw `first`."""
     # the generator makes two at a time
     shocks = np.empty((assets if sobol else -(-assets // 2) * 2, draws), np.float32)
     if sobol:
@@ -206,7 +209,7 @@ def _drawn_shocks(assets: int, seed: int, first: int, draws: int, sobol: bool) -
 
 
 def drawn_stretches(degrees: int, assets: int, seed: int, first: int, draws: int, sobol: bool) -> NDArray[np.float32]:
-    """What Student's t multiplies the shocks of draws first.. by: float32 [draws]."""
+    """Return the factors, float32 [draws], that turn normal shocks into Student-t ones, starting at draw `first`."""
     stretch = np.empty(draws, np.float32)
     if sobol:
         sobol_stretches(degrees, assets, shifts_of(seed, assets + 1)[assets], first, stretch)
@@ -226,7 +229,7 @@ def _check_fit(scenarios: Any, weights: Any) -> None:
 
 @njit(cache=True)
 def _random_bits(path: Any, count: int, step: int, stream: int, k0: Any, k1: Any, bits: Any) -> None:
-    """bits: uint32 [4, _WIDTH]; the four numbers at (path, step, stream) of paths path to path + count - 1."""
+    """Fill `bits`, uint32 [4, _WIDTH], with Philox's output at (path, step, stream) for `count` consecutive paths."""
     for lane in range(count):
         counter = (np.uint64(path) + np.uint64(lane)) & _LOW
         r0, r1, r2, r3 = philox(counter, np.uint64(step) & _LOW, np.uint64(stream) & _LOW, np.uint64(0), k0, k1)
@@ -236,12 +239,12 @@ def _random_bits(path: Any, count: int, step: int, stream: int, k0: Any, k1: Any
         bits[3, lane] = r3
 
 
-# numpy's error model: a check for division by zero would keep loops out of vector registers
+# With numpy's error model there is no check for division by zero, which would prevent vectorisation.
 @njit(inline="always", error_model="numpy", fastmath={"contract"})
 def _logarithm_of_uniform(bits: Any) -> Any:
-    """Natural logarithm of the uniform in (0, 1] that the upper 24 of 32 random bits make, error about 1e-6."""
+    """Return the natural logarithm, to about 1e-6, of the uniform in (0, 1] given by the upper 24 of 32 random bits."""
     uniform = np.float32(np.int32(bits >> np.uint32(8)) + np.int32(1)) * np.float32(5.9604645e-8)
-    # exponent and mantissa in [sqrt(1/2), sqrt(2)), then the series of the inverse hyperbolic tangent
+    # Split into an exponent and a mantissa in [sqrt(1/2), sqrt(2)), then use the series of atanh.
     shifted = np.int32(np.float32(uniform).view(np.int32) - np.int32(0x3F3504F3))
     exponent = np.float32(np.int32(shifted >> np.int32(23)))
     mantissa = np.int32(np.int32(shifted & np.int32(0x007FFFFF)) + np.int32(0x3F3504F3)).view(np.float32)
@@ -255,10 +258,10 @@ def _logarithm_of_uniform(bits: Any) -> Any:
 
 @njit(cache=True, error_model="numpy", fastmath={"contract"})
 def _normals(radius_bits: Any, angle_bits: Any, count: int, first: Any, second: Any) -> None:
-    """Two independent normals of two random 32-bit numbers; Taylor series of sine and cosine of half the angle."""
+    """Fill `first` and `second` with independent normals by Box-Muller, using Taylor series of the half angle."""
     for lane in range(count):
         squared = np.float32(-2.0) * _logarithm_of_uniform(radius_bits[lane])
-        # the logarithm of 1 may come out a hair above 0
+        # the approximate logarithm of 1 may be slightly above 0
         radius = math.sqrt(squared if squared > np.float32(0.0) else np.float32(0.0))
         turn = np.float32(np.int32(angle_bits[lane] >> np.uint32(8))) * np.float32(5.9604645e-8) - np.float32(0.5)
         x = turn * np.float32(3.14159265)
@@ -275,7 +278,7 @@ def _normals(radius_bits: Any, angle_bits: Any, count: int, first: Any, second: 
 
 @njit(cache=True, nogil=True)
 def _shocks(seed: Any, first_draw: int, out: Any) -> None:
-    """out: float32 [n, draws], n even; standard normal shocks of draws first_draw on."""
+    """Fill `out`, float32 [n, draws] with n even, with standard normal shocks starting at `first_draw`."""
     k0, k1 = seed & _LOW, seed >> _HALF
     bits = np.empty((4, _WIDTH), np.uint32)
     n, draws = out.shape
@@ -291,9 +294,9 @@ def _shocks(seed: Any, first_draw: int, out: Any) -> None:
 
 @njit(cache=True, nogil=True, error_model="numpy")
 def _stretches(freedom: int, seed: Any, first_draw: int, out: Any) -> None:
-    """out: float32 [draws]; sqrt((freedom - 2) / chi-squared) of each draw.
+    """Fill `out`, float32 [draws], with sqrt((freedom - 2) / chi-squared) for each draw.
 
-    Chi-squared: minus twice the logarithms of freedom // 2 uniforms, and a squared normal where freedom is odd.
+    A chi-squared variate is -2 times the summed logs of freedom // 2 uniforms, plus a squared normal if freedom is odd.
     """
     k0, k1 = seed & _LOW, seed >> _HALF
     bits, z = np.empty((4, _WIDTH), np.uint32), np.empty((2, _WIDTH), np.float32)
@@ -318,7 +321,7 @@ def _stretches(freedom: int, seed: Any, first_draw: int, out: Any) -> None:
 
 @njit(inline="always")
 def _weighed_vectors(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
-    """Two vectors of paths from p on."""
+    """Return the weighted sums over the assets for 2 * LANES paths starting at p, as two vectors."""
     first = second = splat(np.float32(0.0))
     for k in range(weights.size):
         weight = splat(weights[k])
@@ -337,7 +340,7 @@ def _weighed_path(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
 
 @njit(cache=True, nogil=True, fastmath={"contract"})
 def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
-    """scenarios: float32 [n * paths], an asset after the other; out: float32 [paths], or the first few of them."""
+    """Fill `out` with the weighted sums of the first `out.size` paths of `scenarios`, a flat float32 [n, paths]."""
     paths = scenarios.size // weights.size
     in_vectors = out.size - out.size % (2 * LANES)
     for p in range(0, in_vectors, 2 * LANES):
@@ -350,14 +353,13 @@ def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
 
 @njit(cache=True, fastmath={"contract"})
 def _weigh_worst(scenarios: Any, weights: Any, threshold: Any, latest: Any, worst: Any) -> int:
-    """Like `_weigh`, but keep only losses at or above `threshold`, in worst [paths + PACKED]. `latest` has room for two
-    vectors.
+    """Compute losses like `_weigh`, but keep only those at or above `threshold`, in `worst` [paths + PACKED].
 
-    Returns how many, or -1 where a path comes to NaN or infinity.
+    Return their count, or -1 if any loss is NaN or infinite. `latest` is scratch space for two vectors.
     """
     paths, taken = scenarios.size // weights.size, 0
     in_vectors = paths - paths % (2 * LANES)
-    # 0 times a sound number adds nothing
+    # 0 times a finite number is 0, so `doubt` becomes NaN only if a loss is not finite.
     doubt = zero = splat(np.float32(0.0))
     for p in range(0, in_vectors, 2 * LANES):
         first, second = _weighed_vectors(scenarios, weights, paths, p)
@@ -377,14 +379,14 @@ def _weigh_worst(scenarios: Any, weights: Any, threshold: Any, latest: Any, wors
 
 @njit(cache=True, nogil=True)
 def _weigh_and_tail(scenarios: Any, weights: Any, level: float) -> Any:
-    """scenarios: as of `_weigh`; weights: float64 [n]. NaN where a loss is not a number."""
+    """Return VaR and ES of `weights`, float64 [n], under the flat `scenarios`; both NaN if a loss is not finite."""
     paths = scenarios.size // weights.size
     room = np.empty(SAMPLE + weights.size + paths + PACKED, np.float32)
     sample, short, worst = room[:SAMPLE], room[SAMPLE : SAMPLE + weights.size], room[SAMPLE + weights.size :]
     for k in range(weights.size):
         short[k] = -weights[k]
     _weigh(scenarios, short, sample[:paths])
-    # All are kept where the first paths are worse than the rest.
+    # If the sampled first paths put the threshold too high, try again and keep all losses.
     for threshold in (tail_threshold(sample, paths, level), np.float32(-np.inf)):
         taken = _weigh_worst(scenarios, short, threshold, sample, worst)
         if taken > whole_losses(paths, level):

@@ -1,6 +1,6 @@
 """Exact top-k selection in one pass, from given distances or from dot products that are never stored.
 
-Nearly all candidates are worse than the k found so far, and a whole vector of them is passed over at once.
+Nearly all candidates are worse than the k found so far, so most vectors of them are skipped with one comparison.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Found = tuple[NDArray[np.int64], NDArray[np.float32]]
 
 
 def nearest(distances: NDArray[np.float32], k: int) -> Found:
-    """The k smallest of each row of float32 [n, m], the smallest first: columns int64 [n, k], values float32 [n, k].
+    """Return the columns, int64 [n, k], and the values of each row's k smallest `distances` [n, m], smallest first.
 
     NaN counts as the largest. Raises ValueError on another rank, and unless 1 <= k <= m.
     """
@@ -35,7 +35,7 @@ def nearest(distances: NDArray[np.float32], k: int) -> Found:
 
 
 class VectorStore:
-    """Room for `capacity` vectors of float32 [dimensions], laid out for `most_similar`; all are 0 at first."""
+    """Stores `capacity` float32 vectors, initially zero, in a layout suited to `most_similar`."""
 
     def __init__(self, capacity: int, dimensions: int) -> None:
         self._blocks = aligned_zeros(-(-capacity // LANES), dimensions, LANES)
@@ -78,7 +78,7 @@ def _all_above(vector: Any, bound: Any) -> Any:
 
 @njit(cache=True, **BORROWING)
 def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> None:
-    """Sort `candidates`, which are numbered from `first` on, into the smallest of all that came before them."""
+    """Merge `candidates`, numbered from `first`, into the sorted k smallest `values` so far and their `indices`."""
     k = values.size
     for lane in range(candidates.size):
         value, place = candidates[lane], min(first + lane, k)
@@ -104,10 +104,13 @@ def _nearest(distances: Any, indices: Any, values: Any) -> None:
 
 @njit(cache=True, nogil=True, **BORROWING)
 def _smallest_products(queries: Any, blocks: Any, count: int, products: Any, indices: Any, values: Any) -> None:
-    """blocks: those of `VectorStore`, flat; each is read from memory once, for all queries. products: scratch."""
+    """Fill `indices` and `values` with each query's k smallest dot products, reading each block only once.
+
+    blocks: the flattened array of a `VectorStore`; products: scratch.
+    """
     (rows, dimensions), k = queries.shape, values.shape[1]
     for first in range(0, count, LANES):
-        # Two queries share each load, and one's additions run while the other's wait.
+        # Two queries share each load, and their independent additions overlap in the pipeline.
         for n in range(0, rows, 2):
             other = min(n + 1, rows - 1)
             total = other_total = splat(np.float32(0.0))

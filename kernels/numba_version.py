@@ -1,6 +1,6 @@
-"""Whether this version of numba is one whose internals we use, for vectors (`kernels.simd`) and the kernel cache.
+"""Decides whether numba's internals may be used, for vectors (`kernels.simd`) and the kernel cache.
 
-The version is read from the package's metadata, because importing numba takes longer than everything else here.
+The version is read from the package's metadata, because importing numba is slow.
 """
 
 from __future__ import annotations
@@ -11,11 +11,15 @@ from importlib.metadata import version
 from typing import Final
 
 KNOWN_NUMBA: Final = ("0.64.0", "0.65.1", "0.66.0", "0.67.0", "0.68.0", "0.68.1")
-"""Our vectors computed what numpy does with each; the tests of the kernels hold the installed one."""
+"""numba versions with which the vector operations were verified against numpy. The tests cover the installed
+version."""
 
 
 @functools.cache
 def internals_known() -> bool:
-    """False on another version, and where TRADETUI_PLAIN_LIBRARIES names numba: then public numba does it, slower."""
+    """Return whether numba is a known version and TRADETUI_PLAIN_LIBRARIES does not name it.
+
+    Otherwise the kernels use only numba's public API, which is slower.
+    """
     plain = os.environ.get("TRADETUI_PLAIN_LIBRARIES", "").split(",")
     return version("numba") in KNOWN_NUMBA and "numba" not in plain

@@ -12,15 +12,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 _PAIRS_AT_ONCE: Final = 8_192
-"""More leave the second-level cache, fewer pay for the interpreter."""
+"""Window-pattern pairs per batch: more would not fit the second-level cache, and fewer add interpreter overhead."""
 
 
 def distances(windows: NDArray[Any], patterns: NDArray[Any], band: int) -> NDArray[np.float32]:
-    """Every window against every pattern; nothing is checked.
+    """Return the DTW distance from every window to every pattern, float32 [q, n], without checking the arguments.
 
-    windows: float32 or float64 [q, m]; patterns: of the same dtype, [m, n], a step a row. Returns float32 [q, n]. In
-    float64 the bits of `kernels.dtw.dtw_distance_python` before they are rounded to float32; in float32 its rounding,
-    without the fused multiply-add of the compiled batch (relative error about 1e-6 at m = 64 against float64).
+    windows: float32 or float64 [q, m]; patterns: same dtype, [m, n], one row per step. In float64 the result is that of
+    `kernels.dtw.dtw_distance_python`, rounded to float32. In float32 the relative error is about 1e-6 at m = 64; unlike
+    the compiled batch, this uses no fused multiply-add.
     """
     q, n = windows.shape[0], patterns.shape[1]
     found = np.empty((q, n), np.float32)
@@ -46,12 +46,12 @@ def _last_cells(windows: NDArray[Any], patterns: NDArray[Any], band: int) -> NDA
             np.minimum(best[j], best[j - 1], out=best[j])
             best[j] += cost[j]
         row[first + 1 : stop + 1] = best
-        # only the very first cell is reached from outside the matrix, and a row never from left of its band
+        # Only the first cell is reached from outside the matrix, and no row is entered from the left of its band.
         row[first] = np.inf
     return row[m]
 
 
 def nearest(every: NDArray[np.float32], k: int) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-    """The k smallest of each row of float32 [q, n], in order, equal ones by index: (int64 [q, k], float32 [q, k])."""
+    """Return the indices and values, each [q, k], of each row's k smallest numbers in order; ties go by index."""
     indices = np.argsort(every, axis=1, kind="stable")[:, :k]
     return indices.astype(np.int64), np.take_along_axis(every, indices, axis=1)

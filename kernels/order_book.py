@@ -1,8 +1,8 @@
-"""Price-time-priority matching of a stream of messages, compiled: `core.venue.order_book`, an array at a time.
+"""A compiled price-time-priority matching engine: the rules of `core.venue.order_book`, for an array of messages.
 
 A price is an index into a ladder, a level is a queue through the orders' own slots (an intrusive list), and the best
-prices are two cursors. It is a second engine, written apart from the plain one, so that each can prove the other; and
-it is the one for sweeps over millions of messages.
+prices are two cursors. It is independent of the plain engine, so that each can be tested against the other, and it is
+fast enough for sweeps over millions of messages.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from kernels.compiled import njit
 
 MESSAGE_COLUMNS: Final = ("kind", "order_id", "owner", "side", "price", "quantity", "time_in_force")
 ORDER, CANCEL, REDUCE = 0, 1, 2
-"""Kinds: an arriving order; a cancel; an order's lots set to fewer, its place kept."""
+"""Message kinds: a new order, a cancel, and a reduction of an order's quantity that keeps its queue position."""
 GTC, IOC, FOK, POST_ONLY = 0, 1, 2, 3
 EXPIRE_TAKER, EXPIRE_MAKER, EXPIRE_BOTH = 0, 1, 2
-"""What ends when an order meets one of its owner."""
+"""Self-trade prevention modes: which order expires when an order would match another of the same owner."""
 RESTING, FILLED, EXPIRED, WOULD_TAKE, SELF_TRADE, DONE, UNKNOWN = 0, 1, 2, 3, 4, 5, 6
-"""Outcomes; DONE and UNKNOWN are of cancels and reductions."""
+"""Outcomes of a message; DONE and UNKNOWN apply to cancels and reductions."""
 BUY_SIDE, SELL_SIDE = 0, 1
 PARTS: Final = 1_000_000
 
 
 class Matched(NamedTuple):
-    """What a stream of messages did, in order."""
+    """The trades, outcomes and final book that result from a stream of messages."""
 
     trades: NDArray[np.int64]
     """int64[t, 7]: message, taker's id, maker's id, price in ticks, lots, taker's fee, maker's fee (quanta)."""
     outcomes: NDArray[np.int64]
-    """int64[m, 2]: outcome of each message, and the lots that it left."""
+    """int64[m, 2]: the outcome of each message, and the order's remaining lots."""
     resting: NDArray[np.int64]
     """int64[k, 5]: order id, owner, side (1 or -1), price, lots; bids from the best down, then asks from the best up,
     each level in time order."""
@@ -106,7 +106,7 @@ def _append(book: Any, slot: int, own: int, s: int, p: int, lots: int) -> None:
 
 @njit(cache=True)
 def _reaches(s: int, facing: int, limit: int, ladder: int) -> bool:
-    """Whether an order of side `s` may trade at the facing price; `limit` 0 is any."""
+    """Return whether an order of side `s` may trade at the opposite price `facing`; a `limit` of 0 accepts any."""
     if facing <= 0 or facing >= ladder:
         return False
     if limit == 0:
@@ -142,7 +142,7 @@ def _fee(value: int, ppm: int) -> int:
 def _submit(
     book: Any, message: Any, at: int, prevention: int, ladder: int, ppm: tuple[int, int], trades: Any, made: int
 ) -> tuple[int, int, int]:
-    """(outcome, lots left, trades made so far)."""
+    """Match a new order, and return its outcome, its remaining lots and the total number of trades so far."""
     head, _, total, _, _, owner, _, _, leaves, _, best = book
     slot, own, limit, lots, terms = message[1], message[2], message[4], message[5], message[6]
     s = BUY_SIDE if message[3] > 0 else SELL_SIDE

@@ -1,4 +1,4 @@
-"""Random bits by counter: Philox4x32-10 (Salmon et al. 2011, Parallel random numbers: as easy as 1, 2, 3)."""
+"""The counter-based generator Philox4x32-10 (Salmon et al. 2011, Parallel random numbers: as easy as 1, 2, 3)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _HALF: Final = np.uint64(32)
 
 @njit(cache=True)
 def philox(c0: Any, c1: Any, c2: Any, c3: Any, k0: Any, k1: Any) -> Any:
-    """Philox4x32-10 of one counter and key, 32 bits each, in uint64: four random 32-bit numbers."""
+    """Return four random 32-bit words for the counter c0..c3 and the key k0, k1. Each word is held in a uint64."""
     for _ in range(10):
         low = _MULTIPLIER_0 * c0
         high = _MULTIPLIER_1 * c2

@@ -16,7 +16,7 @@ def microprice(
     ask_price: NDArray[np.float64],
     ask_size: NDArray[np.float64],
 ) -> NDArray[np.float64]:
-    """The mid weighted by the size of the other side: nearer to the ask the more is bid; NaN where both sizes are 0.
+    """Return the mid price with each quote weighted by the opposite side's size; NaN if both sizes are 0.
 
     All float64 [n, t], prices in any unit. Source: Gatheral and Oomen 2010, "Zero-intelligence realized variance
     estimation", §3; Stoikov 2018, "The micro-price", calls it the weighted mid. Raises ValueError on NaN, infinity,
@@ -35,11 +35,11 @@ def order_flow_imbalance(
     ask_size: NDArray[np.float64],
     period: int,
 ) -> NDArray[np.float64]:
-    """Net size that came to the bid or left the ask, over the last `period` changes of the quotes.
+    """Return the net size added to the bid or removed from the ask over the last `period` quote changes.
 
-    All float64 [n, t], one column a quote. NaN before `period` + 1 quotes. Sizes that are whole numbers (below 2**53)
-    give exact sums. Source: Cont, Kukanov and Stoikov 2014, "The price impact of order book events", eq. 4. Raises
-    ValueError as `microprice`, and for period < 1.
+    All arrays are float64 [n, t], one column per quote. The result is NaN before `period` + 1 quotes. Integer sizes
+    (below 2**53) give exact sums. Source: Cont, Kukanov and Stoikov 2014, "The price impact of order book events", eq.
+    4. Raises ValueError as `microprice`, and for period < 1.
     """
     quotes = _checked_quotes(bid_price, bid_size, ask_price, ask_size)
     n, t = quotes[0].shape
@@ -53,12 +53,12 @@ def order_flow_imbalance(
 
 
 class FlowImbalance:
-    """`order_flow_imbalance` as quotes come: the same work a step, whatever came before."""
+    """Computes `order_flow_imbalance` incrementally, with constant work per quote."""
 
     __slots__ = ("_before", "_events", "_period", "_steps", "_sums")
 
     def __init__(self, n: int, period: int) -> None:
-        """For n instruments. Raises ValueError for period < 1."""
+        """Track n instruments. Raises ValueError for period < 1."""
         self._period = _checked_period(period)
         self._events = np.zeros((n, period))
         self._sums = np.zeros(n)
@@ -67,7 +67,7 @@ class FlowImbalance:
 
     @property
     def steps(self) -> int:
-        """Changes of the quotes that the sums cover, `period` at the most."""
+        """The number of quote changes that the sums cover; at most `period`."""
         return min(self._steps, self._period)
 
     def step(
@@ -77,9 +77,9 @@ class FlowImbalance:
         ask_price: NDArray[np.float64],
         ask_size: NDArray[np.float64],
     ) -> NDArray[np.float64]:
-        """The sums float64 [n] behind the next quotes, float64 [n] each; of fewer than `period` changes at first.
+        """Add the next quotes, float64 [n] each, and return the imbalance over up to `period` changes, float64 [n].
 
-        Raises ValueError as `microprice`; then nothing is changed.
+        Raises ValueError as `microprice`; nothing is changed then.
         """
         columns = (np.asarray(each)[:, None] for each in (bid_price, bid_size, ask_price, ask_size))
         quotes = tuple(each[:, 0] for each in _checked_quotes(*columns))

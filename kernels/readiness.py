@@ -1,4 +1,4 @@
-"""Which kernels run in numpy in this process, because they are not compiled yet.
+"""Tracks which kernels fall back to numpy in this process, because they are not compiled yet.
 
 A process that must not wait for the compiler calls `postpone` with their names; each then runs in numpy until `load`
 finds its compiled form. By default nothing is postponed: tests and benchmarks compile at first use, as usual with
@@ -15,32 +15,31 @@ TRADING: Final = (
     "dtw_batch", "timeline", "indicators", "market", "weighing", "risk", "nearest", "dtw_topk", "dtw_topk_short",
     "dtw_sliding", "dtw_pair", "dtw_scalar",
 )  # fmt: skip
-"""Names of `kernels.warm.KERNELS`, in the order in which they are compiled, for who must not load numba for them."""
+"""The names in `kernels.warm.KERNELS`, in order of compilation, for callers that must not import numba."""
 
 _postponed: set[str] = set()
 _thread = threading.local()
 
 
 def postpone(names: Iterable[str]) -> None:
-    """Have these kernels (names of `kernels.warm`) answer from numpy from now on."""
+    """Make these kernels (names from `kernels.warm`) use their numpy fallback until they are loaded."""
     _postponed.update(names)
 
 
 def postponed() -> frozenset[str]:
-    """The kernels that still answer from numpy."""
+    """Return the names of the kernels that still use their numpy fallback."""
     return frozenset(_postponed)
 
 
 def is_compiled(name: str) -> bool:
-    """Whether a call of the kernel may go to its compiled form now: what every public function asks."""
+    """Return whether this thread should call the compiled kernel `name` rather than its numpy fallback."""
     return name not in _postponed or getattr(_thread, "loading", None) == name
 
 
 def load(name: str, call: Callable[[], object]) -> None:
-    """Make `call` with the compiled form, then let every thread have it.
+    """Run `call` to compile or load the kernel `name`, then enable the kernel for all threads.
 
-    To be called in a thread of its own: other threads are answered from numpy meanwhile. What `call` raises leaves the
-    kernel postponed.
+    Call this in a separate thread; the others keep using numpy meanwhile. If `call` raises, the kernel stays postponed.
     """
     _thread.loading = name
     try:

@@ -22,11 +22,11 @@ from kernels.readiness import is_compiled
 
 _NORMAL: Final = NormalDist()
 _WHOLE: Final = 1e-9
-"""(1 - 0.9) * 10 is a hair below 1 in floating point and means 1."""
+"""Rounding tolerance for the tail size: in floating point, (1 - 0.9) * 10 is slightly below 1 but must count as 1."""
 
 
 def normal_es_multiplier(level: float) -> float:
-    """The expected shortfall of a standard normal loss: density at the quantile over the tail's probability.
+    """Return the expected shortfall of a standard normal loss: the density at the quantile over the tail probability.
 
     Source: McNeil, Frey & Embrechts, Quantitative Risk Management (2015), example 2.14. Raises ValueError for a level
     outside (0.5, 1).
@@ -41,10 +41,10 @@ def _normal_tail(level: float) -> tuple[float, float]:
 
 
 def historical_var_es(returns: NDArray[np.float64], weights: NDArray[np.float64], level: float) -> tuple[float, float]:
-    """Value at risk and expected shortfall of fixed weights over past returns.
+    """Return the historical value at risk and expected shortfall of fixed weights, as fractions of equity.
 
-    returns: float64 [t, n], t >= 1, one row a step, as fractions; weights: float64 [n], signed fractions of equity.
-    Returns (var, es) as fractions of equity. Raises ValueError on NaN, wrong dtype or shape, or level outside (0.5, 1).
+    returns: float64 [t, n], t >= 1, one row per step, as fractions; weights: float64 [n], signed fractions of equity.
+    Raises ValueError on NaN, wrong dtype or shape, or a level outside (0.5, 1).
     """
     returns, weights = _checked_portfolio(returns, weights, 1)
     losses = np.sort(-(returns @ weights))[::-1]
@@ -58,7 +58,7 @@ def historical_var_es(returns: NDArray[np.float64], weights: NDArray[np.float64]
 def parametric_var_es(
     mean: NDArray[np.float64], covariance: NDArray[np.float64], weights: NDArray[np.float64], level: float
 ) -> tuple[float, float]:
-    """Value at risk and expected shortfall under normal returns (RiskMetrics technical document, 1996).
+    """Return the value at risk and expected shortfall under normal returns (RiskMetrics technical document, 1996).
 
     mean, weights: float64 [n]; covariance: float64 [n, n], symmetric. Returns (var, es) as fractions of equity. Raises
     ValueError on NaN, wrong dtype or shape, asymmetry, a negative variance of the portfolio, or a bad level.
@@ -82,7 +82,7 @@ def parametric_var_es(
 
 
 def portfolio_var_es(returns: NDArray[np.float64], weights: NDArray[np.float64], level: float) -> NDArray[np.float64]:
-    """Both methods in one pass for the trading loop.
+    """Compute the historical and the normal value at risk and expected shortfall in one pass, for the trading loop.
 
     returns: float64 [t, n], t >= 2; weights: float64 [n]. Returns float64 [4]: historical VaR and ES, then normal VaR
     and ES from the sample mean and standard deviation (t - 1) of the same portfolio returns. Raises ValueError as
@@ -139,7 +139,7 @@ def _dot(a: Any, b: Any) -> float:
 
 @njit(cache=True)
 def _replace_smallest(heap: Any, value: float) -> None:
-    """A binary heap whose smallest element, the first, gives way to a larger value: t log k, whatever the order."""
+    """Replace the root of the binary min-heap `heap` with the larger `value`, in O(log k)."""
     size = heap.size
     parent = 0
     child = 1
@@ -155,10 +155,10 @@ def _replace_smallest(heap: Any, value: float) -> None:
 
 
 def kelly_fraction(mean: NDArray[np.float64], variance: NDArray[np.float64], cap: float) -> NDArray[np.float64]:
-    """The growth-optimal fraction of equity for small continuous returns: mean / variance, clipped to [-cap, cap].
+    """Return the Kelly fraction of equity for small continuous returns: mean / variance, clipped to [-cap, cap].
 
-    mean, variance: float64 [n], of the return of one step in excess of financing. A variance of zero is no evidence of
-    safety, so it gets 0. Source: Thorp 2006, The Kelly criterion, section 7. Raises ValueError on NaN, wrong dtype or
+    mean, variance: float64 [n], of the one-step return in excess of financing. A variance of zero is no evidence of
+    safety, so it gives 0. Source: Thorp 2006, The Kelly criterion, section 7. Raises ValueError on NaN, wrong dtype or
     shape, a negative variance, or a cap that is not positive.
     """
     mean = checked("mean", mean, np.float64, 1)
@@ -177,7 +177,7 @@ def kelly_from_outcomes(
     mean_loss: NDArray[np.float64],
     cap: float,
 ) -> NDArray[np.float64]:
-    """The growth-optimal fraction of equity to put at risk, from past outcomes: p - (1 - p) / (mean_win / mean_loss).
+    """Return the Kelly fraction of equity to risk, from past outcomes: p - (1 - p) / (mean_win / mean_loss).
 
     wins, losses: int64 [n] counts; mean_win, mean_loss: float64 [n], both 0 or more, in one unit. Returns float64 [n]
     within [0, cap]: no edge, no history, or no gain gets 0; wins without any loss get the cap. Source: Kelly 1956, A
@@ -197,11 +197,11 @@ def kelly_from_outcomes(
 
 
 def volatility_target_weights(volatility: NDArray[np.float64], target: float, cap: float) -> NDArray[np.float64]:
-    """The exposure that brings each instrument to the same volatility: target / volatility, at most `cap`.
+    """Return the weights that give each instrument the same volatility: target / volatility, at most `cap`.
 
-    volatility: float64 [n] and target in the same unit (both a step, or both a year). An instrument that has not moved
-    gets 0. Source: Moreira & Muir 2017, Volatility-managed portfolios. Raises ValueError on NaN, wrong dtype or shape,
-    a negative volatility, or a target or cap that is not positive.
+    `volatility`, float64 [n], and `target` must cover the same period, such as a step or a year. An instrument with
+    zero volatility gets 0. Source: Moreira & Muir 2017, Volatility-managed portfolios. Raises ValueError on NaN, wrong
+    dtype or shape, a negative volatility, or a target or cap that is not positive.
     """
     volatility = checked("volatility", volatility, np.float64, 1)
     _not_negative(volatility=volatility)

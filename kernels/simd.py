@@ -74,11 +74,11 @@ __all__ = [
 ]
 
 CACHE_LINE: Final = 16
-"""In numbers of float32."""
+"""The size of a cache line, in float32 elements."""
 
 
 def aligned_zeros(*shape: int) -> NDArray[np.float32]:
-    """An array that begins at a cache line. numpy aligns to 16 bytes, and a load across two lines counts as two."""
+    """Return float32 zeros aligned to a cache line. numpy aligns to 16 bytes, and a load across lines costs double."""
     size = math.prod(shape)
     room = np.zeros(size + CACHE_LINE, np.float32)
     first = -(room.ctypes.data // room.itemsize) % CACHE_LINE

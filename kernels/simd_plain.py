@@ -1,4 +1,4 @@
-"""The operations of `kernels.simd_vectors` on vectors of one lane: plain floats, with public numba alone."""
+"""The operations of `kernels.simd_vectors` for vectors of one lane: plain floats, using only numba's public API."""
 
 from __future__ import annotations
 

@@ -28,9 +28,9 @@ constant_of_module: Any = cgutils.global_constant
 INSTRUCTIONS: Final = available(numba_config.CPU_FEATURES)[0]
 LANES: Final[int] = INSTRUCTIONS.lanes
 PACKED: Final[int] = 8 if INSTRUCTIONS.name in ("AVX-512", "AVX2") else 1
-"""Numbers that `pack` looks at."""
+"""Number of elements that one call of `pack` examines."""
 SQUARE: Final[int] = 8
-"""Rows and columns that `transpose` moves; LANES is a multiple of it."""
+"""Side length of the square that `transpose` moves; LANES is a multiple of it."""
 
 _FLOATS: Final = ir.VectorType(ir.FloatType(), LANES)
 _BITS: Final = ir.VectorType(ir.IntType(32), LANES)
@@ -61,7 +61,7 @@ def _address(context: Any, builder: Any, array_type: Any, array: Any, index: Any
 
 @intrinsic
 def load(typing_context: Any, array: Any, index: Any) -> Any:
-    """load(flat float32 array, element index): LANES neighbours; any alignment of a float is allowed."""
+    """Load LANES consecutive elements of a flat float32 array, starting at `index`, which need not be aligned."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         address = _address(context, builder, signature.args[0], arguments[0], arguments[1])
@@ -72,7 +72,7 @@ def load(typing_context: Any, array: Any, index: Any) -> Any:
 
 @intrinsic
 def store(typing_context: Any, array: Any, index: Any, vector: Any) -> Any:
-    """store(flat float32 array, element index, vector)."""
+    """Store `vector` in a flat float32 array, starting at `index`."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         address = _address(context, builder, signature.args[0], arguments[0], arguments[1])
@@ -84,7 +84,7 @@ def store(typing_context: Any, array: Any, index: Any, vector: Any) -> Any:
 
 @intrinsic
 def splat(typing_context: Any, scalar: Any) -> Any:
-    """splat(float32): the scalar in every lane."""
+    """Return a vector with the float32 `scalar` in every lane."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         undefined = ir.Constant(_FLOATS, ir.Undefined)
@@ -112,7 +112,7 @@ def multiply(typing_context: Any, a: Any, b: Any) -> Any:
 
 @intrinsic
 def maximum(typing_context: Any, a: Any, b: Any) -> Any:
-    """The larger of two finite numbers, lane by lane."""
+    """Return the lane-wise maximum of two vectors of finite numbers."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         return builder.select(builder.fcmp_ordered(">", arguments[0], arguments[1]), arguments[0], arguments[1])
@@ -122,7 +122,7 @@ def maximum(typing_context: Any, a: Any, b: Any) -> Any:
 
 @intrinsic
 def minimum_non_negative(typing_context: Any, a: Any, b: Any) -> Any:
-    """The smaller of two non-negative numbers (infinity allowed).
+    """Return the lane-wise minimum of two vectors of non-negative numbers (infinity is allowed).
 
     Their bit patterns order as integers, and the integer minimum has half the latency of the float one.
     """
@@ -136,7 +136,7 @@ def minimum_non_negative(typing_context: Any, a: Any, b: Any) -> Any:
 
 @intrinsic
 def multiply_add(typing_context: Any, a: Any, b: Any, c: Any) -> Any:
-    """a * b + c, rounded once where the processor has the instruction (fmuladd: never a library call a lane)."""
+    """Return a * b + c, fused if the processor supports it. LLVM's fmuladd never falls back to a library call."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         kind = ir.FunctionType(_FLOATS, [_FLOATS] * 3)
@@ -148,7 +148,7 @@ def multiply_add(typing_context: Any, a: Any, b: Any, c: Any) -> Any:
 
 @intrinsic
 def square_root(typing_context: Any, a: Any) -> Any:
-    """The correctly rounded square root of non-negative numbers."""
+    """Return the correctly rounded square root of each lane, which must be non-negative."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         kind = ir.FunctionType(_FLOATS, [_FLOATS])
@@ -160,7 +160,7 @@ def square_root(typing_context: Any, a: Any) -> Any:
 
 @intrinsic
 def smallest_lane(typing_context: Any, a: Any) -> Any:
-    """smallest_lane(vector of non-negative numbers) -> float32."""
+    """Return the smallest lane of a vector of non-negative numbers, as a float32."""
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         bits = builder.bitcast(arguments[0], _BITS)
@@ -181,12 +181,13 @@ _TRANSPOSING: Final = (
     (2, (0, 1, 8, 9, 4, 5, 12, 13), (2, 3, 10, 11, 6, 7, 14, 15)),
     (4, (0, 1, 2, 3, 8, 9, 10, 11), (4, 5, 6, 7, 12, 13, 14, 15)),
 )
-"""Three rounds swap the off-diagonal squares of 1, 2 and 4 numbers: the rows' distance, and each row's shuffle."""
+"""The three rounds of an 8 x 8 transpose, which swap off-diagonal squares of side 1, 2 and 4. Each entry has the
+distance between the two paired rows, and the shuffle mask for each of them."""
 
 
 @intrinsic
 def transpose(typing_context: Any, source: Any, starts: Any, first: Any, column: Any, target: Any, at: Any) -> Any:
-    """transpose(flat float32 array, flat int64 array, index, offset, flat float32 array, element index).
+    """Transpose a square of the flat float32 array `source` into the flat array `target`; `starts` is int64.
 
     For i and j below SQUARE: target[at + j * LANES + i] = source[starts[first + i] + column + j].
     """
@@ -219,10 +220,9 @@ def transpose(typing_context: Any, source: Any, starts: Any, first: Any, column:
 
 @intrinsic
 def _pack_eight(typing_context: Any, values: Any, index: Any, least: Any, out: Any, at: Any) -> Any:
-    """pack(flat float32 array, element index, float32, flat float32 array, element index) -> how many.
+    """Copy those of values[index : index + PACKED] that are >= `least` to out[at:], in order, and return their count.
 
-    Those of the PACKED numbers from values[index] on that are `least` or more go to out[at] on, in order. As many as
-    PACKED are written.
+    Both arrays are flat float32. PACKED elements of `out` are overwritten, whatever the count.
     """
 
     def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
@@ -250,7 +250,7 @@ def _pack_eight(typing_context: Any, values: Any, index: Any, least: Any, out: A
 
 
 def _orders() -> Any:
-    """For each choice of eight places, those places, then 0."""
+    """Return the table of permutations for `pack`: for each 8-bit mask, the indices of its set bits, padded with 0."""
     place = ir.VectorType(ir.IntType(8), PACKED)
     chosen = ([k for k in range(PACKED) if choice >> k & 1] for choice in range(1 << PACKED))
     return ir.Constant(

@@ -1,10 +1,10 @@
-"""Sobol points as normal shocks: evenly spread, whereas random draws leave gaps and clusters.
+"""Turns Sobol points into normal shocks, which are evenly spread, whereas random draws leave gaps and clusters.
 
-Points in the order of the Gray code (Antonov and Saleev 1979) by the direction numbers of Joe and Kuo (2008), shifted
-digit by digit by random bits of the seed and the dimension, so that seeds give independent, unbiased estimates (Owen
-1995 has the same end; a shift is its cheapest form). Point p is a pure function of seed and p: any split has the same
-bits. Quantiles: of the normal by Wichura (1988), algorithm AS 241; of chi-squared by Newton's method from the
-approximation of Wilson and Hilferty (1931).
+Points are in Gray code order (Antonov and Saleev 1979) and use the direction numbers of Joe and Kuo (2008). A random
+digital shift, derived from the seed and the dimension, makes the estimates of different seeds independent and unbiased;
+it is a cheap alternative to the scrambling of Owen (1995). A point depends only on the seed and its index, so any split
+of the work gives identical bits. Normal quantiles use Wichura (1988), algorithm AS 241; chi-squared quantiles use
+Newton's method, starting from the approximation of Wilson and Hilferty (1931).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NEWTON_MAX: Final = 100
 
 
 def _table() -> NDArray[np.uint32]:
-    """Direction number j of each dimension, as the bits after the point: uint32 [dimensions, 32] (Joe and Kuo 2008)."""
+    """Return the direction numbers as 32-bit binary fractions, uint32 [dimensions, 32] (Joe and Kuo 2008)."""
     table = np.empty((DIMENSIONS_MAX, _BITS), np.uint32)
     table[0] = [1 << (_BITS - 1 - j) for j in range(_BITS)]
     for dimension, (coefficients, initial) in enumerate(DIRECTIONS, start=1):
@@ -49,14 +49,14 @@ _TABLE: Final = _table()
 
 
 def shifts_of(seed: int, dimensions: int) -> NDArray[np.uint32]:
-    """The digital shift of each dimension: uint32 [dimensions]."""
+    """Return the digital shift of each dimension for `seed`, uint32 [dimensions]."""
     shifts = np.empty(dimensions, np.uint32)
     _fill_shifts(np.uint64(seed), shifts)
     return shifts
 
 
 def sobol_points(dimensions: int, first: int, points: int) -> NDArray[np.uint32]:
-    """The bits after the point of points first.. of the sequence itself, not shifted: uint32 [dimensions, points].
+    """Return unshifted Sobol points from index `first` on, as 32-bit binary fractions: uint32 [dimensions, points].
 
     Raises ValueError for more than `DIMENSIONS_MAX` dimensions, or a point of 2**32 or above.
     """
@@ -69,12 +69,12 @@ def sobol_points(dimensions: int, first: int, points: int) -> NDArray[np.uint32]
 
 
 def sobol_shocks(shifts: NDArray[np.uint32], first: int, out: NDArray[np.float32]) -> None:
-    """out: float32 [n, draws] gets standard normal shocks of points first..; dimension k makes row k."""
+    """Fill `out`, float32 [n, draws], with standard normal shocks from point `first` on, one row per dimension."""
     _shocks(_TABLE, shifts, first, out)
 
 
 def sobol_stretches(freedom: int, dimension: int, shift: Any, first: int, out: NDArray[np.float32]) -> None:
-    """out: float32 [draws] gets sqrt((freedom - 2) / chi-squared) of points first.. of this dimension."""
+    """Fill `out`, float32 [draws], with sqrt((freedom - 2) / chi-squared) from one dimension, from point `first` on."""
     _stretches(freedom, _TABLE[dimension], shift, first, out)
 
 
@@ -87,7 +87,7 @@ def _fill_shifts(seed: Any, shifts: Any) -> None:
 
 @njit(cache=True, nogil=True)
 def _walk(directions: Any, shift: Any, first: int, out: Any) -> None:
-    """The bits of points first.. of one dimension: one direction number comes or goes at each step."""
+    """Fill `out` with one dimension of the points from `first` on. Each step XORs in one direction number."""
     bits = np.uint32(shift)
     gray = first ^ (first >> 1)
     for j in range(_BITS):
@@ -161,7 +161,7 @@ def normal_quantile(p: float) -> float:
 
 @njit(cache=True)
 def _chi_squared_upper(x: float, freedom: int) -> Any:
-    """Probability above x, and the density there: finite sums for whole degrees (Abramowitz and Stegun 26.4.4-5)."""
+    """Return the chi-squared upper tail and density at x, as finite sums (Abramowitz and Stegun 26.4.4-5)."""
     half = 0.5 * x
     if freedom % 2:
         total = math.erfc(math.sqrt(half))

@@ -13,12 +13,12 @@ from kernels.step.declare import fills, kernel, reads
 def exclusive_time(
     starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Share out the time of one cycle among the spans that were open.
+    """Return each span's exclusive time within one cycle, int64[k] in nanoseconds.
 
-    starts, ends: int64[m], nanoseconds, one interval a span call, starts <= ends; spans: int64[m], the index of the
-    span's name; depths: int64[k], nesting depth by name. Returns int64[k], nanoseconds, whose sum is the length of the
-    union of all intervals. At each instant the deepest open interval has the time; among equally deep ones the one that
-    closes last, because that is the one its parent is waiting for (the critical path of a join).
+    starts, ends: int64[m], nanoseconds, one interval per span call, starts <= ends; spans: int64[m], the index of each
+    interval's span; depths: int64[k], each span's nesting depth. The results sum to the length of the union of all
+    intervals. Each instant is attributed to the deepest open interval. Among equally deep ones it goes to the one that
+    closes last, because its parent is waiting for that one (the critical path of a join).
     """
     exclusive: NDArray[np.int64] = span_times(starts, ends, spans, depths)[0]
     return exclusive

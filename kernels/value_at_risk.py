@@ -17,15 +17,15 @@ from kernels.risk import historical_var_es, normal_es_multiplier
 
 _NORMAL: Final = NormalDist()
 DECAY: Final = 0.94
-"""RiskMetrics' for daily returns."""
+"""The EWMA decay factor that RiskMetrics uses for daily returns."""
 
 
 def cornish_fisher_var(mean: float, deviation: float, skewness: float, kurtosis: float, level: float) -> float:
-    """Value at risk from four moments of the return.
+    """Return the value at risk from the first four moments of the return.
 
-    kurtosis: 3 for a normal distribution. The fourth-order expansion of Cornish and Fisher 1938 as in Dowd, Measuring
-    Market Risk (2005), section 6.4. It is good near the normal only: ask `cornish_fisher_rises`. Raises ValueError for
-    figures that are not finite, a negative deviation, or a bad level.
+    kurtosis: 3 for a normal distribution. This is the fourth-order expansion of Cornish and Fisher 1938 as in Dowd,
+    Measuring Market Risk (2005), section 6.4. It is valid only near the normal distribution; check with
+    `cornish_fisher_rises`. Raises ValueError for moments that are not finite, a negative deviation, or a bad level.
     """
     if not all(map(math.isfinite, (mean, deviation, skewness, kurtosis))) or deviation < 0.0:
         raise ValueError(
@@ -38,7 +38,7 @@ def cornish_fisher_var(mean: float, deviation: float, skewness: float, kurtosis:
 
 
 def cornish_fisher_rises(skewness: float, kurtosis: float, level: float) -> bool:
-    """Whether the expansion's quantile still rises with the level here; if not, its figure means nothing.
+    """Return whether the Cornish-Fisher quantile increases with the level at this point; if not, it is invalid.
 
     Source: Maillard 2012, A user's guide to the Cornish Fisher expansion.
     """
@@ -48,7 +48,7 @@ def cornish_fisher_rises(skewness: float, kurtosis: float, level: float) -> bool
 
 
 def ewma_deviations(returns: NDArray[np.float64], decay: float = DECAY) -> NDArray[np.float64]:
-    """The volatility known before each step and, last, after all: float64 [t + 1].
+    """Return the EWMA volatility before each step, followed by that after the last step: float64 [t + 1].
 
     returns: float64 [t] with mean about 0, t >= 2. The variance starts with the mean square of all returns when there
     are fewer than 30, else of the first 30. Source: RiskMetrics technical document (1996). Raises ValueError on NaN,
@@ -67,17 +67,17 @@ def ewma_deviations(returns: NDArray[np.float64], decay: float = DECAY) -> NDArr
 
 
 def ewma_var_es(returns: NDArray[np.float64], level: float, decay: float = DECAY) -> tuple[float, float]:
-    """Normal value at risk and shortfall at the present EWMA volatility, mean 0. Arguments as `ewma_deviations`."""
+    """Return the zero-mean normal VaR and shortfall at the latest EWMA volatility. Arguments as `ewma_deviations`."""
     deviation = float(ewma_deviations(returns, decay)[-1])
     quantile = _NORMAL.inv_cdf(checked_level(level))
     return quantile * deviation, normal_es_multiplier(level) * deviation
 
 
 def filtered_historical_var_es(returns: NDArray[np.float64], level: float, decay: float = DECAY) -> tuple[float, float]:
-    """Historical figures of past returns, each scaled by the present volatility over that before it.
+    """Return the historical VaR and shortfall after rescaling each past return to the latest EWMA volatility.
 
-    Source: Hull and White 1998, Incorporating volatility updating into the historical simulation method; filtered by
-    EWMA. A step before which nothing had moved counts as it is. Arguments and errors as `ewma_deviations`.
+    A return whose preceding volatility is 0 is not rescaled. Source: Hull and White 1998, Incorporating volatility
+    updating into the historical simulation method. Arguments and errors as `ewma_deviations`.
     """
     deviations = ewma_deviations(returns, decay)
     before = deviations[:-1]
@@ -88,10 +88,10 @@ def filtered_historical_var_es(returns: NDArray[np.float64], level: float, decay
 def component_var(
     mean: NDArray[np.float64], covariance: NDArray[np.float64], weights: NDArray[np.float64], level: float
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """What each position adds to the normal value at risk, and what one more unit of it would: float64 [n] each.
+    """Return each position's component and marginal value at risk under normal returns, float64 [n] each.
 
-    Components sum to the portfolio's figure (Euler). Source: Garman 1996; Jorion, Value at Risk (2007), chapter 7. A
-    portfolio without risk has marginal figures of its means alone. Raises ValueError on NaN, wrong dtype or shape.
+    The components sum to the portfolio's VaR (Euler). If the portfolio has no variance, the marginals are the negated
+    means. Source: Garman 1996; Jorion, Value at Risk (2007), chapter 7. Raises ValueError on NaN, wrong dtype or shape.
     """
     mean, weights = checked("mean", mean, np.float64, 1), checked("weights", weights, np.float64, 1)
     covariance = checked("covariance", covariance, np.float64, 2)
@@ -107,9 +107,10 @@ def component_var(
 
 
 def moments(returns: NDArray[Any]) -> tuple[float, float, float, float]:
-    """Mean, standard deviation (t - 1), skewness and kurtosis (3 for a normal) of returns float64 [t], t >= 2.
+    """Return the mean, sample standard deviation, skewness and kurtosis of `returns`, float64 [t], t >= 2.
 
-    Skewness and kurtosis by the population formulas; 0 and 3 where nothing moves. ValueError as `ewma_deviations`.
+    Skewness and kurtosis use the population formulas. For constant returns they are 0 and 3, as for a normal
+    distribution. Raises ValueError as `ewma_deviations`.
     """
     returns = checked("returns", returns, np.float64, 1)
     if returns.size < 2:

@@ -32,7 +32,7 @@ from kernels.step import declare, market, weighing  # noqa: F401 (importing decl
 
 
 class Kernel(NamedTuple):
-    """A compiled function, and a call of it with the types that the product uses."""
+    """A kernel's name, and a function that compiles it by calling it with the argument types used in production."""
 
     name: str
     warm: Callable[[], object]
@@ -44,7 +44,7 @@ _ROWS: Final = np.stack([_WINDOW, _WINDOW[::-1]])
 _TIMES: Final = np.arange(2, dtype=np.int64)
 
 KERNELS: Final[tuple[Kernel, ...]] = (
-    # in the order of what a trading cycle gains by it
+    # ordered by how much a trading cycle gains from each
     Kernel("dtw_batch", lambda: dtw_batch.library_distances_batch(_ROWS, dtw_batch.pack_patterns(_ROWS), 2, 1)),
     Kernel("timeline", lambda: timeline.exclusive_time(_TIMES, _TIMES + 1, _TIMES, _TIMES)),
     Kernel("indicators", lambda: indicator_table.start_indicators(np.ones((1, 64)))),
@@ -69,14 +69,14 @@ ON_DEMAND: Final[tuple[Kernel, ...]] = (
     Kernel("sobol", lambda: monte_carlo.monte_carlo_losses(*_ASSETS, 8, 1, degrees=3, sobol=True)),
     Kernel("scenarios", lambda: monte_carlo.scenario_var_es(np.zeros((1, 8), np.float32), np.ones(1), 0.9)),
 )
-"""What trading does not wait for: `tradetui risk`, `mine` and the benchmarks compile these when they need them."""
+"""Kernels that trading does not use. `tradetui risk`, `mine` and the benchmarks compile them on demand."""
 
 
 def compile_all(report: Callable[[str, int, int], None], kernels: tuple[Kernel, ...] = KERNELS) -> dict[str, float]:
     """Compile or load each of `kernels` and return the seconds that each took.
 
-    report(name, done, total) is called after each one. Removes stale cache directories first; only one process
-    compiles at a time, so that the others load. Raises OSError where the cache cannot be written.
+    report(name, done, total) is called after each one. Stale cache directories are removed first. Only one process
+    compiles at a time, so that the others can load its results. Raises OSError if the cache cannot be written.
     """
     cache.remove_stale()
     seconds = {}

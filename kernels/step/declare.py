@@ -32,9 +32,9 @@ def helper(function: _Function) -> _Function:
 
 
 def compiled_as(loop: Callable[..., None]) -> Callable[[_Function], _Function]:
-    """Return a decorator for a helper in numpy, for which compiled kernels run the equivalent `loop`.
+    """Return a decorator for a numpy helper that compiled kernels replace with the equivalent `loop`.
 
-    Python would need so long for a loop over the whole history of a large market that heartbeats would be missed.
+    In plain Python, a loop over the whole history of a large market would take long enough to miss heartbeats.
     """
 
     def declare(function: _Function) -> _Function:

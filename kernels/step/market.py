@@ -1,4 +1,4 @@
-"""What prices say at one step: returns, volatility, the situation of each instrument, and the agents' votes."""
+"""Kernels for the prices of one step: returns, volatility, situation vectors, the agents' votes and the forecast."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from kernels.indicator_table import BAND_PERIOD, COLUMNS, Column
 from kernels.step.declare import FLOAT, compiled_as, fills, helper, kernel, reads
 
 LEAST: Final = 1e-12
-"""Replaces a volatility, a deviation or a sum of weights that is 0."""
+"""A tiny floor for volatilities, deviations and sums of weights, which prevents division by zero."""
 FEATURES: Final = 16
 """Length of a situation vector."""
 
 _ATR_TO_DEVIATION: Final = 1.2533
-"""Mean absolute value to standard deviation of a normal variable: sqrt(pi / 2)."""
+"""Ratio of the standard deviation to the mean absolute value of a normal variable: sqrt(pi / 2)."""
 _FEATURE_MAX: Final = 3.0
-"""One extreme feature must not drown the others."""
+"""Features are clipped to this magnitude, so that an extreme one cannot dominate a situation vector."""
 _ROOT_OF_PERIOD: Final = math.sqrt(BAND_PERIOD)
 _SPANS: Final = (5, 60, 250)
 """Steps over which the features 11 to 13 sum the returns."""
@@ -166,9 +166,9 @@ def vote_on_prices(close: Any, table: Any, volatility: Any, long: Any, still: fl
 
 @kernel("market", reads(2), reads(2), FLOAT, fills(1), fills(2))
 def forecast(distances: Any, followed: Any, prior: float, weights: Any, found: Any) -> None:
-    """Fill `found` [3, n] with the mean, deviation and confidence of the returns that `followed` [n, k] patterns.
+    """Fill `found` [3, n] with the weighted mean, deviation and confidence of the forward returns `followed` [n, k].
 
-    The patterns are weighted by their `distances` [n, k]. `weights` [k] is scratch space.
+    The weights come from the patterns' `distances` [n, k]. `weights` [k] is scratch space.
     """
     n, k = distances.shape
     for at in range(n):

@@ -1,4 +1,4 @@
-"""Weighs the agents' votes by the memory of similar trades, into a common signal or into a peer's opinions."""
+"""Kernels that weight the agents' votes by similar past trades, and form a combined signal or a node's opinions."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def rate_side(similarity: Any, sides: Any, outcomes: Any, side: Any, record: Any
 
 @kernel("weighing", reads(2), reads(2), reads(1), reads(1, np.uint8), fills(1), fills(1, np.uint8))
 def combine_votes(votes: Any, multipliers: Any, base: Any, reasons: Any, signal: Any, reason: Any) -> None:
-    """Fill `signal` [n] with the weighted mean of `votes` [n, k], and `reason` [n] with its largest contributor's.
+    """Fill `signal` [n] with the weighted mean of `votes` [n, k], and `reason` [n] with the top contributor's code.
 
     An agent's weight is its `base` times its `multipliers` [n, k]. `base` and `reasons` repeat if shorter than k.
     """
