@@ -39,10 +39,10 @@ from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
 RESAMPLES = 1_000
 
 FAMILY_ERROR = 0.05
-"""Chance of a false alarm in any span of two profiles that do not differ."""
+"""Probability of a false alarm in at least one span if the two profiles do not differ."""
 
 THRESHOLD = 0.05
-"""A slowdown of less is shown and does not count."""
+"""Smallest relative slowdown that counts as a regression; smaller ones are only shown."""
 
 MATERIAL_SHARE = 0.01
 """Share of the earlier mean cycle time that a previously negligible span must now take to count as slower."""
@@ -54,11 +54,11 @@ _CHUNK = 25
 
 @dataclass(frozen=True, slots=True)
 class SpanChange:
-    """One span's own time, ms a cycle, with an interval that is one of the simultaneous 95 % intervals.
+    """The change in one span's exclusive time, in ms per cycle, with its simultaneous 95 % interval.
 
-    Where it ran in most cycles of both sides the times are medians, and `ratio` is after / before with `low` and
-    `high`: above 1 is slower. Else, as a ratio to nothing says nothing, the times are means and `difference_ms` is
-    after - before; all of it is None where the span ran in no cycle of either side.
+    If the span ran in most cycles of both profiles, the times are medians and `ratio` is after / before, so above 1 is
+    slower; `low` and `high` bound it. Otherwise a ratio is undefined, the times are means, and `difference_ms` is after
+    - before. Ratio and difference are both None if the span never ran.
     """
 
     name: str
@@ -69,7 +69,8 @@ class SpanChange:
     high: float | None
     significant: bool
     slowdown: bool
-    """Significant, and by the threshold or more; a difference of means by 1 % of the cycle or more besides."""
+    """Whether the span is significantly slower, by at least the threshold. A difference of means must also reach
+    `MATERIAL_SHARE` of the cycle."""
     difference_ms: float | None = None
     difference_low_ms: float | None = None
     difference_high_ms: float | None = None
@@ -77,7 +78,7 @@ class SpanChange:
 
 @dataclass(frozen=True, slots=True)
 class Regression:
-    """`changes` has the whole cycle first, then the spans and `untimed`."""
+    """The result of comparing two profiles. `changes` has the whole cycle first, then the spans and `untimed`."""
 
     changes: tuple[SpanChange, ...]
     before_cycles: int
@@ -98,10 +99,10 @@ def compare(
     own_names: Sequence[str] = (),
     program_rows: Sequence[str] = (),
 ) -> Regression:
-    """Compare two tables of own times, float64 (cycles, 30), ms, in the order of `core.report.comparison.ROWS`, with a
-    column more for each of `own_names` (`side_by_side`). For a program, `program_rows` names all the columns.
+    """Compare two tables of exclusive times in ms, float64 (cycles, columns), span by span.
 
-    The same seed gives the same answer. Raises ValueError for fewer than 30 cycles on a side or other columns.
+    The columns are `ROWS` followed by `own_names` (see `side_by_side`), or `program_rows` for a profiled program. The
+    same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles or other columns.
     """
     rows, by_means = program_rows or (*ROWS, *own_names), bool(program_rows)
     for side, table in (("before", before_ms), ("after", after_ms)):
@@ -156,31 +157,30 @@ def _resampled(
     return np.concatenate(medians), np.concatenate(means)
 
 
-# A profile on disk for later comparisons: each span's own time in every cycle, and the settings it was measured under.
-#
-# The file is JSON, so a repository can hold it as a baseline: whole nanoseconds, a list for each span, in the order of
-# cycles.
+# A saved profile holds each span's exclusive time in every cycle, and the settings that it was measured under. The file
+# is JSON, so a repository can keep it as a baseline: one list of integer nanoseconds per span, in cycle order.
 
 FORMAT = "tradetui profile 1"
 
 ROWS = (*NAMES, "untimed")
-"""The root stands for the whole cycle: its own time would be 0."""
+"""The column names of a swarm's profile. The root's column holds the whole cycle, as its exclusive time would be 0."""
 
 CYCLES_KEPT = 1_000
-"""The latest of a longer session: more of them would not narrow an interval that drift has widened."""
+"""Number of latest cycles kept from a session; more would not narrow an interval that drift has widened."""
 
 PROGRAM_CYCLES_KEPT = 2_000
-"""More than of a swarm, because a program's heavy cycles may be rare."""
+"""Number of latest cycles kept from a program; more than for a swarm, because its heavy cycles may be rare."""
 
 FILE_BYTES_MAX = 8 * MIB
 FILE_CYCLES_MAX = 5 * CYCLES_KEPT
 FILE_STRATEGY_SPANS_MAX = 256
-"""Spans that a file omits are filled with zeros, so the size of the file alone does not limit the table."""
+"""Limit on a file's strategy spans. Omitted spans are filled with zeros, so the file's size does not bound the
+table."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
-    """`own_ms` is float64 (cycles, 30), ms, in the order of `ROWS`; column 0 is the wall time of the cycle."""
+    """A profile's exclusive times per cycle: `own_ms` is float64 (cycles, `rows`), and column 0 is the wall time."""
 
     name: str
     toggles: Toggles
@@ -189,9 +189,9 @@ class ProfileSeries:
     captions: tuple[str, ...]
     own_ms: NDArray[np.float64]
     own_names: tuple[str, ...] = ()
-    """The spans of the user's own strategy: a column each in `own_ms`, behind the others."""
+    """The names of the user strategy's spans, which are the last columns of `own_ms`."""
     tree: SpanTree = SWARM_SPANS
-    """A program has its own spans in place of those in `ROWS`, and its command line in `settings`."""
+    """The profile's spans. A program has its own instead of those in `ROWS`, and its command line is in `settings`."""
 
     @property
     def rows(self) -> tuple[str, ...]:
@@ -224,7 +224,7 @@ def common_stages(
 def side_by_side(
     before: ProfileSeries, after: ProfileSeries
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
-    """Both tables with the same columns, and the names of the spans of the users' own strategies among them."""
+    """Return both tables with the same columns, and the names of the user strategies' spans among them."""
     names = tuple(dict.fromkeys((*before.own_names, *after.own_names)))
     tables = []
     for side in (before, after):
@@ -235,7 +235,7 @@ def side_by_side(
 
 
 def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
-    """`own_times`, with a column more for each span of the user's own strategy; and their names."""
+    """Return `own_times` with an extra column for each span of the user's strategy, and those spans' names."""
     names = own_span_names(cycles)
     own_ms = own_span_times(cycles, names)[:, :, 2]
     table = own_times(cycles)
@@ -244,14 +244,14 @@ def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], 
 
 
 def own_times(cycles: Sequence[CycleRecord]) -> NDArray[np.float64]:
-    """float64 (cycles, 30) in the order of `ROWS`, ms."""
+    """Return each cycle's wall time and exclusive span times in ms, float64 (cycles, `ROWS`)."""
     return np.array([[record.wall_ms, *record.exclusive_ms[1:], record.untimed_ms] for record in cycles])
 
 
 def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
-    """What `path` holds, by toggles: a session's directory, or a saved profile. The setting with most cycles first.
+    """Load the profiles of a session directory or a saved profile, keyed by toggles, the most cycles first.
 
-    Raises SessionError for what is neither, RecordingError for a recording that cannot be opened.
+    Raises SessionError if `path` is neither, and RecordingError if the recording cannot be opened.
     """
     if path.is_dir():
         return _of_session(Session(path.absolute()))
@@ -328,7 +328,7 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
         )
     if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
         raise ValueError("the profile's name, captions and span names must be strings")
-    # a span that the release which wrote the file did not have yet took no time of its own
+    # A file from an earlier release lacks newer spans; count them as zero.
     nothing = [0] * len(spans[tree.root])
     own_ms = np.array([spans.get(row, nothing) for row in rows], np.float64).T / 1e6
     if own_ms.ndim != 2 or len(own_ms) < CYCLES_MIN or not np.isfinite(own_ms).all() or (own_ms < 0).any():
@@ -364,6 +364,6 @@ def save_series(series: ProfileSeries, path: Path) -> None:
     if not series.tree.is_swarm:
         head["program_spans"] = [[span.name, span.parent] for span in series.tree.spans]
     rows = series.rows
-    # One line a span, so that a change of the file can be read.
+    # One line per span keeps diffs of the file readable.
     spans = ",\n".join(f"  {json.dumps(row)}: {json.dumps(own_ns[:, k].tolist())}" for k, row in enumerate(rows))
     path.write_text(json.dumps(head, indent=1)[:-2] + f',\n "own_ns": {{\n{spans}\n }}\n}}\n', encoding="utf-8")

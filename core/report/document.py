@@ -22,7 +22,7 @@ _STEP_WORDS = {span: stage.name for span, stage in STAGES.items()} | {"untimed":
 
 
 def document_of(report: Report) -> Document:
-    """The whole document."""
+    """Build all sections of a swarm's report."""
     return Document(
         title="Where the cycle's time goes",
         subtitle=f"session {report.evidence.session}, report made {report.made}",
@@ -356,7 +356,7 @@ def _return_on_work(report: Report) -> Section:
 
 
 def _by_saved_a_day(each: Optimisation) -> tuple[bool, float]:
-    """Most first; those without an estimate of work last."""
+    """Return a sort key: most time saved per day of work first, and rows without a work estimate last."""
     return each.saved_ms_per_day is None, -(each.saved_ms_per_day or 0.0)
 
 

@@ -1,4 +1,4 @@
-"""Everything that a report is made from: a session's recording, settings, machine and experiments."""
+"""Reads the inputs of a report: a session's recording, settings, machine and experiments."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from core.runtime.settings import Settings
 from net.former_names import former_arguments
 
 CYCLES_READ = 20_000
-"""The latest cycles of a recording; a longer one is cut, and the report says so."""
+"""Maximum number of cycles read, from the end of a recording. The report notes if earlier ones were left out."""
 
 CYCLES_MIN = 20
-"""Under one value of the toggles; with fewer, intervals mean nothing."""
+"""Minimum number of cycles under one toggle setting; with fewer, confidence intervals are meaningless."""
 
 
 def _with_order_counts(values: dict[str, Any]) -> dict[str, Any]:
@@ -51,21 +51,21 @@ def _with_order_counts(values: dict[str, Any]) -> dict[str, Any]:
 )
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """One session's data. `cycles` is what ran under `toggles`, warm-up taken out (`warmed_up`)."""
+    """The data behind one session's report. `cycles` are those that ran under `toggles`, without warm-up."""
 
     session: str
     settings: Settings
     machine: dict[str, Any]
-    """Empty where the session does not say what it ran on."""
+    """A description of the machine; empty if the session did not record one."""
     captions: tuple[str, ...]
-    """Every one that stood while one of `cycles` ran; `caption_history` knows in how many it did."""
+    """The captions that were active during any of `cycles`; `caption_history` can count in how many."""
     caption_history: CaptionHistory
     market: str
     end: SwarmSnapshot
     toggles: Toggles
     cycles: tuple[CycleRecord, ...]
     by_toggles: dict[Toggles, tuple[CycleRecord, ...]]
-    """Every value of the toggles that ran, warm-up taken out; the one with the most cycles first."""
+    """The cycles of each toggle setting, without warm-up; the setting with the most cycles comes first."""
     cycles_read: int
     cycles_recorded: int
     experiments: tuple[dict[str, Any], ...]
@@ -74,23 +74,23 @@ class Evidence:
     """Number of orders decided in `cycles`, keyed by their last state. An order that the nodes vetoed after the commit
     is left out: the cycles count it as a refused proposal."""
     experiments_damaged: int = 0
-    """Lines of their file that a full disk or a killed process cut short."""
+    """Number of unusable lines in the experiments file, such as those truncated by a full disk or a kill."""
     all_orders_ended: dict[str, int] = field(default_factory=dict)
     """The same counts as `orders_ended`, for every cycle that was read."""
     changes: tuple[ChangeCount, ...] = ()
     """Changed trades by reason, over the whole session."""
     are_changes_complete: bool = False
     coordination: CoordinationSample | None = None
-    """None if no cycle was sampled under `toggles`."""
+    """The sampled breakdown of coordination time; None if no cycle was sampled under `toggles`."""
 
     def in_words(self, toggles: Toggles) -> str:
-        """`toggles`, with the switches of the user's own strategy by the names that it gives them."""
+        """Describe `toggles` in words, using the names that the user's strategy gives its switches."""
         return in_words(toggles, own_switches(self.end.nodes))
 
 
 def warmed_up(cycles: Sequence[CycleRecord]) -> list[CycleRecord]:
-    """Without the first 3 cycles after each change of toggles, which pay for the switch itself, and without those that
-    ran in numpy beside the compiler, which say nothing of a kernel."""
+    """Return `cycles` without the unrepresentative ones: the first 3 after each change of toggles, which pay for the
+    switch, and those that used a kernel's numpy fallback."""
     compiled = [record for record in cycles if not record.numpy_kernels]
     found = []
     since = 0
@@ -102,16 +102,17 @@ def warmed_up(cycles: Sequence[CycleRecord]) -> list[CycleRecord]:
 
 
 def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
-    """The session's data, profiled under `toggles`: by default where its last experiment of two settings began, as
-    that can be measured against, or else the value that ran the most cycles.
+    """Read a session's data for a report on the cycles that ran under `toggles`.
 
-    Raises RecordingError where there is no recording or it cannot be opened, SessionError where it holds too little.
+    The default is the first setting of the last completed A/B experiment, so that measurements are comparable, or else
+    the setting with the most cycles. Raises RecordingError if the recording cannot be opened, and SessionError if it
+    has too few cycles.
     """
     recording = SessionRecording(recording_file(session), read_only=True)
     try:
         _, last_ns = recording.span_ns()
         end = last = recording.snapshot(last_ns, CYCLES_READ, 0, 0)
-        if end.cycles:  # as it was then: after it the recorder sees the nodes leave
+        if end.cycles:  # use the state at the last cycle; later states show the nodes leaving
             end = recording.snapshot(recording.end_of_cycle_ns(end.cycles[-1].cycle), CYCLES_READ, 0, 0)
         recorded = recording.cycle_count()
         since_ns = end.cycles[0].started_ns if end.cycles else last_ns
@@ -168,20 +169,20 @@ def _began_at(experiments: Sequence[dict[str, Any]], groups: dict[Toggles, tuple
 
 @dataclass(frozen=True, slots=True)
 class CaptionHistory:
-    """The captions at each recorded moment, oldest first. A fault that was switched off again is still in it."""
+    """The active captions at each recorded moment, oldest first, including those of faults that have ended."""
 
     taken_ns: NDArray[np.int64]
     captions: tuple[tuple[str, ...], ...]
 
     def during(self, cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
-        """Every caption that stood while one of `cycles` ran, each once, the first to appear first.
+        """Return the distinct captions active during `cycles`, in order of appearance.
 
-        States are a second apart: of a cycle the last one before it and the first one after it count too.
+        States are recorded once per second, so the last one before a cycle and the first one after it count too.
         """
         return tuple(self.cycles_under(cycles))
 
     def cycles_under(self, cycles: Sequence[CycleRecord]) -> dict[str, int]:
-        """In how many of `cycles` each of these captions stood."""
+        """Return the number of `cycles` during which each caption was active, omitting captions with none."""
         started = np.array([record.started_ns for record in cycles], np.int64)
         took = np.array([record.wall_ms * 1e6 for record in cycles], np.float64).astype(np.int64)
         first = np.maximum(np.searchsorted(self.taken_ns, started, "right") - 1, 0)

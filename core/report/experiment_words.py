@@ -13,11 +13,11 @@ from core.model.toggles import ANY_FIELD_OF_KEY, BASELINE, OPTIMISED, OwnSwitch,
 from core.runtime.plain_text import age, duration, is_plain_ms
 
 SEPARATED = 1.5
-"""The axis of intervals reaches at least from 1/1.5 to 1.5, so that a tight interval around 1 looks tight."""
+"""Minimum extent of the interval axis, from 1/1.5 to 1.5, so that a tight interval around 1 looks tight."""
 
 
 def reach_of(ratios: Iterable[PairedRatio]) -> float:
-    """How far an axis for `ratios` goes. It depends on them alone, in wide steps: so intervals are seen to narrow."""
+    """Return the axis limit for `ratios`. It ignores their intervals and only doubles, so they visibly narrow."""
     furthest = max((max(each.ratio, 1.0 / each.ratio) for each in ratios), default=1.0)
     reach = SEPARATED
     while reach < 1.1 * furthest:
@@ -26,9 +26,9 @@ def reach_of(ratios: Iterable[PairedRatio]) -> float:
 
 
 def interval_line(ratio: PairedRatio, width: int, reach: float) -> str:
-    """`ratio` with its interval on a log axis from 1/reach to reach; `┊` or `┼` is 1. Exactly `width` characters.
+    """Draw `ratio` and its interval in `width` characters, on a log axis from 1/reach to reach; `┊` or `┼` marks 1.
 
-    An arrow says that the interval goes on beyond the axis.
+    An arrow shows that the interval extends beyond the axis.
     """
 
     def cell(value: float) -> int:
@@ -47,7 +47,7 @@ def interval_line(ratio: PairedRatio, width: int, reach: float) -> str:
 
 
 def setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) -> tuple[str, ...]:
-    """The settings of an experiment where there is room for a word: `off` and `on`, or a number each."""
+    """Return a short label for each setting of an experiment, such as `off` and `on`; numbers unless there are two."""
     if len(cells) != 2:
         return tuple(str(number) for number in range(1, len(cells) + 1))
     first, second = cells
@@ -59,7 +59,7 @@ def setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) 
 
 
 def ratio_words(each: ContrastResult) -> tuple[str, str, str]:
-    """`2.31×`, `faster` and `(2.25–2.38)`: the ratio that stands wherever it is told, the verdict, and the interval."""
+    """Return the ratio, verdict and interval as text, such as `2.31×`, `faster` and `(2.25–2.38)`."""
     ratio = each.ratio
     digits = 3 if ratio.ratio < 1.995 else 2
     interval = "(no interval yet)" if isinf(ratio.high) else f"({ratio.low:.{digits}f}–{ratio.high:.{digits}f})"
@@ -84,14 +84,14 @@ def processor_words(use: ProcessorUse) -> tuple[str, ...]:
 
 
 def how_long(state: ExperimentState, now_ns: int) -> str:
-    """`5 of about 14 replicates, 20 s left`."""
+    """Describe an experiment's progress, such as `5 of about 14 replicates, 20 s left`."""
     left_s = state.remaining_s(now_ns)
     done = f"{state.replicates} of about {state.replicates_expected} replicates"
     return done if left_s is None else f"{done}, {age(left_s)} left"
 
 
 def progress_lines(state: ExperimentState, now_ns: int, switches: Sequence[OwnSwitch] = ()) -> list[str]:
-    """What a terminal shows of a running experiment: the block that runs, how long yet, and the ratio so far."""
+    """Return the terminal lines for a running experiment: current setting, time left and the ratio so far."""
     lines = [state.label, how_long(state, now_ns)]
     if state.place is not None:
         runs = state.place.visits[state.place.block]

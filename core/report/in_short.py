@@ -30,11 +30,11 @@ ALL_NOT_MEASURED = (
     " 9 --attach` while the swarm runs with all off (key 0 in the monitor)."
 )
 CYCLES_TOLD_MIN = 5
-"""A first sitting has few cycles with all off: they are slow, and the key that ends them is tried early."""
+"""Minimum cycles per setting for a headline. It is low because new users soon leave the slow all-off setting."""
 
 
 def headline(evidence: Evidence) -> str:
-    """`All on: 42.1 → 3.8 ms per cycle, 11.2 times as fast`, as the last such experiment measured it."""
+    """Return the gain of the last all-off/all-on experiment: `All on: 42.1 → 3.8 ms per cycle, 11.2 times as fast`."""
     for values in reversed(evidence.experiments):
         if values["failure"] or len(values.get("cells", ())) != 2 or not values["contrasts"]:
             continue
@@ -46,8 +46,7 @@ def headline(evidence: Evidence) -> str:
 
 
 def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], tuple[Toggles, float], dict[str, Any]]:
-    """The two settings of an experiment with their cycle times in ms, and its contrast; turned where it ran from on to
-    off."""
+    """Return an experiment's two settings with their cycle times in ms, and its contrast, oriented from off to on."""
     told = stored_from_off_to_on(values)
     first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in told["cells"])
     return first, second, told["contrasts"][0]
@@ -72,7 +71,7 @@ def _one_after_another(evidence: Evidence) -> str:
 
 
 def experiments(evidence: Evidence) -> tuple[str, ...]:
-    """A sentence on each, oldest first."""
+    """Return one sentence for each experiment of the session, oldest first."""
     return tuple(_experiment(values, evidence) for values in evidence.experiments)
 
 
@@ -100,7 +99,7 @@ def _experiment(values: Mapping[str, Any], evidence: Evidence) -> str:
 
 
 def _presets(first: Toggles, second: Toggles) -> str:
-    """`all on` where just that was compared; empty for other changes."""
+    """Return `all on` or `all off` if that preset turns `first` into `second`, and "" otherwise."""
     for name, preset in (("all on", OPTIMISED), ("all off", BASELINE)):
         if with_preset(first, preset) == second != first:
             return name
@@ -121,7 +120,7 @@ def _took(was_ms: float, now_ms: float) -> str:
 
 
 def _speed(ratio: float, low: float | None = None, high: float | None = None) -> str:
-    """`ratio` of the time before to the one after; a slowdown is told as such."""
+    """Describe `ratio`, the time before over the time after, as "times as fast" or, below 1, "times as long"."""
     slower = ratio < 1.0
     ends = () if low is None or high is None else (1 / high, 1 / low) if slower else (low, high)
     figures = [_figure(each) for each in (1 / ratio if slower else ratio, *ends)]
@@ -134,7 +133,7 @@ def _figure(ratio: float) -> str:
 
 
 def _under(captions: Collection[str]) -> str:
-    """Name injected delays and faults, and an overloaded machine: without them, no figure can be read."""
+    """Return a clause that names any injected delay, fault or overload, since these affect every figure."""
     found = [each for each in captions if each.startswith("fault") or "(injected)" in each]
     overload = "".join(f", on an {each}" for each in captions if each.startswith(OVERLOAD_CAPTION))
     return (f", with {listed(found)}" if found else "") + overload

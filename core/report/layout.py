@@ -11,7 +11,7 @@ from typing import TypeAlias
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import one_line
 
-# The policy makes the browser refuse any request, whatever a text in the report may hold.
+# The policy makes the browser refuse all requests, whatever the report's text contains.
 _POLICY = "default-src 'none'; style-src 'unsafe-inline'"
 
 _STYLE = """
@@ -62,7 +62,7 @@ def escape(text: str) -> str:
 
 
 def to_html(document: Document, plots: Mapping[str, str]) -> str:
-    """The page; `plots` are `<svg>` elements by the name that a `Figure` gives. Every text is escaped."""
+    """Render the document as an HTML page with all text escaped. `plots` maps `Figure` names to `<svg>` elements."""
     body = [f"<h1>{escape(document.title)}</h1>", f'<p class="subtitle">{escape(document.subtitle)}</p>']
     for section in document.sections:
         body.append(f"<section><h2>{escape(section.title)}</h2>")
@@ -115,7 +115,7 @@ def _table(table: ReportTable) -> str:
 
 
 def to_markdown(document: Document) -> str:
-    """The whole document without its plots."""
+    """Render the document as Markdown, without its plots."""
     parts = [f"# {_as_it_is(document.title)}", f"*{_as_it_is(document.subtitle)}*"]
     for section in document.sections:
         parts.append(f"## {_as_it_is(section.title)}")
@@ -138,7 +138,7 @@ def _markdown_block(block: Headline | Paragraph | Items | ReportTable) -> str:
 
 
 def _as_it_is(text: str) -> str:
-    """Escape text for Markdown, so that none of its characters marks anything up."""
+    """Escape text for Markdown, so that none of its characters is read as markup."""
     return _MARKUP.sub(r"\\\g<0>", safe_text(text))
 
 
@@ -159,7 +159,7 @@ class Paragraph:
 
 @dataclass(frozen=True, slots=True)
 class Headline:
-    """What to remember of the whole document."""
+    """A key finding, shown prominently."""
 
     text: str
 
@@ -173,7 +173,7 @@ class Items:
 
 @dataclass(frozen=True, slots=True)
 class ReportTable:
-    """Cells are text; the first `text_columns` columns and those in `wrapped` are words, the others figures."""
+    """A table of strings. The first `text_columns` columns and those in `wrapped` align left, the others right."""
 
     columns: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]

@@ -33,21 +33,21 @@ class NodeBook:
 
     node: int
     base_index: int
-    """Entry of the checkpoint that the log begins with; 0: the log is whole."""
+    """Index of the checkpoint at which the log begins; 0 if the log is complete."""
     entries: dict[int, tuple[int, Entry]]
-    """Epoch and entry by index."""
+    """The epoch and entry at each committed index."""
     decisions: dict[str, OpenDecision]
-    """Every decision that was accepted behind the checkpoint, and those that it held open, by client order id."""
+    """The decisions that were open at the checkpoint or accepted after it, keyed by client order id."""
     state: SwarmState
     hashes: dict[int, bytes]
-    """Hash of the state behind every `HASH_EVERY_ENTRIES`th entry and behind the last."""
+    """The state's hash after every `HASH_EVERY_ENTRIES`th entry and after the last one, keyed by index."""
     undecided: dict[tuple[int, int], tuple[Entry, ...]]
-    """By epoch and index: entries of the log that it does not note as decided; several where blocks competed."""
+    """Entries that the log does not mark as decided, keyed by epoch and index; competing blocks give several."""
     orders: tuple[EntryOrders, ...] = ()
     """The accepted decisions and counted reports of the entries after the checkpoint."""
 
     def holds_undecided(self, request: OrderRequest) -> bool:
-        """Whether an order is that of an entry which this log holds and does not note as decided."""
+        """Return whether `request` comes from an entry that this log holds but does not mark as decided."""
         for entry in self.undecided.get((request.epoch, request.index), ()):
             try:
                 digests = [hashlib.sha256(payload).digest() for payload in payloads_of(entry)]
@@ -62,7 +62,7 @@ class NodeBook:
 def replay_node(session: Session, node: int, log_file: Path | None = None) -> NodeBook:
     """Recover a node's log exactly as the node would, and apply it.
 
-    `log_file`: a copy to read instead of the node's own, which must otherwise be stopped. Raises LogError.
+    `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. Raises LogError.
     """
     settings, roster = session.settings(), session.first_roster()
     state = genesis_state(settings, market_spec(session, settings), roster)
@@ -106,7 +106,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
 
 
 def _undecided(records: list[bytes], decided_index: int) -> dict[tuple[int, int], tuple[Entry, ...]]:
-    """Entries above `decided_index`, as the last record about them has them."""
+    """Return the entries above `decided_index`, keyed by epoch and index, after applying later overwrites."""
     found: dict[tuple[int, int], tuple[Entry, ...]] = {}
     for record in map(decode_record, records):
         if isinstance(record, AppendRecord):

@@ -31,9 +31,9 @@ from core.report.evidence import Evidence
 from core.report.profile import Profile
 
 DIFFERENCE_MAX = 0.20
-"""Between projection and measurement; beyond it the report says why."""
+"""Relative difference between projection and measurement above which the report explains the gap."""
 SAID_MAX = 4
-"""Spans that an explanation names."""
+"""Maximum number of spans named in such an explanation."""
 
 DAYS: dict[str, tuple[float, str]] = {
     "b": (2.5, "medium"),
@@ -42,8 +42,8 @@ DAYS: dict[str, tuple[float, str]] = {
     "p": (2.5, "low"),
     "c": (1.5, "low"),
 }
-"""Working days (the middle of its range) and risk by toggle, as the reference profile estimates them. It has none for
-the others, and neither have we: give them with `--days x=2`."""
+"""Working days (the middle of the estimated range) and risk for each toggle key, from the reference profile. Other
+toggles have no estimate; users can give one with `--days x=2`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +63,14 @@ class Measured:
 
 @dataclass(frozen=True, slots=True)
 class MeasuredContrast:
-    """One ratio of one experiment of the session, as it was measured: from settings of its own."""
+    """One ratio measured by an experiment of the session, with the settings that the experiment started from."""
 
     change: str
-    """`b batching on→off`, or of a factorial design `b × p: b`."""
+    """The change that was tested, such as `b batching on→off`, or `b × p: b` in a factorial design."""
     toggles: str
     """The toggles that the experiment started from, written as their keys."""
     began_with: str
-    """The same in words."""
+    """The starting toggles, in words."""
     ratio: float
     low: float
     high: float
@@ -78,14 +78,15 @@ class MeasuredContrast:
     cycles: int
     captions: tuple[str, ...]
     failure: str
-    """Why it ended early; empty where it did not."""
+    """Why the experiment ended early; empty if it completed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Optimisation:
-    """`key` is a toggle's, or the keys of several. Ratios: above 1 a cycle takes less time with it on.
+    """The projected and measured gain of one toggle, or of several together, and the work that it takes.
 
-    `share` is the part of wall time in the spans that it acts on; `saved_ms` a cycle, as measured or else projected.
+    `key` holds the toggle keys. A ratio above 1 means faster cycles with the toggle on. `share` is the fraction of wall
+    time in the affected spans. `saved_ms` is per cycle: measured if possible, and otherwise projected.
     """
 
     key: str
@@ -93,7 +94,7 @@ class Optimisation:
     change: str
     share: float
     projected: float | None
-    """None: without limit, as nothing would be left."""
+    """The speed-up by Amdahl's law; None if it is unbounded, because no time would remain."""
     assumption: str
     measured: Measured | None
     why_different: str
@@ -102,14 +103,14 @@ class Optimisation:
     saved_ms: float
     saved_from: str
     roi: float | None
-    """Share in % × speed-up ÷ days, as the reference profile ranks. Amdahl's law is not in it. None where nothing would
-    be left of the share, or a cycle was measured to gain more than it."""
+    """The reference profile's score, share in % × speed-up ÷ days, which ignores Amdahl's law. None without a work
+    estimate, or if the gain equals or exceeds the share."""
     saved_ms_per_day: float | None
-    """Wall time of a cycle saved a day of work: rank by this."""
+    """Milliseconds saved per cycle for each day of work; optimisations are ranked by this."""
 
 
 def measured_contrasts(evidence: Evidence) -> tuple[MeasuredContrast, ...]:
-    """Whatever the session's experiments measured, oldest first."""
+    """Return every ratio that the session's experiments measured, oldest first."""
     return tuple(
         MeasuredContrast(
             change=values["label"] if len(values["cells"]) == 2 else f"{values['label']}: {contrast['name']}",
@@ -129,7 +130,7 @@ def measured_contrasts(evidence: Evidence) -> tuple[MeasuredContrast, ...]:
 
 
 def optimisations(evidence: Evidence, profile: Profile, days: Mapping[str, float]) -> tuple[Optimisation, ...]:
-    """Every toggle that is off in the profile, then all of them together. `days` overrides the estimates by key."""
+    """Evaluate each toggle that is off in the profile, then all together. `days` overrides estimates by toggle key."""
     off = [key for key, name in FIELD_OF_KEY.items() if key != "d" and _is_off(evidence.toggles, name)]
     own = [each.key for each in own_switches(evidence.end.nodes) if _is_off(evidence.toggles, SWITCH_OF_KEY[each.key])]
     single = [_one(evidence, profile, (key,), days) for key in (*off, *own)]
@@ -152,7 +153,7 @@ def _one(evidence: Evidence, profile: Profile, keys: tuple[str, ...], days: Mapp
     ratio = measured.ratio if measured is not None else projection.ratio
     saved = summary.cycle_ms_mean * (1.0 - 1.0 / ratio) if isfinite(ratio) else summary.cycle_ms_mean
     work, risk = _work(keys, days)
-    # the speed-up of the part, from Amdahl's law backwards: what the whole gained, put down to the part
+    # Invert Amdahl's law: attribute the whole cycle's gain to the affected spans to get their speed-up.
     part = share - (1.0 - 1.0 / ratio if isfinite(ratio) else share)
     speedup = share / part if part > 1e-9 else None
     return Optimisation(
@@ -184,7 +185,7 @@ def _work(keys: tuple[str, ...], days: Mapping[str, float]) -> tuple[float | Non
 def _change(
     toggles: Toggles, keys: tuple[str, ...], found: Mapping[str, Any] | None, switches: Sequence[OwnSwitch]
 ) -> str:
-    """From what to what: as the experiment had it, or as a press of the key would."""
+    """Describe a toggle's change as `before → after`: the experiment's, or else what pressing its key would do."""
     if len(keys) > 1:
         return " ".join(keys)
     after = from_dict(found["cells"][1]["toggles"]) if found is not None else pressed(toggles, keys[0])
@@ -192,10 +193,12 @@ def _change(
 
 
 def _experiment(evidence: Evidence, keys: tuple[str, ...]) -> Mapping[str, Any] | None:
-    """The last comparison of just this toggle, or of all together as key 9 sets them, that came to its end and has the
-    profile's settings for off, whichever way it ran."""
+    """Return the last completed A/B experiment, run in either direction, whose off side is the profile's setting.
+
+    It must change only the toggle `keys[0]` or, for several keys, exactly what key 9 changes.
+    """
     base = evidence.toggles.as_dict()
-    # Key 9 sets what is on in another way, too: Raft becomes auto.
+    # Key 9 also changes toggles that are already on, such as Raft to auto.
     together = pressed(evidence.toggles, "9").as_dict()
     for values in map(stored_from_off_to_on, reversed(evidence.experiments)):
         cells = values.get("cells", [])
@@ -227,9 +230,9 @@ def _measured(values: Mapping[str, Any]) -> Measured:
 
 
 def _why(values: Mapping[str, Any], measured: Measured, keys: tuple[str, ...], evidence: Evidence) -> str:
-    """In which spans the time is that the projection took for saved; medians of own time in the experiment.
+    """Name the spans whose median exclusive time in the experiment differs most from the projection.
 
-    Empty where projection and measurement differ by 20 % or less of the measured ratio.
+    Return "" if the projected ratio is within `DIFFERENCE_MAX` of the measured one.
     """
     second = {span["name"]: span["second_own_ms_p50"] for span in values["spans"]}
     own = {span["name"]: span["first_own_ms_p50"] for span in values["spans"]}

@@ -1,9 +1,8 @@
-"""The result of a session's trading, from the venue's records: profit, drawdown, turnover, slippage.
+"""Computes the result of a session's trading from the venue's records: profit, drawdown, turnover and slippage.
 
-Money is exact, in cash quanta (one lot at one tick). Realised profit by FIFO is the one of `core.state.portfolio`,
+Money is exact, in cash quanta (one lot at one tick). Realised profit by FIFO comes from `core.state.portfolio`, and is
 after the fees of both trades. Realised profit by average cost is before fees, because it has fractions of a quantum.
-Slippage is measured against the quote at decision time: the middle between best bid and best ask on the market step on
-which the order was decided.
+Slippage is measured against the mid price at the market step on which the order was decided.
 """
 
 from __future__ import annotations
@@ -22,40 +21,40 @@ from core.venue.events import AccountOpened, OrderAccepted, StepAdvanced, Traded
 
 @dataclass(frozen=True, slots=True)
 class InstrumentPerformance:
-    """One instrument; money in quanta."""
+    """The trading result of one instrument; money is in quanta."""
 
     position_lots: int
     average_cost_ticks: float
     """Average cost of the open position; 0.0 when flat."""
     realised_fifo: int
-    """After the fees of both ends."""
+    """Realised profit by FIFO, after entry and exit fees."""
     realised_average_cost: Fraction
-    """Before fees."""
+    """Realised profit by average cost, before fees."""
     unrealised: int
-    """At the last close, entry fees deducted."""
+    """Unrealised profit at the last close, after entry fees."""
     fees: int
     turnover: int
-    """Traded value, both sides."""
+    """Total value of purchases and sales."""
     slippage: int
-    """Paid beyond the quote at decision time; negative is a gain."""
+    """Amount paid beyond the mid price at decision time; negative is a gain."""
 
 
 @dataclass(frozen=True, slots=True)
 class Commission:
-    """What was paid in one asset and one role. An exchange's tiers differ by role: who takes pays more."""
+    """The fees paid in one asset, as maker or as taker; exchanges charge takers more."""
 
     asset: str
     is_maker: bool
     amount: float
-    """In units of the asset."""
+    """The fees in units of `asset`."""
     quanta: int
-    """What that was worth."""
+    """The value of the fees in quanta."""
     turnover: int
     """Value of the trades on which this fee was paid, in quanta."""
 
 
 Quote = Callable[[int, int, int], float]
-"""Step, instrument and close to the middle of the quote then, all in ticks."""
+"""A function from step, instrument and close to the mid price at that step; prices are in ticks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,42 +64,42 @@ class MarketClose:
     step: int
     equity: int
     exposure: int
-    """Value of all positions, long and short."""
+    """Absolute value of all positions, long and short."""
     fees: int
-    """Paid up to here, as is `turnover`."""
+    """Cumulative fees up to this step; `turnover` is cumulative too."""
     turnover: int
 
 
 @dataclass(frozen=True, slots=True)
 class EveryStep:
-    """The events name only market steps with an order; this has the closes of the others."""
+    """Supplies the closes of every market step, because the venue's events cover only steps with an order."""
 
     closes_of: Callable[[int], NDArray[np.int64]]
-    """By step: int64 [instruments], ticks."""
+    """Returns a step's closes in ticks, int64 [instruments]."""
     last: int = -1
-    """The last step that was traded; a later step with an order takes its place."""
+    """The last step that was traded; a later step with an order overrides it."""
     order_delay_steps: int = 0
-    """Steps by which the events date an order after its decision. Paper orders fill during the next live bar: 1."""
+    """Steps between an order's decision and its events: 1 for paper orders, which fill during the next live bar."""
 
 
 @dataclass(frozen=True, slots=True)
 class Performance:
-    """A whole account; money in quanta."""
+    """The trading result of a whole account; money is in quanta."""
 
     instruments: tuple[InstrumentPerformance, ...]
     starting_cash: int
     cash: int
     equity: int
-    """At the last close."""
+    """Equity at the last close."""
     drawdown: int
-    """Largest relative fall of equity from an earlier high, at the closes of steps."""
+    """The size in quanta of the largest relative fall of equity from an earlier high, measured at closes."""
     drawdown_fraction: float
     """`drawdown` as a fraction of the high from which equity fell."""
     closed_trades: int
     winning_trades: int
-    """Closed trades with a profit after fees."""
+    """Number of closed trades with a profit after fees."""
     paid: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))
-    """Fees and the turnover that they were paid for, in quanta: as taker, as maker."""
+    """(fees, turnover) in quanta, first as taker and then as maker."""
     closes: tuple[MarketClose, ...] = ()
     """The equity curve (`core.analysis.equity`); filled only if `performance` was given `EveryStep`. Its last element
     has the number of the next step, and the prices of the last one.
@@ -110,7 +109,7 @@ class Performance:
 
     @property
     def hit_rate(self) -> float:
-        """Share of closed trades that won; 0.0 where none closed."""
+        """The fraction of closed trades that made a profit; 0.0 if none closed."""
         return self.winning_trades / self.closed_trades if self.closed_trades else 0.0
 
     @property
@@ -129,11 +128,11 @@ class AverageCost:
     def __init__(self) -> None:
         self.lots = 0
         self.value = Fraction(0)
-        """Cost of what is open, in quanta; positive, whatever the side."""
+        """Cost of the open position in quanta; positive for both long and short."""
         self.realised = Fraction(0)
 
     def trade(self, side: int, lots: int, price: int) -> None:
-        """A fill: `side` 1 buys, -1 sells; `lots` positive; `price` in ticks."""
+        """Book a fill: `side` is 1 to buy or -1 to sell, `lots` is positive, and `price` is in ticks."""
         closing = min(lots, abs(self.lots)) if self.lots * side < 0 else 0
         if closing:
             cost = self.value * closing / abs(self.lots)
@@ -153,9 +152,9 @@ def performance(
     start: Portfolio | None = None,
     steps: EveryStep | None = None,
 ) -> Performance:
-    """Replay a venue's events for one account. `start`: what it held before them, where that is more than cash.
+    """Replay a venue's events for the account `owner`, and return its result.
 
-    Raises ValueError where the account was never opened.
+    `start` is the starting portfolio, if it held more than cash. Raises ValueError if the account was never opened.
     """
     replay: _Replay | None = None
     for event in events:
@@ -192,7 +191,7 @@ class _Replay:
         self._step = 0
         self._order_step = 0
         self._named_equity = [cash]
-        """Equity at the steps that the events name: the curve that is used without `steps`."""
+        """Equity at the steps that appear in the events; this is the equity curve if `steps` is None."""
 
     def take(self, event: VenueEvent, owner: int) -> None:
         if isinstance(event, StepAdvanced):

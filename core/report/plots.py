@@ -1,4 +1,4 @@
-"""Draws the plots of a report as SVG with matplotlib, without a display; text stays text."""
+"""Draws the plots of a report as SVG with matplotlib, without a display. Labels stay text rather than paths."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ COLOURS = {
 }
 SPANS_SHOWN = 14
 SLICES_MAX = 2_000
-"""More points than pixels would only make the file larger."""
+"""Maximum number of slices into which a plotted series is reduced; more points than pixels only enlarge the file."""
 LABEL_CHARACTERS_MAX = 60
 STYLE: dict[Any, Any] = {
-    # Names are text, never formulas, whatever the user's matplotlibrc says.
+    # Never parse labels as formulas, whatever the user's matplotlibrc sets.
     "text.parse_math": False,
     "text.usetex": False,
     "axes.formatter.use_mathtext": False,
@@ -57,7 +57,7 @@ STYLE: dict[Any, Any] = {
 
 
 class PlotLibraryError(RuntimeError):
-    """matplotlib is not installed; the text says how to get it."""
+    """matplotlib is not installed. The message gives the install command."""
 
 
 def draw(report: Report) -> dict[str, str]:
@@ -72,7 +72,10 @@ def draw(report: Report) -> dict[str, str]:
 def draw_equity(
     earned: EquityCurve, times_ns: NDArray[np.int64] | None = None, held: NDArray[np.float64] | None = None
 ) -> dict[str, str]:
-    """Draw the plot `earned` over Unix times or steps, with buy-and-hold's returns `held`. Raises PlotLibraryError."""
+    """Draw the equity curve as the plot `earned`, against `times_ns` or else steps. Raises PlotLibraryError.
+
+    `held` adds the returns of buy and hold for comparison.
+    """
     return {"earned": _drawn(4.6, _earned, earned, times_ns, held)}
 
 
@@ -85,7 +88,7 @@ def draw_program(report: ProgramReport, names: Mapping[str, str]) -> dict[str, s
 
 
 def _every_cycle(figure: Any, report: ProgramReport) -> None:
-    """Plot on a logarithmic axis and cut off nothing, because the rare slow cycles matter most."""
+    """Plot every cycle's time on a logarithmic axis without clipping, because the rare slow cycles matter most."""
     wall = np.array([record.wall_ms for record in report.cycles])
     rows = _extremes(wall)
     axes = figure.subplots()
@@ -114,7 +117,7 @@ def _drawn(height_inches: float, plot: Callable[..., None], *arguments: object) 
 
 
 def _svg(figure: Any) -> str:
-    """Without XML prologue and metadata, so that it can stand in a page and names no address but the namespaces."""
+    """Return the figure as an `<svg>` element for embedding, without the XML prologue or metadata with URLs."""
     buffer = io.StringIO()
     figure.savefig(buffer, format="svg", metadata={"Date": None, "Creator": None, "Format": None, "Type": None})
     text = buffer.getvalue()
@@ -206,7 +209,7 @@ def _label(name: str) -> str:
 
 
 def _beside(axes: Any, x: float, y: float, text: str) -> None:
-    """A label some points to the right of a bar's end."""
+    """Draw `text` a few points to the right of a bar's end at (x, y)."""
     axes.annotate(text, (x, y), xytext=(6, 0), textcoords="offset points", va="center", fontsize=8)
 
 

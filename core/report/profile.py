@@ -44,18 +44,20 @@ LIMITS = (
     (0.03, Verdict.MEDIUM),
     (0.01, Verdict.ACCEPTABLE),
 )
-"""A share of at least so much has this verdict."""
+"""The minimum share of wall time for each verdict, highest first."""
 
 
 def verdict_of(share: float) -> Verdict:
-    """The verdict of a share of wall time, 0 to 1."""
+    """Return the verdict for a share of wall time from 0 to 1."""
     return next((verdict for limit, verdict in LIMITS if share >= limit), Verdict.NEGLIGIBLE)
 
 
 @dataclass(frozen=True, slots=True)
 class RankedSpan:
-    """One operation, or `untimed`. Times are ms a cycle; shares 0 to 1; `low` and `high` a 95 % interval of
-    `exclusive_share`."""
+    """One row of the ranking: a span, or `untimed`.
+
+    Times are in ms per cycle and shares are 0 to 1. `low` and `high` are the 95 % interval of `exclusive_share`.
+    """
 
     rank: int
     name: str
@@ -75,7 +77,7 @@ class RankedSpan:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One of the eight steps with all that is nested in it, ms a cycle on the critical path, 95 % interval."""
+    """A top-level span with its nested spans: mean ms per cycle on the critical path, with a 95 % interval."""
 
     name: str
     ms: float
@@ -102,17 +104,19 @@ class Summary:
     """Number of decisions that were denials: a vetoed proposal commits as a denial."""
     orders_sent: int
     orders_filled: int
-    """Orders sent in these cycles that were filled, even if the fill came later."""
+    """Number of orders sent in these cycles that were filled, even if the fill came later."""
     orders_rejected: int
-    """Orders sent in these cycles that ended without a complete fill."""
+    """Number of orders sent in these cycles that ended without a complete fill."""
     orders_denied: int = 0
-    """By the gateway, and never sent."""
+    """Number of orders that the gateway denied and never sent."""
 
 
 @dataclass(frozen=True, slots=True)
 class QuicBreakdown:
-    """Where coordination goes, per cycle unless said; shares of wall time. Round trips as the leader's links saw them
-    last."""
+    """A breakdown of coordination costs, per cycle unless a field's name gives another unit.
+
+    `share` is the fraction of wall time. `link_round_trip_ms` has the leader's latest round-trip time to each peer.
+    """
 
     rounds: float
     decisions_per_round: float
@@ -133,7 +137,7 @@ class QuicBreakdown:
 
 @dataclass(frozen=True, slots=True)
 class KernelFigure:
-    """What a DTW kernel took in this session: median ns a pair over cycles."""
+    """The cost of one DTW kernel in a session, as medians over the cycles that used it."""
 
     kernel: str
     cycles: int
@@ -144,7 +148,7 @@ class KernelFigure:
 
 @dataclass(frozen=True, slots=True)
 class SettingFigure:
-    """One value of the toggles that ran in the session, in the order of cycles. Not interleaved: no comparison."""
+    """The cycle times under one toggle setting. Settings did not run interleaved, so their times are not comparable."""
 
     toggles: str
     cycles: int
@@ -157,7 +161,7 @@ class Profile:
     summary: Summary
     ranking: tuple[RankedSpan, ...]
     steps: tuple[Step, ...]
-    """Eight, then `untimed`: they sum to the mean cycle."""
+    """The eight top-level spans and `untimed`; together they add up to the mean cycle."""
     quic: QuicBreakdown
     kernels: tuple[KernelFigure, ...]
     settings: tuple[SettingFigure, ...]
@@ -170,7 +174,7 @@ class Profile:
 
 
 def make_profile(evidence: Evidence) -> Profile:
-    """Everything that the cycles alone say."""
+    """Compute the profile from a session's cycle records."""
     cycles = evidence.cycles
     table = span_table(cycles)
     return Profile(
@@ -191,7 +195,7 @@ def summary_of_all(evidence: Evidence) -> Summary:
 
 def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
     denied = ended.get(OrderState.DENIED, 0)
-    # Either count can be short: a cycle's record dies with its leader, and a busy recorder drops orders.
+    # Either count can be too low: a leader that dies loses its cycle's record, and a busy recorder drops orders.
     sent_by_cycles = sum(record.orders_sent for record in cycles) - denied
     sent_by_orders = sum(ended.values()) - denied - ended.get(OrderState.INITIALISED, 0)
     wall = np.array([record.wall_ms for record in cycles])

@@ -1,7 +1,7 @@
-"""What a session earned, step by step, and whether another one earned more over the same steps.
+"""Computes a session's equity curve, and tests whether another session earned more over the same steps.
 
-The profits of a step are compared within that step, so what the whole market did cancels. The interval is of the mean
-difference, by the circular block bootstrap: what a step brings is not independent of the step before.
+Profits are compared step by step, so that moves of the whole market cancel. The interval of the mean difference comes
+from a circular block bootstrap, because the profits of consecutive steps are not independent.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ class EquityCurve:
     steps: NDArray[np.int64]
     equity: NDArray[np.float64]
     exposure: NDArray[np.float64]
-    """Value of all positions, long and short."""
+    """Absolute value of all positions, long and short."""
     fees: NDArray[np.float64]
-    """Up to each step, as is `turnover`."""
+    """Cumulative fees up to each step; `turnover` is cumulative too."""
     turnover: NDArray[np.float64]
     steps_per_year: float
     starting_equity: float | None = None
-    """Cash plus starting holdings at their cost; None: the first value of `equity`."""
+    """Cash plus starting holdings at their cost; if None, the first value of `equity` is used."""
 
     @property
     def returns(self) -> NDArray[np.float64]:
@@ -45,12 +45,12 @@ class EquityCurve:
 
     @property
     def drawdown(self) -> NDArray[np.float64]:
-        """How far equity is below its highest value so far, as a fraction of that; float64 [k]."""
+        """The fraction by which equity is below its highest value so far, float64 [k]."""
         return drawdowns(self.equity)
 
     @property
     def sharpe_ratio(self) -> float:
-        """Annualised, with no risk-free rate; 0 if equity never moved."""
+        """The annualised Sharpe ratio, with no risk-free rate; 0 if equity never moved."""
         return sharpe_ratio(self.equity, self.steps_per_year)
 
     @property
@@ -59,7 +59,7 @@ class EquityCurve:
         return f"{self.sharpe_ratio:.2f}" if len(self.steps) >= self.steps_per_year / 12 else "–"
 
     def at(self, steps: NDArray[np.int64]) -> EquityCurve:
-        """These of its steps alone; fees and turnover are of what was traded behind the first of them."""
+        """Return the curve at `steps` only, with fees and turnover counted from the first of them."""
         rows = np.searchsorted(self.steps, steps)
         fees, turnover = self.fees[rows], self.turnover[rows]
         return replace(
@@ -79,7 +79,7 @@ class EquityCurve:
 
 
 def equity_curve(session: Session) -> EquityCurve:
-    """Raises SessionError where the session traded nothing, RecordingError where it has no recording."""
+    """Compute a session's equity curve. Raises SessionError if nothing was traded, RecordingError if not recorded."""
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
     from core.gateway.release import GatewayJournalError
     from core.report.trading_record import last_recorded_step, performance_of
@@ -118,7 +118,7 @@ class ProfitVerdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProfitDifference:
-    """Second less first, over the steps that both traded; quote currency, with its 95 % interval."""
+    """Two sessions' profits over their common steps, in the quote currency, with a 95 % interval for second - first."""
 
     steps: int
     first: float
@@ -138,7 +138,7 @@ class ProfitDifference:
 
 
 def profit_difference(first: EquityCurve, second: EquityCurve) -> ProfitDifference:
-    """Raises SessionError for different markets, or fewer than 30 steps in common."""
+    """Compare two sessions' profits. Raises SessionError for different markets, or 30 or fewer common steps."""
     if first.market != second.market:
         raise SessionError(
             f"{first.name} traded {first.market} and {second.name} traded {second.market}: profits can only be"

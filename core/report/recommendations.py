@@ -1,4 +1,4 @@
-"""What to do next; each recommendation names the rule behind it."""
+"""Derives recommendations from a profile; each names the rule that produced it."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from core.report.optimisations import Optimisation
 from core.report.profile import Profile
 
 LEAVE_BELOW = 0.10
-"""A share of wall time under which an operation is not worth speeding up."""
+"""Share of wall time below which an operation is not worth speeding up."""
 WORTH_TRYING = 1.05
-"""A projected ratio from which on an experiment is worth its time."""
+"""Minimum projected speed-up for which an experiment is recommended."""
 GPU_SPEEDUP = 10.0
 """Assumed GPU speed-up of the spans that could use one: the low end of the reference profile's range of 10 to 50."""
 GPU_CANDIDATES = ("pattern_matching_dtw", "risk_calculations")
@@ -23,12 +23,12 @@ TAIL_MAX = 3.0
 UNTIMED_MAX = 0.10
 CYCLES_WANTED = 100
 FAULT_CAPTION = "fault: "
-"""How the caption of a fault begins: what was measured under one may not hold without it."""
+"""Prefix of the caption of an injected fault. A result measured during a fault may not hold without it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Recommendation:
-    """What to do, the rule that says so, and the figures that the rule looked at."""
+    """A piece of advice, the rule that produced it, and the figures that triggered the rule."""
 
     text: str
     rule: str
@@ -37,7 +37,7 @@ class Recommendation:
 
 @dataclass(frozen=True, slots=True)
 class GpuVerdict:
-    """`limit` is what the whole cycle would gain if the candidates were `GPU_SPEEDUP` times as fast."""
+    """Whether a GPU is worthwhile. `limit` is the cycle's speed-up if `GPU_CANDIDATES` ran `GPU_SPEEDUP` × as fast."""
 
     warranted: bool
     text: str
@@ -46,7 +46,7 @@ class GpuVerdict:
 
 
 def gpu_verdict(profile: Profile) -> GpuVerdict:
-    """Warranted only once QUIC is under 10 % of the cycle and what a GPU could take over is 10 % or more."""
+    """Recommend a GPU only if QUIC takes under 10 % of the cycle and the `GPU_CANDIDATES` take 10 % or more."""
     share = sum(profile.share(name) for name in GPU_CANDIDATES)
     limit = amdahl(share, GPU_SPEEDUP)
     quic = profile.quic.share
@@ -66,7 +66,7 @@ def gpu_verdict(profile: Profile) -> GpuVerdict:
 def recommendations(
     evidence: Evidence, profile: Profile, found: tuple[Optimisation, ...]
 ) -> tuple[Recommendation, ...]:
-    """All rules, in the order of what they are about: the data, the toggles, the rest."""
+    """Apply all rules: first those about the quality of the data, then about each toggle, then about spans."""
     return (
         *_about_the_data(evidence, profile),
         *(each for optimisation in found for each in _about_a_toggle(optimisation)),

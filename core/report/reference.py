@@ -12,7 +12,7 @@ from core.model.spans import NAMES, PARENT, ROOT
 
 @dataclass(frozen=True, slots=True)
 class ReferenceProfile:
-    """Totals over all cycles, ms, as its nested timers counted them."""
+    """The reference system's measurements: totals in ms over all cycles, each including its nested spans."""
 
     cycles: int
     wall_ms: float
@@ -26,7 +26,7 @@ class ReferenceProfile:
         return self.total_ms[name] / self.wall_ms
 
     def exclusive_ms(self, name: str) -> float:
-        """Total without what is nested in it; `untimed` for what no span covers."""
+        """Return the span's total time without its nested spans; `untimed` gives the time outside all spans."""
         if name == "untimed":
             return self.wall_ms - sum(self.total_ms[child] for child in PARENT if PARENT[child] == ROOT)
         if name == ROOT:
@@ -36,7 +36,7 @@ class ReferenceProfile:
 
 @cache
 def reference_profile() -> ReferenceProfile:
-    """The profile shipped with this package."""
+    """Load the reference profile that ships with this package."""
     data = json.loads(resources.files("core.report").joinpath("reference_profile.json").read_text(encoding="utf-8"))
     operations = data["operations"]
     return ReferenceProfile(
@@ -50,7 +50,7 @@ def reference_profile() -> ReferenceProfile:
 
 
 def known_flaws(reference: ReferenceProfile) -> tuple[str, ...]:
-    """Where its own figures contradict its conclusions; each number is computed here from its table."""
+    """Return caveats where the reference profile's figures contradict its conclusions, computed from its table."""
     total = reference.total_ms
     coordination, consensus = total["quic_coordination"], total["quic_consensus"]
     send, serialization = total["quic_network_send"], total["quic_message_serialization"]

@@ -22,8 +22,7 @@ from net.former_names import former_arguments
 
 @dataclass(frozen=True, slots=True)
 class ComparedSpan:
-    """An operation here and in the reference profile: ms a cycle, shares of wall time, inclusive and exclusive, and
-    the verdict that each one's exclusive share deserves."""
+    """One span in this session and in the reference profile: ms per cycle, shares of wall time, and verdicts."""
 
     name: str
     reference_ms: float
@@ -52,17 +51,17 @@ class Report:
     profile: Profile
     optimisations: tuple[Optimisation, ...]
     experiments: tuple[MeasuredContrast, ...]
-    """Everything that this session measured, from whatever settings."""
+    """Every ratio that the session's experiments measured, whatever settings they started from."""
     recommendations: tuple[Recommendation, ...]
     gpu: GpuVerdict
     compared: tuple[ComparedSpan, ...]
     flaws: tuple[str, ...]
     earned: EquityCurve | None = None
-    """None where the session's own venue did not keep the books."""
+    """The equity curve; None if it could not be computed from the session's records."""
 
 
 def make_report(evidence: Evidence, days: Mapping[str, float], earned: EquityCurve | None = None) -> Report:
-    """`days`: estimates of work by toggle key, beside or instead of the reference profile's."""
+    """Compute a report. `days` are work estimates by toggle key, which extend or override the reference profile's."""
     profile = make_profile(evidence)
     found = optimisations(evidence, profile, days)
     reference = reference_profile()
@@ -105,7 +104,7 @@ def _compared(profile: Profile, reference: ReferenceProfile) -> tuple[ComparedSp
 
 
 def earned_figures(earned: EquityCurve) -> dict[str, float]:
-    """Money in the quote currency, fractions of equity."""
+    """Return an equity curve's key figures: money in the quote currency, ratios as fractions of equity."""
     first, last = earned.starting_equity or float(earned.equity[0]), float(earned.equity[-1])
     exposure = earned.exposure / earned.equity
     return {
@@ -124,7 +123,7 @@ def earned_figures(earned: EquityCurve) -> dict[str, float]:
 
 
 def under_what(evidence: Evidence) -> dict[str, str]:
-    """What every figure of a report was measured under, for a person."""
+    """Describe the conditions under which a report's figures were measured, as labels and texts."""
     machine = evidence.machine
     defaults = type(evidence.settings).model_fields
     changed = {
@@ -157,7 +156,7 @@ def under_what(evidence: Evidence) -> dict[str, str]:
 
 
 def to_dict(report: Report) -> dict[str, Any]:
-    """JSON-ready: times in ms, shares 0 to 1, ratios above 1 for faster."""
+    """Return the report for JSON: times in ms, shares from 0 to 1, ratios above 1 for faster."""
     evidence, profile = report.evidence, report.profile
     return {
         "session": evidence.session,

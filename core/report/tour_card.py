@@ -1,4 +1,4 @@
-"""The result of a guided tour as a staircase: its figures in words, as Markdown and as an SVG picture."""
+"""Formats the result of a guided tour, one row per step, as text, Markdown and an SVG picture."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BAR_PX, _ROW_PX, _WIDTH_PX = 420, 34, 960
 
 
 class Stair(NamedTuple):
-    """The texts of one step."""
+    """The formatted cells of one tour step's row."""
 
     name: str
     time: str
@@ -56,7 +56,7 @@ def footnotes(tour: Tour) -> list[str]:
     """Return the method, the conditions and the caveats."""
     counts = [each.cycle.cycles for each in tour.results]
     method = f"Medians of {min(counts)} to {max(counts)} cycles per step; bytes are the leader's."
-    captions = [each for each in tour.captions if not each.startswith(COMPILING)]  # a caveat reports the compiler
+    captions = [each for each in tour.captions if not each.startswith(COMPILING)]  # a caveat already mentions compiling
     conditions = [f"Conditions: {plain(', '.join(captions))}."] if captions else []
     noise = ["≈ The machine's noise could explain the difference from the step above."] * any(
         map(_is_noise, tour.results)

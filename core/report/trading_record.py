@@ -41,9 +41,9 @@ def last_recorded_step(session: Session) -> int:
 def performance_of(
     session: Session, settings: Settings, data: MarketData, last_step: int = -1
 ) -> tuple[Performance, tuple[Commission, ...]]:
-    """What the trading came to, and the commissions by asset and role. `last_step`: the last that was traded.
+    """Return a session's trading result and its commissions by asset and role. `last_step` is the last step traded.
 
-    Raises OSError, ValueError, JournalError, and SessionError where nothing was traded.
+    Raises OSError, ValueError or JournalError for unreadable records, and SessionError if nothing was traded.
     """
     steps = EveryStep(partial(_closes, data), last_step, int(data.spec.is_live and not settings.venue_address))
     spec, quote = data.spec, quotes_of(data)
@@ -73,7 +73,7 @@ def _closes(data: MarketData, step: int) -> NDArray[np.int64]:
 
 
 def quotes_of(data: MarketData) -> Quote:
-    """The middle of the recorded quote; where none is recorded, quotes are modelled around the close."""
+    """Return a function for the recorded mid price. Without a recorded order book, it returns the close."""
     feed, has_depth = Feed(data), data.spec.has_depth
 
     def middle(step: int, instrument: int, close: int) -> float:
@@ -87,7 +87,7 @@ def quotes_of(data: MarketData) -> Quote:
 
 
 def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[VenueEvent]:
-    """Yield the fills among the market steps on which they were decided, as if each were an order of its own."""
+    """Convert reports to venue events: each fill becomes a separate order, at the step on which it was decided."""
     prices, step = ReplayedPrices(data), -1
     yield AccountOpened(1, 0, TRADER, cash)
     for report in reports:
@@ -105,7 +105,7 @@ def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[
 
 
 def _in_cash(found: Performance, quantum: float) -> tuple[Commission, ...]:
-    """A session's own venue takes every commission in cash."""
+    """Return the commissions as cash amounts, which is how the session's own venue charges them."""
     roles = zip((False, True), found.paid, strict=True)
     return tuple(Commission("", is_maker, fee * quantum, fee, worth) for is_maker, (fee, worth) in roles if worth)
 
@@ -133,7 +133,7 @@ class _Commissions:
         return report
 
     def by_asset(self, quantum: float) -> tuple[Commission, ...]:
-        """Return the totals; nothing if the venue named no assets."""
+        """Return the totals by asset and role; empty if the venue named no assets."""
         found = tuple(self._totals[key] for key in sorted(self._totals))
         if not self._unknown_turnover:
             return found

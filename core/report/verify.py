@@ -41,7 +41,7 @@ from core.venue.process import TRADER, journal_path
 REPORTS: Final = "reports"
 """Unused; kept for programs that import it."""
 FINDINGS_MAX: Final = 10_000
-"""Findings that are listed; further ones are only counted."""
+"""Maximum number of findings listed; further ones are only counted."""
 _ORDER_COUNTS: Final = (
     *("decisions", "denied by the gateway", "not handed over yet", "orders sent"),
     *("orders of entries behind the checkpoint", "orders of entries not noted as decided"),
@@ -51,10 +51,10 @@ _VENUE_COUNTS: Final = ("orders at the venue", "orders in doubt", "foreign order
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Something that does not add up."""
+    """An inconsistency in a session's records."""
 
     rule: str
-    """`logs agree`, `decision has an order`, `order has a decision`, `order is at the venue`, `fills`, `cash`, …"""
+    """The name of the violated rule, such as `logs agree`, `decision has an order`, `fills` or `cash`."""
     subject: str
     text: str
 
@@ -64,7 +64,7 @@ class Finding:
 
 @dataclass(slots=True)
 class Verification:
-    """What was compared, and what did not agree."""
+    """The result of `verify`: counts of what was compared, and the inconsistencies found."""
 
     counts: dict[str, int] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
@@ -136,7 +136,7 @@ def _absent_log(session: Session) -> NodeBook:
 
 
 class _Comparison:
-    """The rules about the session as a whole; `run` also applies those about single orders."""
+    """Checks the rules about the session as a whole; `run` also applies those about single orders."""
 
     def __init__(
         self,
@@ -147,7 +147,7 @@ class _Comparison:
         start: Portfolio,
         running: bool,
     ) -> None:
-        """`account`: None without the venue's records. `start`: the portfolio before the first fill."""
+        """`account` is None without the venue's records. `start` is the portfolio before the first fill."""
         self._sources = sources
         self._books = sources.books
         self._longest = longest
@@ -159,7 +159,7 @@ class _Comparison:
         self._verdict = Verification(parameters=longest.state.parameters)
 
     def run(self, without_venue: str = "") -> Verification:
-        """`without_venue`: why the venue's records are missing, if they are."""
+        """Run all checks. `without_venue` is the reason shown if the venue's records are missing."""
         self._logs_agree()
         self._facts.add(self._decisions())
         self._facts.add(self._journal_rows())
@@ -272,7 +272,7 @@ class _Comparison:
             self._found("reports", f"node {self._longest.node}", text)
         for book in books:
             self._book_holds(book, positions, cash)
-        # A fill that came after the nodes stopped: the leader of the next start commits its report.
+        # A fill that arrived after the nodes stopped is uncounted until the next start's leader commits its report.
         self._count(reports=reports, fills=fills, fills_that_no_log_counts_yet=uncounted)
 
     def _journal_with(self, sequence: int) -> bool:

@@ -1,4 +1,4 @@
-"""Brings together what each source says about the same order. The sort runs on disk, so memory stays bounded."""
+"""Groups the records of all sources by order. The sort runs on disk, so memory stays bounded."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
     position: int
     state: str
     filled: tuple[int, int, int]
-    """Lots, value in quanta, fee in quanta."""
+    """The filled lots, their value in quanta, and the fee in quanta."""
     venue_order_id: int
     reason: str
 
 
 class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
-    """The sum of an order's reports, up to one that ends it."""
+    """The sum of an order's reports, up to and including one with a final state."""
 
     terms: Terms | None
     sources: list[int]
@@ -58,7 +58,7 @@ class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
     state: str = ""
     reason: str = ""
     sequence: int = 0
-    """The last of these reports."""
+    """The sequence number of the last report in the sum."""
     filled: tuple[int, int, int] = (0, 0, 0)
 
 
@@ -68,11 +68,11 @@ class AtVenue(msgspec.Struct, array_like=True, tag=3, gc=False):
     terms: tuple[int, int, int, int]
     status: str
     trades: list[tuple[int, int, int, int]]
-    """Trade id, lots, price in ticks and fee in quanta."""
+    """Each trade's id, lots, price in ticks and fee in quanta."""
 
     @property
     def filled(self) -> tuple[int, int, int]:
-        """Lots, value in quanta, fee in quanta."""
+        """The filled lots, their value in quanta, and the fee in quanta."""
         lots = value = fees = 0
         for _, quantity, price, fee in self.trades:
             lots, value, fees = lots + quantity, value + quantity * price, fees + fee
@@ -154,10 +154,10 @@ class VenueAccount:
     owner: int
     lots: list[int]
     cash_quanta: int | None = None
-    """None until the account is opened."""
+    """The account's cash; None until the account is opened."""
 
     def orders(self, events: Iterable[VenueEvent]) -> Iterator[tuple[str, AtVenue]]:
-        """Apply the events, and yield each of the account's orders when it ends, and the open ones last."""
+        """Apply the events, and yield each of the account's orders when it ends; orders still open come last."""
         open_orders: dict[int, tuple[str, AtVenue]] = {}
         for event in events:
             if isinstance(event, OrderAccepted):

@@ -46,7 +46,7 @@ class OrderChecks:
         has_venue: bool,
         has_all_reports: bool,
     ) -> None:
-        """`found` gets the rule, subject and text of each finding. `has_venue`: the venue's records are available."""
+        """`found` receives each finding's rule, subject and text. `has_venue` is whether the venue's records exist."""
         self._sources = sources
         self._state = longest.state
         self._covered = sources.covered()
@@ -56,10 +56,10 @@ class OrderChecks:
         self._has_all_reports = has_all_reports
         self.counts: Counter[str] = Counter()
         self.ended: Counter[str] = Counter()
-        """Orders by the state in which they ended, up to the last report that the log counts."""
+        """Number of orders in each final state, up to the last report that the log counts."""
         self.unheard_cash_quanta = 0
         self.unheard_lots = [0] * longest.state.portfolio.instruments
-        """The effect of fills of orders in doubt that no gateway has reported yet."""
+        """The change in positions from fills of orders in doubt, which no gateway has reported yet."""
 
     def check(self, name: str, facts: list[Fact]) -> None:
         """Apply every rule to one order."""
@@ -108,9 +108,9 @@ class OrderChecks:
     def _as_known(
         self, decision: Decided | None, rows: dict[int, Journalled], reported: Reported | None
     ) -> Reported | None:
-        """Return the order as the swarm knows it; None if the journal that must hold it does not.
+        """Return the swarm's own record of the order; None if it is missing from the journal that must hold it.
 
-        That is the journal's row if one journal handled the order from start to end, and otherwise its reports.
+        The record is the journal's row if one journal handled the order from start to end, and otherwise its reports.
         """
         journals = self._sources.journals
         source = max(rows, default=NODES) if reported is None else reported.sources[0]
@@ -187,7 +187,7 @@ class OrderChecks:
             self._compare(name, ours, theirs, reported or (0, 0, 0))
 
     def _is_in_doubt(self, ours: Reported, theirs: AtVenue | None) -> bool:
-        """Return whether the venue may know more about an order than any gateway has reported."""
+        """Return whether the venue may have a newer state of the order than any gateway has reported."""
         if self._running or theirs is None or ours.state not in _WORKING:
             return ours.state in _UNSETTLED
         return (ours.state, ours.filled[0]) != (STATE_OF[OrderStatus(theirs.status)], theirs.filled[0])

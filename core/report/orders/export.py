@@ -1,7 +1,7 @@
 """Exports every order that has ended, from the journals, archives and the nodes' copy.
 
-Unlike the recording, these are complete: the recorder misses what a dying gateway had not told it yet, and it deletes
-its older half when it is full.
+Unlike the recording, these are complete: the recorder misses updates that a gateway had not sent before it died, and
+deletes the older half of the recording when that is full.
 """
 
 from __future__ import annotations

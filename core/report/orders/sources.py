@@ -1,7 +1,7 @@
-"""Everything that a session's files say about its orders, merged into one sequence of reports.
+"""Merges all of a session's records of orders into one sequence of execution reports.
 
-The log decides which reports count. The nodes' copy of it (`core.node.history`) has the essentials of them all.
-A gateway's journal has the details, but it may be lost, and it may end with reports that never counted because its
+The log decides which reports count. The nodes' copy of it (`core.node.history`) has the essential fields of them all. A
+gateway's journal has the details, but it may be lost, and it may end with reports that never counted because its
 generation was replaced first. So each report is taken from a journal if one has it, and otherwise from the nodes' copy.
 """
 
@@ -57,7 +57,7 @@ class Report(NamedTuple):
     source: int
     """Index into `OrderSources.journals`, or `NODES`."""
     terms: Terms | None
-    """None for a transfer, and if the order's decision is not on record."""
+    """The order's terms; None for a transfer, or if the order's decision is not on record."""
     reason: str = ""
     ts_ns: int = 0
     cost: Row | None = None
@@ -72,9 +72,9 @@ class Journal:
     reader: JournalReader
     first_generation: int
     generation: int
-    """The first and the last generation that wrote it."""
+    """The last gateway generation that wrote the journal; `first_generation` is the first."""
     counts_until: int = NEWEST
-    """The last report that the log had counted when it appointed a generation with another journal."""
+    """Sequence number of the journal's last valid report: the last that the log counted before it changed journals."""
 
 
 class OrderSources:
@@ -83,12 +83,12 @@ class OrderSources:
     def __init__(self, session: Session, scratch: Path, stack: ExitStack, as_written: bool) -> None:
         self._session = session
         self.damage: dict[tuple[str, str], None] = {}
-        """File and description of each damaged part that was met so far."""
+        """The file name and description of each damaged part found so far."""
         self.conflicts: dict[tuple[str, str], None] = {}
-        """Subject and description of each disagreement between two copies that was met so far."""
+        """The subject and description of each disagreement between two copies found so far."""
         self.unread: list[str] = []
         """Journals that were set aside because of damage."""
-        # Logs first: in a running swarm, the journals and histories then cover at least what the logs count.
+        # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.
         self.books = self._read_logs(scratch)
         self.longest = max(self.books, key=lambda book: book.state.applied_index, default=None)
         folders = sorted(session.directory.glob(f"node-*/{HISTORY_FOLDER}"))
@@ -131,7 +131,7 @@ class OrderSources:
         return sorted(journals, key=lambda journal: (journal.generation, journal.reader.last_sequence))
 
     def _limit_journals(self) -> None:
-        """Find where each journal stopped counting: at the appointment after its last generation."""
+        """Set each journal's `counts_until` from the appointment of the generation that replaced it."""
         for at, journal in enumerate(self.journals):
             later = [other for other in self.journals[at + 1 :] if other.generation > journal.generation]
             # A restored copy overlaps the journal that it was made from, and starts at the same report.
@@ -227,7 +227,7 @@ class OrderSources:
 
     def _journal_reports(self, source: int) -> Iterator[Report]:
         journal = self.journals[source]
-        # `merge` takes the first item of every source at once. This one keeps it from loading a page of each journal.
+        # `merge` reads one item from every source at the start. This placeholder avoids loading a page of each journal.
         yield Report(journal.reader.reports_before, "", "", 0, 0, 0, 0, 0, 0, _NOT_YET_READ, None)
         for page in journal.reader.pages():
             costs = {cost[:2]: cost for cost in page.costs}
@@ -254,9 +254,9 @@ class OrderSources:
 
 @contextmanager
 def order_sources(session: Session, *, as_written: bool = False) -> Iterator[OrderSources]:
-    """Open a session's records of orders; it may be running. Raises OSError, ValueError or sqlite3.Error.
+    """Open the order records of a session, which may be running. Raises OSError, ValueError or sqlite3.Error.
 
-    `as_written`: use journal rows that fail their checksum, in order to show what is wrong with them. Otherwise the
+    With `as_written`, journal rows that fail their checksum are used, to show what is wrong with them. Otherwise the
     nodes' copy replaces them.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-orders-") as folder, ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""Reads a profiled program's recording, and computes everything that its report says."""
+"""Reads a profiled program's recording, and computes the values for its report."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ SLOWEST_SHOWN: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class ProgramRun:
-    """The end of a program's recording."""
+    """The final snapshot and status in a program's recording."""
 
     end: SwarmSnapshot
     program: ProgramStatus
     cycles_recorded: int
 
     def cycles_by_setting(self) -> dict[Toggles, list[CycleRecord]]:
-        """Return the cycles that count under each setting of the switches, the setting with the most first."""
+        """Return the usable cycles for each setting of the switches, the setting with the most cycles first."""
         groups = by_toggles(self.end.cycles)
         counted = {key: counted_cycles(group, key, self.program.counted_from_cycle) for key, group in groups.items()}
         return dict(sorted(counted.items(), key=lambda item: -len(item[1])))
 
 
 def read_run(session: Session) -> ProgramRun:
-    """Raises RecordingError if the recording is missing, damaged or empty, SessionError if it is a swarm's."""
+    """Read a program's recording. Raises RecordingError if it is unreadable or empty, SessionError for a swarm's."""
     with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         end = recording.snapshot(recording.span_ns()[1], CYCLES_READ, 0, 0)
         if end.program is None:
@@ -59,10 +59,10 @@ class ProgramReport:
     run: ProgramRun
     toggles: Toggles
     cycles: tuple[CycleRecord, ...]
-    """The cycles behind `table` and `ranking`: those under `toggles` in which every stage was timed."""
+    """The cycles used for `table` and `ranking`: those under `toggles` in which every stage was timed."""
     table: SpanTable
     ranking: tuple[RankedSpan, ...]
-    """The stages and `untimed` by their own share of the total time."""
+    """The stages and `untimed`, ranked by their exclusive share of the total time."""
     heavy: HeavyCycles | None
     slowest: tuple[CycleRecord, ...]
     experiments: tuple[ExperimentState, ...]
@@ -80,7 +80,7 @@ class ProgramReport:
 def make_program_report(session: Session, toggles: Toggles | None = None) -> ProgramReport:
     """Report on the cycles under `toggles`; by default on the original code, or else on the setting that ran most.
 
-    Raises SessionError if no cycle ran under `toggles`, and as `read_run`.
+    Raises SessionError if no cycle ran under `toggles`, and the exceptions of `read_run`.
     """
     run = read_run(session)
     loop, groups = run.program.loop, run.cycles_by_setting()
