@@ -16,7 +16,7 @@ _OPEN = frozenset({OrderStatus.NEW, OrderStatus.PARTIALLY_FILLED})
 
 @dataclass(frozen=True, slots=True)
 class VenueOrder:
-    """An order as the venue holds it; each event makes the next value."""
+    """An immutable snapshot of an order at the venue. Each event of the order produces a new snapshot."""
 
     order_id: int
     client_order_id: str
@@ -35,13 +35,13 @@ class VenueOrder:
     value_quanta: int = 0
     fee_quanta: int = 0
     trades: tuple[int, ...] = ()
-    """Indices into the exchange's trades of this instrument and account."""
+    """Indices of the order's trades in the exchange's list of trades for this instrument."""
     cancel_id: str = ""
-    """What its client calls it since it was cancelled, where a cancel renames an order."""
+    """The order's new client id after a cancel, if the exchange renames cancelled orders."""
 
     @property
     def name(self) -> str:
-        """The client's present id."""
+        """The order's current client order id."""
         return self.cancel_id or self.client_order_id
 
     @property
@@ -83,19 +83,20 @@ class Account:
         self.cash = cash_quanta
         self.base = [0] * instruments
         self.extra_e8: dict[int, int] = {}
-        """Beside `base`, in units of 1e-8: what was credited, less commissions. Keys as `Traded.commission_asset`."""
+        """Holdings in addition to `base`, in units of 1e-8: credits minus commissions. Keyed like
+        `Traded.commission_asset`."""
         self.open_orders: dict[int, VenueOrder] = {}
         self._open_lots = {BUY: [0] * instruments, SELL: [0] * instruments}
         self._marks: Sequence[int] = ()
         """The mark prices at which `_worth` and `_gross` were computed."""
         self._summed: tuple[list[int], list[int]] = [], []
-        """The lots that each instrument has in these two sums."""
+        """The lots that each instrument contributes to `_worth` and to `_gross`."""
         self._changed: set[int] = set()
-        """Instruments that were traded or ordered since."""
+        """Instruments with trades or order changes since the sums were last updated."""
         self._worth = self._gross = 0
 
     def put(self, order: VenueOrder) -> None:
-        """Keep the newest value of an order, once its trade stands in `base`: among the open ones while it is open."""
+        """Store an order's latest state, or drop the order if it has ended. Call `book_trade` first for a trade."""
         self._changed.add(order.instrument)
         lots = self._open_lots[order.side]
         before = self.open_orders.get(order.order_id)
@@ -108,17 +109,17 @@ class Account:
             del self.open_orders[order.order_id]
 
     def book_trade(self, instrument: int, lots: int, price_ticks: int, fee_quanta: int) -> None:
-        """Apply a trade to the balances; negative `lots` were sold."""
+        """Apply a trade to the balances; `lots` is negative for a sale."""
         self.base[instrument] += lots
         self.cash -= lots * price_ticks + fee_quanta
         self._changed.add(instrument)
 
     def locked_base(self, instrument: int) -> int:
-        """Lots that open sells could still deliver."""
+        """Return the lots reserved by open sell orders."""
         return self._open_lots[SELL][instrument]
 
     def locked_cash(self, settings: ExchangeSettings) -> int:
-        """Quanta that open buys could still cost, with the higher of the two fees."""
+        """Return the quanta reserved by open buy orders, assuming the higher of the maker and taker fees."""
         return sum(self._cost(o.leaves * o.price_ticks, settings) for o in self.open_orders.values() if o.side == BUY)
 
     @staticmethod
@@ -138,9 +139,9 @@ class Account:
         settings: ExchangeSettings,
         extra_lots: int = 0,
     ) -> bool:
-        """Whether the account may take an order of `lots` that is worth `value` quanta at worst.
+        """Return whether the account can afford an order of `lots` that is worth at most `value` quanta.
 
-        `extra_lots` of the instrument are there beside `base`; fewer than 0 are missing.
+        `extra_lots`, which may be negative, is added to the instrument's holding in `base`.
         """
         if settings.account is AccountKind.SPOT:
             if side == BUY:
@@ -153,8 +154,9 @@ class Account:
         return (gross + growth) * _LEVERAGE_PARTS <= int(settings.leverage_max * _LEVERAGE_PARTS) * (self.cash + worth)
 
     def _sums(self, marks: Sequence[int]) -> tuple[int, int]:
-        """Quanta: what is held is worth, and gross exposure at worst. Each order asks, so only what has changed since
-        the last one is looked at, while the marks are the same.
+        """Return the value of the holdings and the worst-case gross exposure, in quanta.
+
+        This runs for every order, so while `marks` is the same object, only changed instruments are recomputed.
         """
         buys, sells = self._open_lots[BUY], self._open_lots[SELL]
         if marks is not self._marks:
@@ -172,7 +174,7 @@ class Account:
         return self._worth, self._gross
 
     def _growth(self, instrument: int, side: int, lots: int) -> int:
-        """By how many lots a new order would raise the worst exposure of its instrument."""
+        """Return how many lots a new order would add to the worst-case exposure in its instrument."""
         base, buy, sell = self.base[instrument], self._open_lots[BUY][instrument], self._open_lots[SELL][instrument]
         worst_before = max(abs(base + buy), abs(base - sell))
         buy, sell = (buy + lots, sell) if side == BUY else (buy, sell + lots)

@@ -29,7 +29,7 @@ ARCHIVE_NAME: Final = "archive.sqlite"
 FORMAT: Final = 1
 """Format version of the tables and of `ExchangeState.checkpoint`. Other versions are rebuilt from the journal."""
 EVENTS_BETWEEN: Final = 250
-"""Events between checkpoints, for each 100 instruments: about 3 ms of writing, during which no request is taken."""
+"""Events between checkpoints, per 100 instruments. Writing them takes about 3 ms, which blocks all requests."""
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS orders (
@@ -56,7 +56,7 @@ _STATUS_AT: Final = VenueOrder.__slots__.index("status")
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """A state, and the place in the journal up to which it is made of the events."""
+    """A serialised exchange state, and the journal position that it corresponds to."""
 
     position: Position
     state: bytes
@@ -64,30 +64,30 @@ class Checkpoint:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """What leaves memory at a checkpoint."""
+    """The records that move from memory to the archive at a checkpoint."""
 
     orders: Iterable[VenueOrder]
     names: Mapping[tuple[int, str], int]
-    """(owner, client order id) to order id; of open orders too."""
+    """Maps (owner, client order id) to the order id, including for open orders."""
     trades: Iterable[tuple[int, int, int, Traded]]
-    """(instrument, place among its trades, owner, trade)."""
+    """Rows of (instrument, index among the instrument's trades, owner, trade)."""
 
 
 class OrderArchive:
-    """One file, of the process that holds the journal. Every method raises JournalError where it cannot be used."""
+    """The archive file, owned by the process that holds the journal. Methods raise JournalError if it is unusable."""
 
     def __init__(self, path: Path, *, events_between: int = EVENTS_BETWEEN) -> None:
-        """Open or create; what is no archive of this format is made anew."""
+        """Open or create the archive. A file that is damaged or has another format is replaced with an empty one."""
         self.path = path
         self.events_between = events_between
         self.on_failed: Callable[[JournalError], None] = lambda failure: None
-        """Told before a method raises: a venue that cannot read its past answers nobody."""
+        """Called before a method raises, because a venue that cannot read its history must stop responding."""
         try:
             with self._failing():
                 self._db = self._open()
         except JournalError as error:
             if isinstance(error.__cause__, sqlite3.OperationalError):
-                raise  # a full disk or a folder without the right to write, not what is in the file
+                raise  # a full disk or missing write permission, not a damaged file
             self._db = self._anew()
 
     def _open(self) -> sqlite3.Connection:
@@ -95,7 +95,8 @@ class OrderArchive:
         db = sqlite3.connect(self.path, isolation_level=None)
         try:
             db.execute("PRAGMA journal_mode = WAL")
-            # Whole after a power cut, whatever the journal risks: a name that is lost would be taken twice.
+            # Stay consistent after a power cut, whatever the journal's sync setting: a lost client order id could be
+            # accepted twice.
             db.execute("PRAGMA synchronous = NORMAL")
             db.execute(SQLITE_FULL_SYNC)
             if db.execute("PRAGMA user_version").fetchone()[0] not in (0, FORMAT):
@@ -130,7 +131,7 @@ class OrderArchive:
             raise failure from error
 
     def clear(self) -> None:
-        """Begin anew, without a checkpoint."""
+        """Replace the archive with an empty one."""
         self._db.close()
         self._db = self._anew()
 
@@ -138,12 +139,12 @@ class OrderArchive:
         self._db.close()
 
     def checkpoint(self) -> Checkpoint | None:
-        """The newest one; None in a new archive."""
+        """Return the latest checkpoint, or None if the archive is new."""
         found = self._one("SELECT end, checksum, state FROM checkpoint")
         return None if found is None else Checkpoint(Position(found[0], found[1]), found[2])
 
     def write(self, checkpoint: Checkpoint, ended: Ended) -> None:
-        """Take what ended and the checkpoint, both or neither."""
+        """Store the checkpoint and the ended records in one transaction."""
         orders = [(o.order_id, o.owner, o.instrument, encode(_order_fields(o))) for o in ended.orders]
         names = [(owner, name, order_id) for (owner, name), order_id in ended.names.items()]
         trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
@@ -165,23 +166,23 @@ class OrderArchive:
         return None if found is None else unpack_order(msgpack.unpackb(found[0], use_list=False))
 
     def order_id(self, owner: int, client_order_id: str) -> int | None:
-        """The order that `owner` ever gave this name."""
+        """Return the id of the order for which `owner` has used this client order id, or None."""
         if not client_order_id.isascii():
-            return None  # no order was ever accepted under such a name, and not all of them are text to SQLite
+            return None  # no accepted order has such an id, and SQLite may be unable to encode it
         query = "SELECT order_id FROM names WHERE owner = ? AND client_order_id = ?"
         try:
             found = self._db.execute(query, (owner, client_order_id)).fetchone()
         except sqlite3.Error:
-            with self._failing():  # not around the query, which runs for every new order
+            with self._failing():  # entered only on failure, because the query runs for every new order
                 raise
         return None if found is None else int(found[0])
 
     def orders(self, owner: int) -> list[VenueOrder]:
-        """Every ended order of `owner`, by order id."""
+        """Return all ended orders of `owner`, sorted by order id."""
         return self._orders("SELECT row FROM orders WHERE owner = ? ORDER BY order_id", owner)
 
     def page(self, owner: int, instrument: int, first: int | None, limit: int) -> list[VenueOrder]:
-        """Ended orders of one instrument by order id: from `first` on, or the newest; at most `limit`."""
+        """Return up to `limit` ended orders in one instrument, sorted by id: from `first`, or the newest if None."""
         of = "SELECT row FROM orders WHERE owner = ? AND instrument = ?"
         if first is not None:
             query = f"{of} AND order_id >= ? ORDER BY order_id LIMIT ?"
@@ -189,27 +190,27 @@ class OrderArchive:
         return self._orders(f"{of} ORDER BY order_id DESC LIMIT ?", owner, instrument, limit)[::-1]
 
     def trade(self, instrument: int, place: int) -> Traded:
-        """One trade by its place. Raises KeyError where it is not here."""
+        """Return the instrument's trade at index `place`. Raises KeyError if it is not archived."""
         found = self._one("SELECT row FROM trades WHERE instrument = ? AND place = ?", instrument, place)
         if found is None:
             raise KeyError(f"{self.path}: the archive has no trade at index {place} for instrument {instrument}")
         return _trade(found[0])
 
     def trades(self, owner: int, instrument: int, from_id: int, limit: int) -> list[Traded]:
-        """Trades of `owner` with trade id >= `from_id`, oldest first, at most `limit`."""
+        """Return up to `limit` trades of `owner` with a trade id of at least `from_id`, oldest first."""
         of = "SELECT row FROM trades WHERE owner = ? AND instrument = ? AND trade_id >= ?"
         found = self._all(f"{of} ORDER BY trade_id, place LIMIT ?", owner, instrument, from_id, limit)
         return [_trade(row) for (row,) in found]
 
     def newest_of(self, owner: int, instrument: int) -> Iterator[Traded]:
-        """Trades of `owner`, newest first."""
+        """Yield the trades of `owner` in one instrument, newest first."""
         query = "SELECT row FROM trades WHERE owner = ? AND instrument = ? ORDER BY trade_id DESC, place DESC"
         with self._failing():
             for (row,) in self._db.execute(query, (owner, instrument)):
                 yield _trade(row)
 
     def newest_trades(self, instrument: int, limit: int) -> list[Traded]:
-        """The newest of every account, newest first, at most `limit`."""
+        """Return the instrument's latest `limit` trades across all accounts, newest first."""
         query = "SELECT row FROM trades WHERE instrument = ? ORDER BY place DESC LIMIT ?"
         return [_trade(row) for (row,) in self._all(query, instrument, limit)]
 
@@ -227,13 +228,13 @@ class OrderArchive:
 
 
 def pack_order(order: VenueOrder) -> tuple[Any, ...]:
-    """An order as a row that MessagePack takes."""
+    """Convert an order to a tuple that MessagePack can encode."""
     fields: tuple[Any, ...] = _order_fields(order)
     return fields
 
 
 def unpack_order(row: tuple[Any, ...]) -> VenueOrder:
-    """The inverse of `pack_order`, of tuples all through."""
+    """Rebuild an order from a `pack_order` row, which must be decoded with tuples instead of lists."""
     fields = list(row)
     fields[_STATUS_AT] = OrderStatus(fields[_STATUS_AT])
     return VenueOrder(*fields)

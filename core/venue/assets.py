@@ -18,7 +18,7 @@ BNB_SHARE: Final = Decimal("0.75")
 
 
 class Assets:
-    """An asset has the number of its instrument; BNB, where nothing of it is traded, the one behind the last."""
+    """Numbers the assets. A base asset has its instrument's index; BNB, if not traded, has the next free index."""
 
     def __init__(self, scale: MarketScale, settings: ExchangeSettings) -> None:
         self._scale = scale
@@ -27,28 +27,28 @@ class Assets:
         self._bnb = next((at for at in range(count) if self.name(at) == BNB), count)
 
     def name(self, asset: int) -> str:
-        """For example `BTC`, of BTCUSDT."""
+        """Return an asset's name, such as `BTC` for the instrument BTCUSDT."""
         if asset == len(self._scale.instruments):
             return BNB
         name = self._scale.instruments[asset]
         return (name.removesuffix(self._scale.quote_asset) or name) if self._settings.as_documented else name
 
     def number(self, name: str) -> int:
-        """Raises ValueError where there is no such asset."""
+        """Return an asset's number. Raises ValueError for an unknown asset."""
         names = [self.name(at) for at in range(len(self._scale.instruments) + 1)]
         if name not in names:
             raise ValueError(f"there is no asset {name}; this market has {', '.join(names[:20])}")
         return names.index(name)
 
     def extra_lots(self, account: Account, instrument: int) -> int:
-        """Whole lots that an account got beside its trades, or gave away as commissions."""
+        """Return the account's credits minus commissions in the instrument's base asset, rounded down to lots."""
         extra_e8 = account.extra_e8.get(instrument, 0)
         return math.floor(Decimal(extra_e8).scaleb(-8) / self._scale.lots[instrument].step) if extra_e8 else 0
 
     def commission(
         self, order: VenueOrder, account: Account, closes: Sequence[int], price: int, lots: int, is_maker: bool
     ) -> tuple[int, int, int]:
-        """The fee of one trade: in quanta, or in units of 1e-8 and of which asset."""
+        """Return a trade's fee as (quanta, amount in units of 1e-8, asset). The asset is -1 for a fee in quanta."""
         settings, scale = self._settings, self._scale
         fee_quanta = settings.fees.fee(price * lots, is_maker)
         if settings.commission is Commission.BNB:

@@ -10,7 +10,7 @@ def unix_ms() -> int:
 
 
 class SkewedClock:
-    """Changing the offset never moves this clock backwards, because trades and klines cannot be taken back."""
+    """A clock with an adjustable offset. It never moves backwards, because trades and klines cannot be undone."""
 
     def __init__(self, ahead_ms: int = 0) -> None:
         self.target_ms = self._from_ms = ahead_ms
@@ -27,7 +27,8 @@ class SkewedClock:
         return self._ahead_ms(unix_ms())
 
     def move(self, ahead_ms: int, over_ms: int = 0) -> None:
-        """Change the offset evenly over `over_ms`. To fall behind, the clock runs at half speed at the slowest."""
+        """Change the offset linearly over `over_ms`, or for longer if needed to keep the clock at half speed or
+        more."""
         machine_ms = unix_ms()
         self._from_ms = self._ahead_ms(machine_ms)
         self.target_ms, self._began_ms = ahead_ms, machine_ms

@@ -39,7 +39,7 @@ USAGE: Final = {
     "throttle": "TIME",
     "shutdown": "[NOTICE]",
 }
-"""The arguments of each fault, which the method of the same name applies."""
+"""The arguments of each fault. The `Control` method with the fault's name applies it."""
 TIME_MS_MAX: Final = 86_400_000
 SIZE_MAX: Final = 10**12
 """Largest tick, lot or minimum value, in the market's own units."""
@@ -109,7 +109,7 @@ class Control:
         self.on_injected(" ".join((name, *arguments)))
 
     def status(self) -> dict[str, Any]:
-        """Return the time, the active faults and the use of each rate limit."""
+        """Return the time, the active faults and the usage of each rate limit."""
         now_ms = self._now_ms()
         found = {"serverTime": now_ms, "clockAheadMs": self._clock.ahead_ms, "faults": self.captions()}
         return found | ({} if self._api.limits is None else self._api.limits.counters(now_ms))

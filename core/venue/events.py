@@ -33,12 +33,12 @@ class AccountOpened:
     owner: int
     cash_quanta: int
     base_lots: tuple[int, ...] = ()
-    """What the account holds at first, by instrument; empty if it holds only cash."""
+    """Initial holdings by instrument; empty if the account holds only cash."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepAdvanced:
-    """The recorded price moved to this market step; `closes` in ticks, one an instrument."""
+    """The market advanced to this step. `closes` holds each instrument's close in ticks."""
 
     number: int
     time_ms: int
@@ -64,7 +64,7 @@ class OrderAccepted:
 
 @dataclass(frozen=True, slots=True)
 class Traded:
-    """One side of one trade. The house's side is not recorded."""
+    """One account's side of a trade. The side of the house (the venue's own liquidity) is not recorded."""
 
     number: int
     time_ms: int
@@ -75,14 +75,15 @@ class Traded:
     fee_quanta: int
     is_maker: bool
     commission_e8: int = 0
-    """What was paid in another asset than the quote currency, in units of 1e-8."""
+    """Commission paid in an asset other than the quote currency, in units of 1e-8."""
     commission_asset: int = -1
-    """Which one: the instrument whose base asset it is; their number stands for BNB where nobody trades that."""
+    """Index of the instrument whose base asset paid the commission; the instrument count means BNB if it is not
+    traded."""
 
 
 @dataclass(frozen=True, slots=True)
 class OrderEnded:
-    """Cancelled or expired with something left. A filled order needs no such event."""
+    """An order was cancelled or expired with quantity left. A filled order needs no such event."""
 
     number: int
     time_ms: int
@@ -93,7 +94,7 @@ class OrderEnded:
 
 @dataclass(frozen=True, slots=True)
 class OrderReplaced:
-    """An open order with other terms. The client's new id names it from now on; the venue's id stays."""
+    """An open order's price or quantity was amended. It gets a new client order id, but keeps its order id."""
 
     number: int
     time_ms: int
@@ -101,9 +102,9 @@ class OrderReplaced:
     client_order_id: str
     price_ticks: int
     quantity_lots: int
-    """Whole quantity, what is executed included."""
+    """The new total quantity, including what is already executed."""
     keeps_place: bool
-    """Only the quantity fell: the order stays where it stood in its queue."""
+    """Whether the order keeps its queue priority, which it does if only the quantity was reduced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,16 +129,17 @@ _CODE: Final = {kind: code for code, kind in enumerate(_KINDS)}
 _FIELDS: Final[dict[type[Any], Callable[[Any], tuple[Any, ...]]]] = {
     kind: attrgetter(*kind.__slots__) for kind in _KINDS
 }
-_FIELDS[AccountOpened] = lambda event: astuple(event)[: 5 if event.base_lots else 4]  # 4: as earlier releases read it
+# Omit empty `base_lots`, so that earlier releases can read the event.
+_FIELDS[AccountOpened] = lambda event: astuple(event)[: 5 if event.base_lots else 4]
 
 
 def pack_events(events: Sequence[VenueEvent]) -> bytes:
-    """Events as MessagePack rows: kind, then fields in order."""
+    """Encode events as MessagePack rows, each holding the event's type code and then its fields."""
     return msgspec.msgpack.encode([(_CODE[type(event)], *_FIELDS[type(event)](event)) for event in events])
 
 
 def unpack_events(data: bytes) -> list[VenueEvent]:
-    """The inverse of `pack_events`. Raises ValueError for anything else."""
+    """Decode the output of `pack_events`. Raises ValueError for invalid data."""
     try:
         rows = msgpack.unpackb(data, use_list=False)
         return [_KINDS[row[0]](*row[1:]) for row in rows]

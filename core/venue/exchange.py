@@ -1,8 +1,9 @@
-"""The exchange, sans-I/O: orders, accounts and the recorded price in, numbered events out.
+"""The exchange, sans-I/O: turns orders and market prices into numbered events.
 
-Every change of state is an event, and state (`core.venue.state`) is nothing but its events applied in order, live and
-after a restart alike. The house's quotes are no part of that state: they are made from the recorded price of the step.
-So a restart within a step renews what was taken from the house in that step, and changes nothing else.
+Every state change is an event, and the state (`core.venue.state`) results only from applying the events in order, both
+live and after a restart. The quotes of the house (the venue's own liquidity) are not part of that state: they are
+derived from the current step's price. A restart within a step therefore replenishes the house's quotes, and changes
+nothing else.
 """
 
 from __future__ import annotations
@@ -38,24 +39,24 @@ from core.venue.state import ExchangeState
 from net.frozen import dataclass
 
 HOUSE: Final = 0
-"""Owner of the house's quotes."""
+"""Owner id of the venue's own liquidity."""
 PRICE_TICKS_MAX: Final = 1 << 40
 QUANTITY_LOTS_MAX: Final = 1 << 48
 NOTIONAL_QUANTA_MAX: Final = 1 << 60
 EVENTS_AT_RESTART: Final = 50_000
-"""Events between checkpoints while an archive is made anew: nobody waits for an answer, and fewer are cheaper."""
+"""Events between checkpoints while the archive is rebuilt. No client is waiting, and fewer checkpoints are cheaper."""
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
 RecordedBook = Callable[[int], tuple[Sequence[Level], Sequence[Level]]]
-"""Instrument index to recorded (bids, asks), best first, as of the current step."""
+"""Returns an instrument's recorded (bids, asks) at the current step, best first."""
 
 RecordTrade = Callable[[int, int, int, bool, int], int]
-"""Takes instrument, price in ticks, lots, whether the buyer is the maker, and the time; returns the trade's number."""
+"""Takes instrument, price in ticks, lots, whether the buyer is the maker, and the time; returns the trade id."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewOrder:
-    """What an owner asks for. `price_ticks` 0 is a market order."""
+    """A request for a new order. `price_ticks` is 0 for a market order."""
 
     client_order_id: str
     instrument: int
@@ -67,14 +68,14 @@ class NewOrder:
 
 @dataclass(frozen=True, slots=True)
 class Happened:
-    """One event with the order as it stands right after it (None for events of no order)."""
+    """An event, with its order's state immediately after it; `order` is None if the event concerns no order."""
 
     event: VenueEvent
     order: VenueOrder | None
 
 
 class Exchange(ExchangeState):
-    """The books of one market, and all that changes its state. Times are handed in, in Unix milliseconds."""
+    """One market's order books, and the operations that change its state. Callers pass the time in Unix ms."""
 
     def __init__(
         self,
@@ -87,8 +88,11 @@ class Exchange(ExchangeState):
         archive: OrderArchive | None = None,
         record_trade: RecordTrade | None = None,
     ) -> None:
-        """`recorded_book` where the market has depth, else the book is modelled around the close; without `archive`
-        everything stays in memory; without `record_trade` trades are counted over all instruments."""
+        """Without `recorded_book`, liquidity is modelled around the close.
+
+        Without `archive`, everything stays in memory. Without `record_trade`, all instruments share one trade id
+        sequence.
+        """
         super().__init__(len(scale.instruments), archive)
         self.scale = scale
         self.settings = settings
@@ -102,28 +106,28 @@ class Exchange(ExchangeState):
         self._renames_cancelled = settings.as_documented
         self._record_trade = record_trade
         self._price_number, self._repriced = 0, 0
-        self._quoted = [-1] * count  # the price number of the house's quotes
+        self._quoted = [-1] * count  # the `_price_number` at which the house last quoted
         self._house_quotes: list[list[int]] = [[] for _ in range(count)]
         self._unposted: list[dict[int, Iterator[Level]]] = [{} for _ in range(count)]
         """By instrument and side, the levels of the house's ladder that no order has needed yet."""
-        self._resting = [0] * count  # orders of accounts in each book
+        self._resting = [0] * count  # number of accounts' orders in each book
         self._next_house_id = -1
         self._happened: list[Happened] = []
         self.rules = [InstrumentRules(lots, settings.notional_min_quanta) for lots in scale.order_lots]
-        """By instrument; `change_rules` changes them."""
+        """Order rules by instrument; modify them through `change_rules`."""
         self._changed: set[int] = set()
         self._stopped: set[int] = set()
         """Instruments whose status is not TRADING; their books do not move."""
 
-    # What an owner may ask
+    # Requests from account owners
 
     def place(self, owner: int, new: NewOrder, now_ms: int) -> tuple[VenueOrder, bool]:
-        """Accept and match an order. Returns it as it stands afterwards, and whether it is a duplicate.
+        """Accept and match an order. Return its resulting state, and whether it is a duplicate. Raises VenueReject.
 
-        Idempotent by client order id, for as long as the venue's journal lives and whatever became of the first: the
-        same id with the same terms returns the existing order and never trades again. The same id with other terms is
-        refused with -2010 "Duplicate order sent.". (Binance answers -2010 in both cases, and only while the first
-        order is open.) A refused order leaves no trace, its id stays free. Raises VenueReject.
+        Placement is idempotent by client order id for the life of the journal, whatever became of the first order. The
+        same id with the same parameters returns the existing order and never trades again; with other parameters it is
+        refused with -2010 "Duplicate order sent.". With `as_documented` the venue follows Binance, which returns -2010
+        in both cases, and only while the first order is open. A refused order is not recorded, so its id stays free.
         """
         known = self._order_id(owner, new.client_order_id)
         if known is not None:
@@ -165,7 +169,7 @@ class Exchange(ExchangeState):
         return self._orders[order_id], False
 
     def remember(self, owner: int, new: NewOrder, price_ticks: int, then_ms: int) -> None:
-        """Enter a market order that was filled in the past, without a commission."""
+        """Add a market order that was filled in the past to the account's history, without a commission."""
         order_id, lots = self._next_order_id, new.quantity_lots
         terms = (new.client_order_id, owner, new.instrument, new.side, 0, lots, str(TimeInForce.IOC), self.step)
         self._emit(OrderAccepted(self.events_total + 1, then_ms, order_id, *terms))
@@ -175,7 +179,7 @@ class Exchange(ExchangeState):
     def cancel(
         self, owner: int, order_id: int | None, client_order_id: str | None, cancel_id: str, now_ms: int
     ) -> VenueOrder:
-        """Cancel an open order of `owner` by either id. Raises VenueReject -2011 where there is none."""
+        """Cancel an open order of `owner` by order id or client order id. Raises VenueReject -2011 if there is none."""
         order = self._open_order(owner, order_id, client_order_id)
         self._books[order.instrument].cancel(order.order_id)
         self._resting[order.instrument] -= 1
@@ -192,12 +196,14 @@ class Exchange(ExchangeState):
         quantity_lots: int,
         now_ms: int,
     ) -> VenueOrder:
-        """Give an open limit order another price or (whole) quantity, and its client's new id.
+        """Amend an open limit order's price or total quantity, and give it a new client order id.
 
-        Less quantity at the same price keeps its place in the queue; anything else goes to the end of its level, and
-        trades first where it crosses. Raises VenueReject, and the order then stands as before: -2011 where it is not
-        open, -2010 for an id that is taken, money, or a post-only order that would take, -2038 for a quantity that is
-        executed already or terms that change nothing, -1013 for a filter.
+        Reducing the quantity at the same price keeps the order's queue priority. After any other change, the order
+        trades if it crosses, and the rest joins the end of its price level.
+
+        Raises VenueReject and leaves the order unamended: -2011 if it is not open; -2010 for an id in use, insufficient
+        balance, or a post-only order that would take; -2038 for a quantity that is already executed or an amendment
+        that changes nothing; -1013 for a violated filter.
         """
         order = self._open_order(owner, order_id, client_order_id)
         named = self._order_id(owner, new_client_order_id)
@@ -214,7 +220,7 @@ class Exchange(ExchangeState):
         if not keeps_place:
             self._refuse_bad_terms(order.instrument, price_ticks or -1, quantity_lots)
             self._quote(order.instrument, now_ms)
-            # The house's new quotes may have filled it, or more of it than is wanted now.
+            # The house's new quotes may have filled the order, or more than its new quantity.
             order = self._open_order(owner, order.order_id, None)
             self._refuse_executed(order, quantity_lots)
             self._refuse_replacement(order, price_ticks, quantity_lots - order.executed_lots)
@@ -234,25 +240,25 @@ class Exchange(ExchangeState):
         return self._orders[order.order_id]
 
     def is_halted(self, instrument: int) -> bool:
-        """Whether trading of an instrument rests at the current step."""
+        """Return whether a configured halt covers the instrument at the current step."""
         halts = self.settings.halts
         return any(halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts)
 
     def depth(self, instrument: int, levels: int, now_ms: int) -> tuple[list[Level], list[Level]]:
-        """Bids and asks of one book, best first."""
+        """Return up to `levels` bids and asks of an instrument, best first."""
         is_moving = instrument not in self._stopped
         if is_moving and self._quoted[instrument] != self._price_number and not self._resting[instrument]:
-            # Nobody but the house is there: what it would quote needs no posting before somebody trades.
+            # The book has no account's orders, so the house's quotes need not be posted until someone trades.
             bids, asks = self._house_levels(instrument)
             return bids[:levels], asks[:levels]
         self._quote(instrument, now_ms)
         book = self._books[instrument]
         return book.depth(BUY, levels), book.depth(SELL, levels)
 
-    # What drives it
+    # Operations for the venue process
 
     def open_account(self, owner: int, cash_quanta: int, now_ms: int, base_lots: tuple[int, ...] = ()) -> None:
-        """Raises ValueError for the house's id or an account that is open already."""
+        """Open an account. Raises ValueError for the house's id or an account that is already open."""
         if owner == HOUSE or owner in self.accounts:
             raise ValueError(
                 f"account {owner} cannot be opened: it is reserved for the venue's own liquidity or already open"
@@ -260,10 +266,10 @@ class Exchange(ExchangeState):
         self._emit(AccountOpened(self.events_total + 1, now_ms, owner, cash_quanta, base_lots))
 
     def advance(self, step: int, closes: Sequence[int], now_ms: int) -> bool:
-        """Move the recorded price to `step`. Returns False, and does nothing, where the venue is there or beyond.
+        """Move the market to `step`. Return False and do nothing if the venue has already reached that step.
 
-        `closes` int ticks, one an instrument. Books with resting orders are quoted anew at once, so that these fill as
-        the price reaches them; the others when next touched.
+        `closes` holds each instrument's close in ticks. Books with resting orders are requoted immediately, so that
+        those orders fill when the price reaches them; other books are requoted on their next use.
         """
         if step <= self.step:
             return False
@@ -279,7 +285,7 @@ class Exchange(ExchangeState):
         return True
 
     def reprice(self, closes: tuple[int, ...], now_ms: int) -> None:
-        """Move the price within a step. It is no event: who starts the venue again says where the price is by then."""
+        """Move the prices within a step. This is not journalled: after a restart, the caller sets the prices again."""
         self.closes = closes
         self._price_number += 1
         self._repriced += 1
@@ -287,9 +293,9 @@ class Exchange(ExchangeState):
             self._quote(instrument, now_ms)
 
     def change_rules(self, instrument: int, rules: InstrumentRules, now_ms: int) -> None:
-        """Apply a new status or new filters. Open orders keep their terms, but a delisting cancels them.
+        """Apply a new status or new filters. Open orders are unaffected, except that a delisting cancels them.
 
-        The change is not journalled: whoever restarts the venue applies the current rules again.
+        The change is not journalled: after a restart, the caller must apply the current rules again.
         """
         if rules.status is Status.TRADING:
             self._stopped.discard(instrument)
@@ -313,21 +319,21 @@ class Exchange(ExchangeState):
 
     @property
     def update_id(self) -> int:
-        """Rises whenever a book may have changed."""
+        """A counter that increases whenever a book may have changed."""
         return self.events_total + self._repriced
 
     def credit(self, owner: int, asset: str, amount_e8: int, now_ms: int) -> None:
-        """Give an account some of a base asset, or BNB. Raises ValueError where there is no such asset."""
+        """Credit a base asset or BNB to an account. Raises ValueError for an unknown asset."""
         self._emit(Credited(self.events_total + 1, now_ms, owner, self.assets.number(asset), amount_e8))
 
     def take_happened(self) -> list[Happened]:
-        """What happened since the last call; to be journalled before anyone is told."""
+        """Return and clear the events since the last call. Journal them before reporting them to any client."""
         happened, self._happened = self._happened, []
         return happened
 
     @property
     def is_checkpoint_due(self) -> bool:
-        """Never while something waits for the journal."""
+        """Whether a checkpoint is due; never true while events are waiting to be journalled."""
         return not self._happened and super().is_checkpoint_due
 
     def restore(self, events: Iterable[VenueEvent]) -> None:
@@ -337,9 +343,10 @@ class Exchange(ExchangeState):
         self.open_books()
 
     def recover(self, journal: VenueJournal) -> None:
-        """Come back, as a new exchange with an archive: from the last checkpoint, and the events behind it.
+        """Restore a new exchange from its archive's last checkpoint and the journal's later events.
 
-        Where there is none of this journal, all events are applied, and the archive is made anew. Raises JournalError.
+        If the archive has no checkpoint for this journal, all events are applied and the archive is rebuilt. Raises
+        JournalError.
         """
         assert self._archive is not None
         found = self._archive.checkpoint()
@@ -364,7 +371,7 @@ class Exchange(ExchangeState):
                 )
                 self._resting[order.instrument] += 1
 
-    # Inside
+    # Internals
 
     def _open_order(self, owner: int, order_id: int | None, client_order_id: str | None) -> VenueOrder:
         try:
@@ -384,7 +391,7 @@ class Exchange(ExchangeState):
             )
 
     def _refuse_replacement(self, order: VenueOrder, price: int, leaves: int) -> None:
-        """Money, and post-only, with the old terms taken out of the account meanwhile."""
+        """Check the post-only rule and the balance for an amendment, ignoring what the order currently reserves."""
         best = self._books[order.instrument].best(-order.side)
         crosses = best is not None and (best - price) * order.side <= 0
         if crosses and order.time_in_force == TimeInForce.POST_ONLY:
@@ -406,7 +413,7 @@ class Exchange(ExchangeState):
         return None
 
     def check(self, owner: int, new: NewOrder) -> None:
-        """Whether an order passes the filters; the account's money does not count. Raises VenueReject."""
+        """Check an order against the filters, but not against the account's balance. Raises VenueReject."""
         self._refuse_bad(owner, new)
 
     def _refuse_bad(self, owner: int, new: NewOrder) -> None:
@@ -450,7 +457,7 @@ class Exchange(ExchangeState):
             raise rejects.insufficient_balance()
 
     def _settle(self, order_id: int, match: Match, now_ms: int) -> None:
-        """Events of an arriving order of an account: its trades, the makers' trades, and its end."""
+        """Emit the events of an incoming order's match: its trades, the makers' trades, and any expiries."""
         instrument, side = self._orders[order_id].instrument, self._orders[order_id].side
         for trade in match.trades:
             trade_id = self._number(instrument, trade, side, now_ms)
@@ -480,7 +487,7 @@ class Exchange(ExchangeState):
         self._emit(OrderEnded(self.events_total + 1, now_ms, order_id, str(status), ""))
 
     def _number(self, instrument: int, trade: BookTrade, taker_side: int, now_ms: int) -> int:
-        """The number of a new trade."""
+        """Return the id for a new trade."""
         if self._record_trade is not None:
             return self._record_trade(instrument, trade.price_ticks, trade.quantity_lots, taker_side == SELL, now_ms)
         trade_id = self._next_trade_id
@@ -488,9 +495,9 @@ class Exchange(ExchangeState):
         return trade_id
 
     def _quote(self, instrument: int, now_ms: int, taker: NewOrder | None = None) -> None:
-        """Cancel the house's quotes of an earlier price and post those of this one.
+        """Replace the house's quotes if the price has changed, and post any ladder levels that are not yet posted.
 
-        For `taker`, an order that cannot rest, it is enough to post the levels of a ladder that can fill it.
+        If `taker` is given (an order that cannot rest), only enough levels of a modelled ladder to fill it are posted.
         """
         if instrument in self._stopped:
             return
@@ -520,7 +527,7 @@ class Exchange(ExchangeState):
     def _post(self, instrument: int, side: int, levels: Iterable[Level], now_ms: int, enough_lots: int = 0) -> None:
         """Post the house's quotes at these levels; with `enough_lots`, only until they offer that quantity."""
         book, posted = self._books[instrument], 0
-        # Whole multiples only: otherwise the rest of a partly filled order could not be ordered.
+        # Quote whole multiples only; otherwise the remainder of a partly filled order would be an invalid quantity.
         least = self.rules[instrument].order_lots
         for price, offered in levels:
             lots = int(offered) // least * least
@@ -539,7 +546,7 @@ class Exchange(ExchangeState):
                 return
 
     def _house_levels(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        """What the house quotes at the price of now."""
+        """Return the bids and asks that the house quotes at the current price."""
         if self.is_halted(instrument):
             return [], []
         bids, asks = (

@@ -12,19 +12,19 @@ from typing import Final
 from core.venue.settings import Injection
 
 DELAYED_MAX: Final = 100_000
-"""Answers that wait for the injected latency, of one connection; beyond it the client is cut off."""
+"""Maximum number of delayed responses per connection; beyond it, the client is disconnected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """What becomes of one request."""
+    """The injected outcome of one request."""
 
     acts: bool = True
-    """The venue gets it."""
+    """Whether the venue processes the request."""
     answers: bool = True
-    """Its answer gets out."""
+    """Whether the response is sent."""
     cuts: bool = False
-    """The link is cut upon it."""
+    """Whether the connection is dropped."""
 
 
 UNHARMED: Final = Fate()
@@ -32,7 +32,7 @@ CUT_REASON: Final = "cut by the setting disconnect_rate"
 
 
 class FaultSource:
-    """Draws the fate of each request and the delay of each answer."""
+    """Randomly chooses the outcome of each request and the delay of each response."""
 
     def __init__(self, injection: Injection) -> None:
         self.injection = injection
@@ -41,21 +41,21 @@ class FaultSource:
 
     @property
     def harms_requests(self) -> bool:
-        """Whether any request may be lost, cut off or taken late."""
+        """Whether requests may be dropped, cause a disconnect, or be processed late."""
         injection = self.injection
         return bool(injection.drop_rate or injection.disconnect_rate or injection.late_rate)
 
     def fate(self) -> Fate:
-        """The fate of the next request."""
+        """Choose the outcome of the next request."""
         lost, cut = self._draw(self.injection.drop_rate), self._draw(self.injection.disconnect_rate)
         if not lost and not cut:
             return UNHARMED
-        # Every other one before the venue acts: then the order was never there, else only its answer is missing.
+        # Alternate between losing the request, so that the order never exists, and losing only its response.
         self._faults += 1
         return Fate(acts=self._faults % 2 == 0, answers=False, cuts=cut)
 
     def delay_s(self) -> float:
-        """The delay of the next answer."""
+        """Choose the delay of the next response."""
         injection = self.injection
         jitter = injection.jitter_ms * self._random.random() if injection.jitter_ms else 0.0
         return (injection.latency_ms + jitter) / 1e3
@@ -63,11 +63,11 @@ class FaultSource:
     def delayed(
         self, send: Callable[[bytes], None], overflow: Callable[[str], None] = lambda reason: None
     ) -> DelayedWriter:
-        """A writer that holds bytes back by the injected delay; `overflow` is told when too many wait."""
+        """Return a writer that applies the injected delay. It calls `overflow` if too many writes are queued."""
         return DelayedWriter(self.delay_s, send, overflow)
 
     def is_late(self) -> bool:
-        """Whether the next order is taken late."""
+        """Choose whether the next order is processed late."""
         return self._draw(self.injection.late_rate)
 
     def _draw(self, rate: float) -> bool:
@@ -75,7 +75,7 @@ class FaultSource:
 
 
 class DelayedWriter:
-    """What an injected delay holds back of one connection."""
+    """Delays one connection's writes, keeping their order."""
 
     def __init__(
         self, delay_s: Callable[[], float], send: Callable[[bytes], None], overflow: Callable[[str], None]
@@ -87,13 +87,13 @@ class DelayedWriter:
         self._timer: asyncio.TimerHandle | None = None
 
     def send(self, data: bytes) -> None:
-        """Write, now or later, never before an earlier one."""
+        """Write `data` after the injected delay, but never before an earlier write."""
         delay_s = self._delay_s()
         if not delay_s and not self._delayed:
             self._send(data)
             return
         loop = asyncio.get_running_loop()
-        # Never before an earlier answer: jitter must not reorder a TCP stream.
+        # Jitter must not reorder a TCP stream.
         due = max(loop.time() + delay_s, self._delayed[-1][0] if self._delayed else 0.0)
         self._delayed.append((due, data))
         if len(self._delayed) > DELAYED_MAX:
@@ -110,7 +110,7 @@ class DelayedWriter:
             self._timer = loop.call_at(self._delayed[0][0], self._release)
 
     def stop(self) -> None:
-        """Forget what waits."""
+        """Discard the queued writes."""
         if self._timer is not None:
             self._timer.cancel()
         self._delayed.clear()

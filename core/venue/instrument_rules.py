@@ -14,7 +14,7 @@ from core.venue.order_book import BUY
 
 
 class Status(StrEnum):
-    """Only `TRADING` accepts new orders; every status accepts cancels."""
+    """A symbol's trading status. Only `TRADING` accepts new orders; every status accepts cancels."""
 
     TRADING = "TRADING"
     HALT = "HALT"
@@ -27,7 +27,7 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class InstrumentRules:
-    """Sizes are counts of the market's own ticks, lots and quanta, which never change."""
+    """One instrument's status and order rules. Sizes count the market's own ticks, lots and quanta, which are fixed."""
 
     order_lots: int
     """The quantity of an order is a multiple of this."""
@@ -37,7 +37,7 @@ class InstrumentRules:
     status: Status = Status.TRADING
     is_delisted: bool = False
     is_removed: bool = False
-    """The symbol is delisted, and requests that name it are answered as if it had never existed."""
+    """The symbol is delisted, and requests that name it are treated as if it had never existed."""
 
     def fit(self, side: int, levels: Iterable[Level]) -> list[Level]:
         """Round one side of a book away from the market to valid prices, and down to valid quantities."""

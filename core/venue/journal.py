@@ -1,11 +1,12 @@
 """The venue's append-only event file, written before each response so that a killed venue recovers fully.
 
-Layout: an 8-byte magic, then frames of length (uint32), CRC-32 of the body (uint32), body. A frame holds all events of
-one or more requests, so that half a request never comes back. A torn tail, as a crash during a write leaves it, is cut
-at the last whole frame; damage with whole bytes after it refuses to open. So nothing is written after a failed write.
+Layout: an 8-byte magic, then frames of length (uint32), CRC-32 of the body (uint32) and body. A frame holds all events
+of one or more requests, so a request is never partly recovered. A torn tail from a crash during a write is truncated to
+the last complete frame, but damage followed by more data is an error. Nothing is therefore written after a failed
+write.
 
-A large file moves to the folder `archive` and is compressed there. Its successor starts with another magic and the
-position at which it continues. Positions count as if all files were one.
+A large file is moved to the folder `archive` and compressed there. Its successor starts with another magic and the
+position at which it continues. Positions count bytes as if all files were one.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ CONTINUED_MAGIC: Final = b"TTVENUE2"
 SEGMENT_BYTES: Final = 4_000_000
 """Size at which the file moves to the archive."""
 COMPRESSED_BYTES_MAX: Final = 16 * SEGMENT_BYTES
-"""A larger file, which only an earlier release leaves, is archived uncompressed: compression happens in memory."""
+"""A larger file, which only an earlier release writes, is archived uncompressed: compression happens in memory."""
 _UNCOMPRESSED: Final = ".events"
 _CONTINUED: Final = struct.Struct("<8sQI")  # magic, then the position of the first frame
 _FRAME: Final = struct.Struct("<II")
@@ -47,7 +48,7 @@ class Position:
     """A position in a journal, between two frames."""
 
     end: int
-    """Bytes before it."""
+    """Number of bytes before the position."""
     checksum: int
     """CRC-32 of those bytes, which detects damage without decoding their events."""
 
@@ -68,16 +69,16 @@ class VenueJournal:
             os.ftruncate(self._file, 0)
             os.write(self._file, MAGIC)
         self.position = BEGINNING
-        """The position after what `recover` returned and `append` wrote."""
+        """The position after the last frame that `recover` read or `append` wrote."""
         self.cut_bytes = 0
-        """Bytes of a torn tail that `recover` cut."""
+        """Size of the torn tail that `recover` truncated."""
         self._failed = ""
         self._start = BEGINNING
         """The position of the current file's first frame."""
         self._compressing: threading.Thread | None = None
 
     def start_at(self, position: Position) -> bool:
-        """Let `recover` begin at `position`. Return False, and change nothing, if the current file does not have it."""
+        """Make `recover` begin at `position`. Return False, and change nothing, if it is not in the current file."""
         if position == BEGINNING:
             self.position = position
             return True
@@ -92,7 +93,7 @@ class VenueJournal:
         return True
 
     def recover(self) -> Iterator[list[VenueEvent]]:
-        """Yield the events of each request from `position` on, then cut any torn tail. Raises JournalError."""
+        """Yield the events of each frame from `position` onward, then truncate any torn tail. Raises JournalError."""
         with self.path.open("rb", _CHUNK) as file:
             self._start = _read_header(file, self.path)
             hidden_bytes = self._start.end - file.tell()
@@ -121,7 +122,7 @@ class VenueJournal:
         self._compressing.start()
 
     def _rotate(self) -> None:
-        """Replace the file without a moment in which `path` is missing, unlocked or refers to missing events."""
+        """Replace the file such that `path` is never missing or unlocked, and never refers to missing events."""
         archived, successor = _segment_file(self.path, self._start.end), self.path.with_suffix(".next")
         archived.parent.mkdir(mode=0o700, exist_ok=True)
         for leftover in (archived, successor):
@@ -146,9 +147,9 @@ class VenueJournal:
         self.position = Position(end + len(frame), zlib.crc32(frame, checksum))
 
     def append(self, events: Sequence[VenueEvent]) -> None:
-        """Write the events of whole requests as one frame, safe from the death of this process once it returns.
+        """Write the events of whole requests as one frame. Once this returns, they survive the death of the process.
 
-        Raises JournalError if the write fails, and on every later call: the journal then lacks events.
+        Raises JournalError if the write fails, and on every later call, because the journal then lacks events.
         """
         if self._failed:
             raise JournalError(self._failed)
@@ -177,7 +178,7 @@ class VenueJournal:
 
 
 def read_events(path: Path) -> Iterator[VenueEvent]:
-    """Yield every whole event of a journal and its archive. The venue may be running. Raises JournalError."""
+    """Yield every fully written event of a journal and its archive, even while the venue runs. Raises JournalError."""
     with path.open("rb", _CHUNK) as file:
         for _, events in _requests(file, path, _read_header(file, path), BEGINNING.end):
             yield from events
@@ -222,7 +223,7 @@ def _open_segment(file: Path) -> BinaryIO:
 
 
 def _read_header(file: BinaryIO, path: Path) -> Position:
-    """Return the position of a file's first frame, and leave the file there."""
+    """Read a file's header, and return the journal position of its first frame."""
     magic = file.read(len(MAGIC))
     if magic == MAGIC:
         return BEGINNING
@@ -233,7 +234,7 @@ def _read_header(file: BinaryIO, path: Path) -> Position:
 
 
 def _requests(file: BinaryIO, path: Path, start: Position, at: int) -> Iterator[tuple[bytes, list[VenueEvent]]]:
-    """Yield frame and events of each request from position `at` on. `file` stands at its first frame, `start`."""
+    """Yield each frame and its events from position `at` onward. `file` must be at its first frame, at `start`."""
     size = os.fstat(file.fileno()).st_size
     while at < start.end:
         name, before = _segment_file(path, at), at

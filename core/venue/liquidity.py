@@ -1,4 +1,4 @@
-"""House liquidity: quotes that follow the recorded price, or the recorded depth where the market has it."""
+"""Models the venue's own liquidity, for markets without recorded depth, as a ladder of quotes around the price."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from dataclasses import dataclass
 
 BPS = 10_000
 MODELLED = "modelled liquidity"
-"""The caption that is shown with every result made against a modelled book."""
+"""The caption shown with every result that was obtained against a modelled book."""
 
 Level = tuple[int, int]
-"""(price in ticks, lots)."""
+"""An order book level: (price in ticks, lots)."""
 
 
 @dataclass(frozen=True, slots=True)
 class LiquiditySettings:
-    """The modelled book around the recorded close. It is made anew at every market step, not within one."""
+    """The shape of the modelled book around the close. It is rebuilt whenever the venue reprices."""
 
     spread_bps: float = 2.0
     """Distance between best bid and best ask; both are rounded outward to ticks."""
@@ -27,10 +27,9 @@ class LiquiditySettings:
     depth_per_level: float = 250_000.0
     """Notional of each level in quote currency, at least one lot."""
     spread_ticks_min: int = 1
-    """With 0 and a `spread_bps` of 0, orders fill exactly at the close."""
+    """Minimum spread. If this and `spread_bps` are both 0, orders fill exactly at the close."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError that names the bad setting."""
         if not 0 <= self.spread_bps <= 1_000 or not 0 <= self.level_spacing_bps <= 1_000:
             raise ValueError(
                 f"liquidity: spread_bps = {self.spread_bps}, level_spacing_bps = {self.level_spacing_bps};"
@@ -43,10 +42,10 @@ class LiquiditySettings:
 
 
 def ladder(close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> tuple[list[Level], list[Level]]:
-    """Bids and asks around `close_ticks`, best first. `quantum_value`: quote currency of one tick times one lot.
+    """Return the modelled bids and asks around `close_ticks`, best first.
 
-    The best bid is the close less half the spread rounded down, the best ask the close plus half rounded up; no level
-    is below one tick, so a very low price has fewer bids than asks.
+    `quantum_value` is one tick times one lot, in the quote currency. The best bid and ask are half the spread from the
+    close, rounded outward. No level is below one tick, so a very low price has fewer bids than asks.
     """
     bids, asks = (list(ladder_side(side, close_ticks, quantum_value, settings)) for side in (-1, 1))
     return bids, asks

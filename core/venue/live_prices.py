@@ -10,17 +10,17 @@ from core.venue.liquidity import Level
 
 
 class LivePrices:
-    """Implements `core.venue.process.PriceSource`; its step moves by the clock, and its price within a step."""
+    """The `core.venue.process.PriceSource` of a live market. Steps follow the clock, and prices move within a step."""
 
     def __init__(self, market: LiveMarket, books: LiveBooks, closes: Sequence[int]) -> None:
-        """`closes`: ticks, until there are books."""
+        """`closes` holds the prices, in ticks, to use until order books arrive."""
         self.market = market
         self.books = books
         self._closes = list(closes)
         self._seen: tuple[int, list[bool]] = (-1, [])
 
     def advance_to(self, step: int) -> Sequence[int]:
-        """The last price of each instrument: the middle of its book."""
+        """Return each instrument's latest known mid price, in ticks."""
         for at in range(len(self._closes)):
             middle = self.books.middle(at)
             if middle is not None:
@@ -35,6 +35,6 @@ class LivePrices:
         return before != self._seen
 
     def recorded_book(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        """Return an empty book for a stale or halted symbol, so that none of its orders fills."""
+        """Return the instrument's bids and asks; both are empty if it is stale or halted, so that no order fills."""
         bids, asks = self.books.book(instrument)
         return list(bids), list(asks)

@@ -1,7 +1,7 @@
 """Price-time-priority matching of one instrument, in integer ticks and lots. Pure: no I/O, no clock.
 
-Trades happen at the resting order's price. Orders of one owner never trade with each other (self-trade prevention, by
-the names of Binance Spot's selfTradePreventionMode).
+Trades happen at the resting order's price. Orders of one owner never trade with each other; the self-trade prevention
+modes are named as in Binance Spot's selfTradePreventionMode.
 """
 
 from __future__ import annotations
@@ -20,28 +20,28 @@ SELL = -1
 
 class SelfTradePrevention(StrEnum):
     EXPIRE_TAKER = "EXPIRE_TAKER"
-    """The arriving order ends where it meets one of its owner."""
+    """The incoming order expires when it meets a resting order of the same owner."""
     EXPIRE_MAKER = "EXPIRE_MAKER"
-    """The resting order is taken out, the arriving one goes on."""
+    """The resting order expires, and the incoming order continues to match."""
     EXPIRE_BOTH = "EXPIRE_BOTH"
 
 
 class Outcome(StrEnum):
-    """What became of an arriving order once matching was done."""
+    """The state of an incoming order after matching."""
 
     RESTING = "resting"
     FILLED = "filled"
     EXPIRED = "expired"
-    """What IOC, FOK or market could not take."""
+    """An IOC, FOK or market order could not be filled completely."""
     WOULD_TAKE = "would take"
-    """Post-only, and it crossed: the book is unchanged."""
+    """A post-only order would have crossed; the book is unchanged."""
     SELF_TRADE = "self trade"
     """Ended by self-trade prevention."""
 
 
 @dataclass(frozen=True, slots=True)
 class BookTrade:
-    """One execution of the arriving order against a resting one."""
+    """One execution of an incoming order against a resting order."""
 
     maker_order_id: int
     maker_owner: int
@@ -59,7 +59,7 @@ class Match:
     leaves: int
     trades: tuple[BookTrade, ...]
     prevented: tuple[int, ...] = ()
-    """Resting orders that self-trade prevention took out."""
+    """Ids of the resting orders that self-trade prevention removed."""
 
 
 class RestingOrder:
@@ -76,7 +76,7 @@ class RestingOrder:
 
 
 class _BookSide:
-    """Levels of one side: ascending prices, and per price the orders in time order with their total."""
+    """One side of a book: its prices in ascending order, and each price's queue of orders and total quantity."""
 
     __slots__ = ("best_at", "levels", "prices", "sign", "totals")
 
@@ -111,7 +111,7 @@ class _BookSide:
 
 
 class OrderBook:
-    """The book of one instrument. Order ids are the caller's and unique among resting orders."""
+    """The order book of one instrument. The caller assigns order ids, which must be unique among resting orders."""
 
     def __init__(self, prevention: SelfTradePrevention = SelfTradePrevention.EXPIRE_TAKER) -> None:
         self._prevention = prevention
@@ -122,22 +122,22 @@ class OrderBook:
         return len(self._orders)
 
     def best(self, side: int) -> int | None:
-        """The best price of a side in ticks, or None where it is empty."""
+        """Return the best price of a side in ticks, or None if the side is empty."""
         book_side = self._sides[side]
         return book_side.prices[book_side.best_at] if book_side.prices else None
 
     def depth(self, side: int, levels: int) -> list[tuple[int, int]]:
-        """(price ticks, total lots) from the best price on, at most `levels`."""
+        """Return up to `levels` levels of a side as (price in ticks, total lots), best first."""
         book_side = self._sides[side]
         return [(p, book_side.totals[p]) for p, _ in zip(book_side.from_best(), range(levels), strict=False)]
 
     def queue(self, side: int, price: int) -> list[tuple[int, int, int]]:
-        """(order id, owner, lots left) of one level in time order."""
+        """Return the orders at one price as (order id, owner, lots left), oldest first."""
         level = self._sides[side].levels.get(price)
         return [(order.order_id, order.owner, order.leaves) for order in level.values()] if level else []
 
     def cost(self, side: int, quantity: int, limit: int | None = None) -> tuple[int, int]:
-        """(lots, quanta) that an order of `side` could take now, other owners or not: value is lots times ticks."""
+        """Return the (lots, quanta) that an order on `side` could fill now, ignoring self-trade prevention."""
         lots = value = 0
         opposite = self._sides[-side]
         for price in opposite.from_best():
@@ -151,9 +151,9 @@ class OrderBook:
     def submit(
         self, order_id: int, owner: int, side: int, price: int | None, quantity: int, time_in_force: TimeInForce
     ) -> Match:
-        """Match an arriving order; what is left rests if its terms allow. `price` None is a market order.
+        """Match an incoming order, and rest any remainder if its time in force allows. `price` None is a market order.
 
-        Raises ValueError for an order id that rests already or a quantity below 1; the book is then unchanged.
+        Raises ValueError for an order id that is already in the book or a quantity below 1; the book is then unchanged.
         """
         if quantity < 1 or order_id in self._orders:
             raise ValueError(
@@ -183,12 +183,11 @@ class OrderBook:
         return Match(outcome, leaves, tuple(trades), tuple(prevented))
 
     def rest(self, order_id: int, owner: int, side: int, price: int, quantity: int) -> None:
-        """Put an order behind those of its price, unmatched: for one that crosses nothing, and whose id is new."""
+        """Append an order to its price level without matching. The order must not cross, and its id must be new."""
         order = self._orders[order_id] = RestingOrder(order_id, owner, side, price, quantity)
         self._sides[side].add(order)
 
     def clear(self) -> None:
-        """Take all orders out."""
         for side in self._sides.values():
             side.prices, side.levels, side.totals = [], {}, {}
         self._orders.clear()
@@ -203,7 +202,7 @@ class OrderBook:
         trades: list[BookTrade],
         prevented: list[int],
     ) -> tuple[int, bool]:
-        """Trade until done or blocked. Returns lots left, and whether self-trade prevention ended the order."""
+        """Match until filled or blocked. Return the lots left, and whether self-trade prevention ended the order."""
         while quantity and opposite.prices:
             price = opposite.prices[opposite.best_at]
             if limit is not None and (price - limit) * side > 0:
@@ -228,7 +227,7 @@ class OrderBook:
         return quantity, False
 
     def _can_fill(self, owner: int, side: int, limit: int | None, quantity: int) -> bool:
-        """Whether a FOK order would be filled whole, with self-trade prevention counted."""
+        """Return whether a FOK order would fill completely, taking self-trade prevention into account."""
         opposite = self._sides[-side]
         for price in opposite.from_best():
             if limit is not None and (price - limit) * side > 0:
@@ -247,7 +246,7 @@ class OrderBook:
         del self._orders[order.order_id]
 
     def cancel(self, order_id: int) -> int | None:
-        """Take an order out. Returns the lots it had left, or None where no such order rests."""
+        """Remove an order. Return the lots it had left, or None if it is not in the book."""
         order = self._orders.get(order_id)
         if order is None:
             return None
@@ -255,8 +254,10 @@ class OrderBook:
         return order.leaves
 
     def reduce(self, order_id: int, leaves: int) -> bool:
-        """Set the lots that an order has left to fewer; it keeps its place. False where it does not rest, or has no
-        more than that already."""
+        """Reduce an order's remaining lots to `leaves`, keeping its queue priority.
+
+        Return False if the order is not in the book, or if `leaves` is not positive and below its remaining lots.
+        """
         order = self._orders.get(order_id)
         if order is None or not 0 < leaves < order.leaves:
             return False

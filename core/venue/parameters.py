@@ -13,11 +13,11 @@ from core.venue.rejects import VenueReject
 Params = Mapping[str, Any]
 
 _MICROSECONDS_FROM: Final = 10**14
-"""A time of so much or more counts microseconds: in milliseconds it would be after the year 5000."""
+"""Timestamps of at least this value are in microseconds: in milliseconds they would be after the year 5000."""
 
 
 def text(params: Params, name: str) -> str:
-    """A text that must be there."""
+    """Return a required, non-empty string parameter."""
     value = params.get(name)
     if not isinstance(value, str) or not value:
         raise rejects.missing_parameter(name)
@@ -25,7 +25,7 @@ def text(params: Params, name: str) -> str:
 
 
 def integer(params: Params, name: str, default: int | None = None) -> int:
-    """A number of 0 or more as text, or any as JSON; one that must be there where `default` is None."""
+    """Return an integer parameter, given as a JSON integer or as digits. It is required if `default` is None."""
     value = params.get(name, default)
     if isinstance(value, str) and value.isascii() and value.isdecimal() and len(value) < 20:
         return int(value)
@@ -35,7 +35,7 @@ def integer(params: Params, name: str, default: int | None = None) -> int:
 
 
 def moment_ms(params: Params, name: str) -> int:
-    """A time in milliseconds or microseconds that must be there."""
+    """Return a required timestamp in milliseconds. It may be given in milliseconds or microseconds."""
     value = params.get(name)
     if type(value) is not int:
         value = integer(params, name)
@@ -43,7 +43,7 @@ def moment_ms(params: Params, name: str) -> int:
 
 
 def window_ms(params: Params, default: int) -> float:
-    """`recvWindow`: milliseconds with at most three decimals."""
+    """Return `recvWindow`, which is in milliseconds with at most three decimals."""
     value = params.get("recvWindow", default)
     if type(value) is int:
         return value
@@ -57,7 +57,7 @@ def window_ms(params: Params, default: int) -> float:
 
 
 def flag(params: Params, name: str, default: bool) -> bool:
-    """True or false; as text `true` or `false`."""
+    """Return a boolean parameter, given as a JSON boolean or as the text `true` or `false`."""
     value = params.get(name, default)
     if isinstance(value, str):
         value = {"true": True, "false": False}.get(value.lower())
@@ -67,7 +67,7 @@ def flag(params: Params, name: str, default: bool) -> bool:
 
 
 def texts(params: Params, name: str) -> list[str] | None:
-    """Several texts: a JSON array, or in REST the text of one; None where the parameter is not there."""
+    """Return a list of distinct strings, given as a JSON array or its text; None if the parameter is absent."""
     value = params.get(name)
     if isinstance(value, str) and value.startswith("["):
         try:
@@ -84,7 +84,7 @@ def texts(params: Params, name: str) -> list[str] | None:
 
 
 def limit(params: Params, default: int = 500, most: int = 1_000) -> int:
-    """How many rows are asked for."""
+    """Return the `limit` parameter, the number of rows requested, which must be from 1 to `most`."""
     value = integer(params, "limit", default)
     if not 1 <= value <= most:
         raise rejects.illegal_parameter("limit")
@@ -92,7 +92,7 @@ def limit(params: Params, default: int = 500, most: int = 1_000) -> int:
 
 
 def instrument(params: Params, scale: MarketScale) -> int:
-    """The index of `symbol`."""
+    """Return the index of the instrument that the `symbol` parameter names."""
     symbol = params.get("symbol")
     found = scale.index.get(symbol) if isinstance(symbol, str) else None
     if found is None:

@@ -1,4 +1,4 @@
-"""The body of the venue process: market, exchange, journal and server, until SIGTERM."""
+"""The venue process: assembles the market, exchange, journal and servers, and runs them until it is stopped."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ from core.venue.tape import Tape
 from net.storage.files import replace_file
 
 TRADER: Final = 1
-"""Account of the swarm."""
+"""Owner id of the swarm's account."""
 
 JOURNAL_NAME: Final = "venue.journal"
 BOOK_LEVELS: Final = 20
@@ -58,18 +58,18 @@ BOOK_LEVELS: Final = 20
 
 
 class PriceSource(Protocol):
-    """The recorded market as the venue sees it. `core.venue.process` makes one of a `MarketData`."""
+    """Supplies the venue with market prices and, if available, order book depth."""
 
     def advance_to(self, step: int) -> Sequence[int]:
-        """Closes in ticks at `step`, one an instrument. Steps never go back. Raises ValueError."""
+        """Return each instrument's close at `step`, in ticks. Steps never decrease. Raises ValueError."""
 
     @property
     def recorded_book(self) -> RecordedBook | None:
-        """The recorded depth of the current step; None where liquidity is modelled."""
+        """A function that returns the depth at the current step; None if liquidity is modelled."""
 
 
 class Venue:
-    """The parts of one venue, put together; `run` and tests share it."""
+    """A complete venue: the exchange with its journal, archive and servers."""
 
     def __init__(
         self,
@@ -79,11 +79,12 @@ class Venue:
         first_step: int = 0,
         clock_ms: Callable[[], int] = unix_ms,
     ) -> None:
-        """Recovers from the journal. Where `prices` are a `Tape`, the venue is a public exchange: the price moves with
-        the time of day, one port serves everything but FIX, and nobody can advance it. A paper venue's
-        `clock_ms` is the clock of the exchange whose books it quotes.
+        """Assemble the venue, and recover its state from the journal.
 
-        Raises JournalError, CredentialsError, OSError, and ValueError for a credit of an asset that there is not.
+        If `prices` is a `Tape`, the venue is a public exchange: prices follow the clock and cannot be advanced by
+        clients, and one port serves both REST and WebSocket. For a paper venue, `clock_ms` is the clock of the exchange
+        whose books it quotes. Raises JournalError, CredentialsError, OSError, or ValueError for a credit of an unknown
+        asset.
         """
         self.settings = settings
         self._stopping = False
@@ -97,7 +98,7 @@ class Venue:
         skewed = SkewedClock(settings.injection.clock_ahead_ms)
         self._clock_ms = clock_ms if tape is None else skewed.now_ms
         driven = self.advance_to if tape is None and self._live is None else None
-        # Behind the journal, which only one process may hold.
+        # Open the journal first: its lock also keeps other processes away from the archive.
         self.journal = VenueJournal(journal_path(settings.directory), settings.sync_journal)
         self.archive = OrderArchive(settings.directory / ARCHIVE_NAME)
         self.exchange = Exchange(
@@ -142,9 +143,9 @@ class Venue:
             self.rest.control, api.active_faults = self.control.answer, self.control.captions
         self._tasks: list[asyncio.Task[None]] = []
         self.rest_port = 0
-        """Where REST requests are answered, once started."""
+        """Port of the REST interface; 0 until the venue has started."""
         self.fix_port = 0
-        """Where FIX sessions are accepted, once started."""
+        """Port of the FIX interface; 0 until the venue has started."""
         self.server.on_failed = self._fail
         self.archive.on_failed = self.server.fail
         self.server.add_listener(self.fix.published)
@@ -164,7 +165,7 @@ class Venue:
         self.server.publish()
 
     def _make_history(self, tape: Tape, count: int) -> None:
-        """So many older trades, a second apart: each instrument's in turn, and what is bought is sold at its price."""
+        """Add `count` past trades, one second apart, that cycle through the instruments; each buy is sold at cost."""
         instruments = len(self.exchange.scale.instruments)
         for at in range(count):
             pair, instrument = divmod(at, instruments)
@@ -175,7 +176,7 @@ class Venue:
             self.exchange.remember(TRADER, new, price, then_ms)
 
     def _count_fills(self, happened: list[Happened]) -> None:
-        """An order that rested counts no more against the limit once it trades."""
+        """Remove a resting order from the unfilled order count on its first fill."""
         limits = self.api.limits
         for item in happened if limits is not None else ():
             event, order = item.event, item.order
@@ -183,12 +184,12 @@ class Venue:
                 limits.count_orders(-1 if order.executed_lots == event.quantity_lots else 0, event.time_ms)
 
     def now_ms(self) -> int:
-        """The venue's time. A public exchange moves its price there."""
+        """Return the venue's time. A public exchange also advances its market to that time."""
         now_ms = self._clock_ms()
         return now_ms if self.market is None else self.market.catch_up(now_ms)
 
     def _unlinked(self, owner: int) -> None:
-        """Cancel on disconnect, where it is set and no other link is left; not while the venue itself goes."""
+        """Cancel an owner's orders after its last connection closes, if so configured and the venue is not stopping."""
         left = self.server.owners() | self.fix.owners()
         if not self.settings.cancel_on_disconnect or owner in left or self._stopping:
             return
@@ -198,7 +199,7 @@ class Venue:
         self.server.publish()
 
     def _fail(self, failure: JournalError) -> None:
-        """The journal lacks what happened: nobody hears another word, and the process ends. It comes back without."""
+        """Drop all connections and stop, because the journal lacks events. A restart recovers without those events."""
         self._stopping = True
         self._failure = failure
         self._failed.set()
@@ -206,7 +207,7 @@ class Venue:
         self.fix.drop_links()
 
     async def serve_until(self, stopping: asyncio.Event) -> None:
-        """Returns once `stopping` is set. Raises JournalError where the journal cannot be written any more."""
+        """Wait until `stopping` is set. Raises JournalError if the journal can no longer be written."""
         waiting = [asyncio.create_task(event.wait()) for event in (stopping, self._failed)]
         try:
             await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
@@ -217,13 +218,13 @@ class Venue:
             raise self._failure
 
     def advance_to(self, step: int) -> int:
-        """Move the recorded price. Returns the step that the venue is at; one that is past changes nothing."""
+        """Advance the market to `step` unless it is already there or beyond, and return the venue's current step."""
         if step > self.exchange.step:
             self.exchange.advance(step, self._prices.advance_to(step), self._clock_ms())
         return self.exchange.step
 
     async def start(self) -> int:
-        """Listen, for REST and FIX too. Returns the port of the WebSocket interface."""
+        """Start the WebSocket, REST and FIX servers (a public exchange has no FIX), and return the WebSocket port."""
         if self.control is not None:
             self.control.has_started = True
             self.rest_port = await self.server.start(
@@ -241,7 +242,7 @@ class Venue:
         return await self.server.start(self.settings.host, self.settings.port)
 
     async def _beat(self) -> None:
-        """Move the market and tell its streams, at each tenth of a second by the clock."""
+        """Advance the market and update its streams at every tenth of a second on the clock."""
         with contextlib.suppress(JournalError):  # `serve_until` raises it
             while True:
                 await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
@@ -251,7 +252,7 @@ class Venue:
                 self.server.publish()
 
     async def _follow(self, live: LivePrices) -> None:
-        """Quote the live books anew as they change, and move on with the clock."""
+        """Requote the live books as they change, and advance the step with the clock."""
         with contextlib.suppress(JournalError):  # `serve_until` raises it
             while True:
                 await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
@@ -284,14 +285,14 @@ class Venue:
 
 
 def journal_path(directory: Path) -> Path:
-    """The venue's event file (read it with `core.venue.journal.read_events`)."""
+    """Return the path of the venue's journal, which `core.venue.journal.read_events` can read."""
     return directory / JOURNAL_NAME
 
 
 async def serve(venue: Venue, ready: Callable[[int], None]) -> None:
-    """Run until SIGTERM or SIGINT. `ready` is called once with the port when requests are taken.
+    """Run the venue until SIGTERM or SIGINT. `ready` is called once, with the port, when it accepts requests.
 
-    Raises JournalError where the journal cannot be written any more.
+    Raises JournalError if the journal can no longer be written.
     """
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -337,7 +338,7 @@ def _starting_lots(settings: Settings, scale: MarketScale) -> tuple[int, ...]:
 
 
 def _last_port(file: Path) -> int:
-    """A venue that comes back listens where it did before, so that the gateway finds it."""
+    """Return the port of the previous run, or 0. A restarted venue reuses it, so that the gateway can reconnect."""
     try:
         return int(file.read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -345,12 +346,12 @@ def _last_port(file: Path) -> int:
 
 
 def write_port(file: Path, port: int) -> None:
-    """Tell the gateway where the venue listens."""
+    """Write a port to the file from which the gateway reads it."""
     replace_file(file, str(port).encode())
 
 
 async def run_venue_process(session: Session, stopping: asyncio.Event, ready: Callable[[], None]) -> None:
-    """The body of process `venue`: run until `stopping` is set. Raises JournalError where it can journal no more."""
+    """Run the `venue` process until `stopping` is set. Raises JournalError if the journal cannot be written."""
     settings = session.settings(to_run=True)
     data = market_data(session, settings)
     scale = scale_of(data.spec)
@@ -392,7 +393,7 @@ def _live_prices(session: Session, data: MarketData, source: MarketSource) -> Li
 
 
 def _paper(chosen: VenueSettings, settings: Settings, market: LiveMarket) -> VenueSettings:
-    """Apply the exchange's fees and the kind of account. The gateway checks each symbol's minimum order value."""
+    """Apply the live exchange's fees and the account type. Minimum order values are left to the gateway."""
     rules = replace(
         chosen.exchange,
         account=AccountKind(settings.account),

@@ -1,8 +1,8 @@
-"""Request weights, counts of orders and connections, refusals and bans, as Binance Spot documents them.
+"""Enforces Binance Spot's documented rate limits on request weight, orders and connections, including bans.
 
 Source: Binance Spot API documentation, "LIMITS", the weight of each request, and "Spot Unfilled Order Count Rules".
-Every client is on this machine, so all of them share the weights of one address. How many refused requests bring a ban
-is not documented; it is a setting.
+Every client is on this machine, so all of them share the limits of one address. The number of refused requests that
+causes a ban is not documented, so it is a setting.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ BAN_MS_MAX: Final = 3 * 86_400_000
 
 @dataclass(frozen=True, slots=True)
 class RateLimit:
-    """At most `limit` in each interval. Intervals begin at whole multiples of their length since 1970."""
+    """A limit per interval of `number` time units. Intervals begin at multiples of their length in Unix time."""
 
     limit: int
     number: int
     letter: str
-    """s, m, h or d."""
+    """The time unit: s, m, h or d."""
 
     @classmethod
     def parse(cls, text: str) -> RateLimit:
-        """From `6000/1m` or `6000/m`. Raises ValueError."""
+        """Parse a limit such as `6000/1m` or `6000/m`. Raises ValueError."""
         found = re.fullmatch(r"(\d{1,9})/(\d{0,5})([smhd])", text)
         if found is None or not int(found[1]) or found[2] == "0":
             raise ValueError(f"invalid rate limit {text!r}: expected a value such as 6000/1m or 50/10s")
@@ -43,7 +43,7 @@ class RateLimit:
 
     @property
     def suffix(self) -> str:
-        """Return the interval as HTTP headers spell it, such as `1M`."""
+        """The interval as it appears in HTTP headers, such as `1M`."""
         return f"{self.number}{self.letter.upper()}"
 
     def row(self, kind: str) -> dict[str, Any]:
@@ -54,22 +54,22 @@ class RateLimit:
 
 @dataclass(frozen=True, slots=True)
 class LimitSettings:
-    """The documentation's own examples."""
+    """The exchange's rate limits. The defaults are the examples in Binance's documentation."""
 
     weights: tuple[RateLimit, ...] = (RateLimit(6_000, 1, "m"),)
     orders: tuple[RateLimit, ...] = (RateLimit(50, 10, "s"), RateLimit(160_000, 1, "d"))
-    """Orders without a fill, of one account."""
+    """Limits on an account's unfilled orders."""
     requests: tuple[RateLimit, ...] = (RateLimit(61_000, 5, "m"),)
     connections: tuple[RateLimit, ...] = (RateLimit(300, 5, "m"),)
-    """New WebSocket connections."""
+    """Limits on new WebSocket connections."""
     refusals_max: int = 10
-    """One more refused request, in one interval, brings a ban."""
+    """A client with more refused requests than this in one interval is banned."""
     ban_ms: int = 120_000
     """Length of the first ban; each further one is twice as long, up to three days."""
 
 
 class _Count:
-    """What was used of one limit in its running interval."""
+    """The usage of one limit in its current interval."""
 
     def __init__(self, limit: RateLimit) -> None:
         self.limit = limit
@@ -88,12 +88,12 @@ class _Count:
         return self._used
 
     def over_ms(self, now_ms: int) -> int:
-        """When the running interval ends."""
+        """Return the time at which the current interval ends."""
         return (now_ms // self.limit.length_ms + 1) * self.limit.length_ms
 
 
 class RateLimits:
-    """Counts and refuses. Times are handed in."""
+    """Counts requests, connections and orders, and refuses those over a limit. Callers pass the current time."""
 
     def __init__(self, settings: LimitSettings) -> None:
         self.settings = settings
@@ -105,7 +105,7 @@ class RateLimits:
         self._bans = 0
         self.banned_until_ms = 0
         self.throttled_until_ms = 0
-        """Injected: until then every request is refused as if the weight limit were used up."""
+        """An injected fault: until this time, every request is refused as if the weight limit were exhausted."""
         self._refusals = {"requests": 0, "connections": 0, "orders": 0}
 
     def counters(self, now_ms: int) -> dict[str, Any]:
@@ -124,7 +124,7 @@ class RateLimits:
         return {"rateLimits": rows, "refused": dict(self._refusals), "bans": self._bans}
 
     def rows(self) -> list[dict[str, Any]]:
-        """`rateLimits` of exchangeInfo."""
+        """Return the `rateLimits` list of exchangeInfo."""
         kinds = (
             ("REQUEST_WEIGHT", self.settings.weights),
             ("ORDERS", self.settings.orders),
@@ -134,7 +134,7 @@ class RateLimits:
         return [limit.row(kind) for kind, limits in kinds for limit in limits]
 
     def request(self, weight: int, now_ms: int) -> None:
-        """Count one request. Raises VenueReject 429 for one too many, 418 while its sender is banned."""
+        """Count one request. Raises VenueReject with status 429 if it exceeds a limit, or 418 during a ban."""
         if now_ms < self.banned_until_ms:
             self._refusals["requests"] += 1
             raise self._banned()
@@ -165,7 +165,7 @@ class RateLimits:
         return VenueReject(rejects.TOO_MANY_REQUESTS, f"{text} {live}", 418, until)
 
     def connection(self, now_ms: int) -> None:
-        """Count a new WebSocket connection. Raises VenueReject 429 for one too many, 418 while its sender is banned."""
+        """Count a new WebSocket connection. Raises VenueReject 429 if it exceeds a limit, or 418 during a ban."""
         if now_ms < self.banned_until_ms:
             self._refusals["connections"] += 1
             raise self._banned()
@@ -177,7 +177,7 @@ class RateLimits:
                 raise VenueReject(rejects.TOO_MANY_CONNECTIONS, text, 429, count.over_ms(now_ms))
 
     def new_order(self, now_ms: int) -> None:
-        """Before an order is taken. Raises VenueReject 429 where there are too many without a fill."""
+        """Raise VenueReject 429 if a limit on unfilled orders is reached. Call it before accepting an order."""
         for count in self._orders:
             limit = count.limit
             if count.used(now_ms) >= limit.limit:
@@ -187,21 +187,21 @@ class RateLimits:
                 raise VenueReject(rejects.TOO_MANY_ORDERS, text, 429, count.over_ms(now_ms))
 
     def count_orders(self, more: int, now_ms: int) -> None:
-        """An order was taken (1), or had its first fill (-1)."""
+        """Adjust the unfilled order count: by 1 for an accepted order, or by -1 for an order's first fill."""
         for count in self._orders:
             count.add(more, now_ms)
 
     def order_rows(self, now_ms: int) -> list[dict[str, Any]]:
-        """The counts of orders, as `rateLimits` has them."""
+        """Return the order counts as entries of `rateLimits`."""
         return [count.limit.row("ORDERS") | {"count": count.used(now_ms)} for count in self._orders]
 
     def used(self, with_orders: bool, now_ms: int) -> list[dict[str, Any]]:
-        """`rateLimits` of an answer of the WebSocket API."""
+        """Return the `rateLimits` list for a WebSocket API response."""
         weights = [count.limit.row("REQUEST_WEIGHT") | {"count": count.used(now_ms)} for count in self._weights]
         return (self.order_rows(now_ms) if with_orders else []) + weights
 
     def headers(self, with_orders: bool, now_ms: int) -> dict[str, str]:
-        """Headers of a REST answer."""
+        """Return the rate limit headers for a REST response."""
         found = {f"X-MBX-USED-WEIGHT-{count.limit.suffix}": str(count.used(now_ms)) for count in self._weights}
         if with_orders:
             found |= {f"X-MBX-ORDER-COUNT-{count.limit.suffix}": str(count.used(now_ms)) for count in self._orders}
@@ -209,13 +209,13 @@ class RateLimits:
 
 
 def weight_of(method: str, params: Params) -> int:
-    """What a request costs, by its name in the WebSocket API."""
+    """Return the weight of a request, identified by its method name in the WebSocket API."""
     found = WEIGHTS.get(method, 1)
     return found if isinstance(found, int) else found(params)
 
 
 def _symbols(params: Params) -> int | None:
-    """How many are asked for; None: all."""
+    """Return the number of symbols requested, or None if the request is for all symbols."""
     if "symbol" in params:
         return 1
     several = params.get("symbols")

@@ -15,9 +15,7 @@ from core.venue.settings import ExchangeSettings, FeeSchedule, Halt
 
 
 def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
-    """Return the fees, liquidity and halts that the settings name. Raises ConfigError for a halt of an instrument that
-    is not traded.
-    """
+    """Return the fees, liquidity and halts from the settings. Raises ConfigError for a halt of an untraded symbol."""
     halts = []
     for symbol, first, last in parse_halts(settings.venue_halts):
         if symbol not in scale.index:
@@ -37,26 +35,26 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
 
 
 def fee_schedule(settings: Settings, default: FeeSchedule) -> FeeSchedule:
-    """Return the fees that the settings name, or else `default`."""
+    """Return the fees from the settings, or `default` if they set none."""
     ppm = round(settings.venue_fee_bps * 100)
     return default if settings.venue_fee_bps < 0 else FeeSchedule(ppm, ppm)
 
 
 class ReplayedPrices:
-    """The recorded market as the venue sees it: the closes of a step, and recorded order books where there are any."""
+    """Supplies the venue with a recording's closes for each step, and its order books if it has any."""
 
     def __init__(self, data: MarketData) -> None:
         self._feed = Feed(data)
         self._has_depth = data.spec.has_depth
 
     def advance_to(self, step: int) -> Sequence[int]:
-        """Closes in ticks at `step`, counted over all laps."""
+        """Return the closes at `step`, in ticks. Steps are counted across all laps."""
         closes: list[int] = self._feed.advance_to(step).close.tolist()
         return closes
 
     @property
     def recorded_book(self) -> RecordedBook | None:
-        """Reads the recorded depth of the current step; None where liquidity is modelled."""
+        """A function that returns the recorded depth at the current step; None if liquidity is modelled."""
         return self._book if self._has_depth else None
 
     def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 
 class VenueReject(Exception):
-    """The request is refused; nothing changed. `status` is the HTTP-like status of the WebSocket API."""
+    """The venue refused a request, and changed nothing. `status` is the HTTP-like status of the WebSocket API."""
 
     def __init__(self, code: int, message: str, status: int = 400, retry_at_ms: int | None = None) -> None:
-        """`retry_at_ms` is when a request that came too often may come again."""
+        """`retry_at_ms` is the time at which a rate-limited request may be retried."""
         super().__init__(f"{code} {message}")
         self.code = code
         self.message = message
@@ -51,7 +51,7 @@ API_KEY = -2015
 
 
 def filter_failure(name: str) -> VenueReject:
-    """-1013: PRICE_FILTER, LOT_SIZE, NOTIONAL or MAX_NUM_ORDERS."""
+    """Return error -1013 for the named filter, such as PRICE_FILTER or LOT_SIZE."""
     return VenueReject(FILTER, f"Filter failure: {name}")
 
 
@@ -68,7 +68,7 @@ def would_take() -> VenueReject:
 
 
 def unsupported_order(kind: str) -> VenueReject:
-    """`kind` as in a request, such as STOP_LOSS_LIMIT."""
+    """Return error -2010 for an unsupported order type, such as STOP_LOSS_LIMIT."""
     return VenueReject(NEW_ORDER, f"{kind.replace('_', ' ').capitalize()} orders are not supported for this symbol.")
 
 

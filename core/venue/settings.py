@@ -25,13 +25,12 @@ class FeeSchedule:
     taker_ppm: int = 1_000
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a rate outside 0 to 10 %."""
         for name in ("maker_ppm", "taker_ppm"):
             if not 0 <= getattr(self, name) <= PARTS // 10:
                 raise ValueError(f"fees: {name} = {getattr(self, name)}; must be 0 to {PARTS // 10}")
 
     def fee(self, value_quanta: int, is_maker: bool) -> int:
-        """The fee of one trade in quanta, each trade rounded half up on its own."""
+        """Return the fee of one trade in quanta, rounded half up."""
         rate = self.maker_ppm if is_maker else self.taker_ppm
         return (value_quanta * rate + PARTS // 2) // PARTS
 
@@ -47,14 +46,14 @@ class AccountKind(StrEnum):
 
 
 class Commission(StrEnum):
-    """What a trade's fee is paid in."""
+    """The asset in which a trade's fee is paid."""
 
     QUOTE = "quote"
     """Always the quote currency."""
     RECEIVED = "received"
     """The asset that the trade received: the bought asset, or the quote currency (Binance Spot)."""
     BNB = "bnb"
-    """BNB with a 25 % discount while the account holds enough BNB; after that as `RECEIVED`."""
+    """BNB at a 25 % discount while the account holds enough of it; otherwise like `RECEIVED`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +65,6 @@ class Halt:
     last: int
 
     def __post_init__(self) -> None:
-        """Raises ValueError unless 0 <= first <= last."""
         if not 0 <= self.first <= self.last:
             raise ValueError(
                 f"venue: invalid trading halt from step {self.first} to step {self.last}; the first step must be 0 or "
@@ -100,7 +98,6 @@ class Injection:
     """Offset of a public exchange's clock from this machine's at the start; negative if it is behind."""
 
     def __post_init__(self) -> None:
-        """Raises ValueError that names the bad setting."""
         if not 0 <= self.latency_ms <= 10_000 or not 0 <= self.jitter_ms <= 10_000:
             raise ValueError(f"venue: latency {self.latency_ms} ms, jitter {self.jitter_ms} ms; must be 0 to 10,000")
         if self.history_lag_ms < 0:
@@ -139,16 +136,16 @@ class ExchangeSettings:
     self_trade_prevention: SelfTradePrevention = SelfTradePrevention.EXPIRE_TAKER
     liquidity: LiquiditySettings = field(default_factory=LiquiditySettings)
     open_orders_max: int = 10_000
-    """Resting orders of one account."""
+    """Maximum number of open orders per account; per account and symbol with `as_documented`."""
     halts: tuple[Halt, ...] = ()
     """The periods during which an instrument is halted."""
     as_documented: bool = False
-    """Client order ids, defaults and histories are those of Binance Spot's documentation: an id is free again once its
-    order has ended, and a cancelled order has the id of its cancel. False: an id names one order for ever, which the
-    gateway of a session relies on."""
+    """Whether client order ids, defaults and histories follow Binance Spot's documentation: an id can be reused once
+    its order has ended, and a cancelled order takes its cancel's id. If False, an id identifies one order forever,
+    which a session's gateway relies on."""
     commission: Commission = Commission.QUOTE
     bnb_price: float = 600.0
-    """In the quote currency, for commissions where the market has no BNB."""
+    """Price of BNB in the quote currency, used for commissions if the market does not trade BNB."""
     price_band: float = 0.0
     """Largest factor between an order's price and the last price, either way (PERCENT_PRICE_BY_SIDE); 0: no limit."""
     market_lots_max: int = 0
@@ -160,7 +157,7 @@ class ConnectionRules:
     """Limits on WebSocket connections, regardless of their requests. 0 turns a limit off."""
 
     connections_max: int = 32
-    """At once."""
+    """Maximum number of simultaneous connections."""
     life_s: float = 0.0
     """A connection is closed at this age."""
     ping_s: float = 0.0
@@ -179,40 +176,40 @@ DOCUMENTED_RULES: Final = ConnectionRules(connections_max=1_000, life_s=86_400.0
 @former_arguments("fix_comp_id", "exchange injection sync_journal", when=first_is_not(str))
 @dataclass(frozen=True, slots=True)
 class VenueSettings:
-    """The venue process."""
+    """Settings of the venue process."""
 
     directory: Path
     """Directory of the venue's journal; created if it is missing."""
     keys_file: Path
-    """Written (0600) at the first start, read by the gateway."""
+    """File with the API keys. The venue creates it (mode 0600) at its first start, and the gateway reads it."""
     cancel_on_disconnect: bool = False
     """Cancel an account's open orders when its last connection closes."""
     starting_cash: float = 1_000_000.0
-    """Quote currency of the account at its first start; later starts take the journal's balances."""
+    """The account's cash at the first start, in the quote currency. Later starts use the journal's balances."""
     host: str = field(default_factory=loopback)
     port: int = 0
-    """0 picks a free port, which is passed to `ready`."""
+    """Port of the WebSocket interface; 0 picks a free port, which is passed to `ready`."""
     rest_port: int = 0
     """Port of the REST interface; 0 picks a free port."""
     fix_port: int = 0
     """Port of the FIX interface; 0 picks a free port."""
     fix_comp_id: str = COMP_ID
-    """The venue's name in every FIX session."""
+    """The venue's CompID in every FIX session."""
     exchange: ExchangeSettings = field(default_factory=ExchangeSettings)
     injection: Injection = field(default_factory=Injection)
     sync_journal: bool = False
-    """True: fdatasync before each answer, to survive a power cut. False survives SIGKILL of the process."""
+    """Whether to fdatasync before each response, to survive a power cut. SIGKILL is survived either way."""
     connections: ConnectionRules = field(default_factory=ConnectionRules)
     limits: LimitSettings | None = None
-    """None: requests are not rate-limited."""
+    """Rate limits; None turns them off."""
     credits: tuple[tuple[str, int], ...] = ()
     """Further assets of the account at its first start, each with an amount in units of 1e-8."""
     older_trades: int = 0
     """Number of alternating buys and sells in the account's history before a public exchange starts."""
     ed25519: bool = False
-    """The key written at the first start is an Ed25519 key, not a shared secret."""
+    """Whether the key created at the first start is an Ed25519 key rather than a shared secret."""
     starting_lots: tuple[int, ...] = ()
-    """What the account holds at its first start, by instrument; empty if it holds only cash."""
+    """The account's holdings at the first start, by instrument; empty if it holds only cash."""
 
     def captions(self, has_depth: bool) -> tuple[str, ...]:
         """Return the captions to show with every result of this venue."""

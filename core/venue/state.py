@@ -1,7 +1,7 @@
 """The venue's accounts, orders and trades, built only by applying its events in order, live and after a restart.
 
-With an archive, memory holds what is open and what happened since the last checkpoint; the rest is looked up there. So
-no answer depends on how long ago something happened. Without one (`verify`), memory holds everything.
+With an archive, memory holds only the open orders and the changes since the last checkpoint. Older records are read
+from the archive, so no query result depends on their age. Without an archive (as in `verify`), everything is in memory.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class ExchangeState:
 
     def __init__(self, instruments: int, archive: OrderArchive | None = None) -> None:
         self.step = -1
-        """Market step of the recorded price; -1 before the first."""
+        """The current market step; -1 before the first."""
         self.closes: tuple[int, ...] = ()
         self.events_total = 0
         self.accounts: dict[int, Account] = {}
@@ -48,10 +48,10 @@ class ExchangeState:
         self._next_trade_id = 1
         self._renames_cancelled = False
 
-    # What there is
+    # Queries
 
     def order(self, owner: int, order_id: int | None, client_order_id: str | None) -> VenueOrder:
-        """The order by the venue's id or, without one, the client's. Raises VenueReject -2013."""
+        """Return an order by `order_id`, or by client order id if that is None. Raises VenueReject -2013."""
         if order_id is None:
             order_id = self._order_id(owner, client_order_id or "")
         order = self._find(order_id) if order_id is not None else None
@@ -60,12 +60,12 @@ class ExchangeState:
         return order
 
     def orders_of(self, owner: int) -> list[VenueOrder]:
-        """Every order that `owner` ever had accepted."""
+        """Return every order of `owner` that was ever accepted."""
         archived = self._archive.orders(owner) if self._archive is not None else []
         return archived + [order for order in self._orders.values() if order.owner == owner]
 
     def page(self, owner: int, instrument: int, first: int | None, limit: int) -> list[VenueOrder]:
-        """Orders of one instrument by order id: from `first` on, or the newest where that is None; at most `limit`."""
+        """Return up to `limit` orders in one instrument, sorted by id: from `first`, or the newest if it is None."""
         found = [o for o in self._orders.values() if (o.owner, o.instrument) == (owner, instrument)]
         if first is not None:
             first = max(0, min(first, self._next_order_id))
@@ -76,16 +76,16 @@ class ExchangeState:
         return found[-limit:] if first is None else found[:limit]
 
     def open_orders(self, owner: int, instrument: int | None = None) -> list[VenueOrder]:
-        """Open orders of `owner`, oldest first."""
+        """Return the open orders of `owner`, oldest first."""
         found = self.accounts[owner].open_orders.values()
         return [order for order in found if instrument is None or order.instrument == instrument]
 
     def trades_of(self, order: VenueOrder) -> list[Traded]:
-        """Every trade of one order, oldest first."""
+        """Return an order's trades, oldest first."""
         return [self._trade(order.instrument, place) for place in order.trades]
 
     def trades(self, owner: int, instrument: int, from_id: int = 0, limit: int = 500) -> list[Traded]:
-        """Trades of `owner` with trade id >= `from_id`, oldest first, at most `limit`."""
+        """Return up to `limit` trades of `owner` with a trade id of at least `from_id`, oldest first."""
         from_id = max(0, min(from_id, self._next_trade_id))
         found = self._archive.trades(owner, instrument, from_id, limit) if self._archive is not None else []
         rows = self._trades[instrument]
@@ -100,17 +100,20 @@ class ExchangeState:
         return found
 
     def newest_trades(self, owner: int, instrument: int, limit: int, until_ms: int | None = None) -> list[Traded]:
-        """The last trades of `owner`, oldest first, at most `limit`; none later than `until_ms`."""
+        """Return the last `limit` trades of `owner` that are not later than `until_ms`, oldest first."""
         rows = (trade for of, trade in reversed(self._trades[instrument]) if of == owner)
         archived = self._archive.newest_of(owner, instrument) if self._archive is not None else iter(())
         known = (trade for trade in chain(rows, archived) if until_ms is None or trade.time_ms <= until_ms)
         return list(islice(known, limit))[::-1]
 
     def recent(self, instrument: int, limit: int) -> list[tuple[VenueOrder, Traded]]:
-        """The newest trades of one book with an order of each, oldest first; between two accounts, the taker's."""
+        """Return an instrument's last `limit` trades, each with its order, oldest first.
+
+        A trade between two accounts appears once, with the taker's order.
+        """
         newest = self._takers((trade for _, trade in reversed(self._trades[instrument])), limit)
         if len(newest) < limit and self._archive is not None:
-            # Both sides of a trade are one request's, so a checkpoint never stands between them.
+            # Both sides of a trade come from the same request, so a checkpoint never separates them.
             archived = self._archive.newest_trades(instrument, 2 * (limit - len(newest)))
             newest += self._takers(archived, limit - len(newest))
         return [(self._known(trade.order_id), trade) for trade in reversed(newest)]
@@ -149,10 +152,10 @@ class ExchangeState:
             return self._trades[instrument][place - archived][1]
         return self._archive.trade(instrument, place)
 
-    # What changes it
+    # Applying events
 
     def apply(self, event: VenueEvent) -> VenueOrder | None:
-        """Change the state by one event. Returns the order after it."""
+        """Apply one event, and return the updated order, or None if the event concerns no order."""
         self.events_total = event.number
         if isinstance(event, Traded):
             return self._apply_trade(event)
@@ -203,7 +206,7 @@ class ExchangeState:
     def _apply_replaced(self, event: OrderReplaced) -> VenueOrder:
         order = self._known(event.order_id)
         if not event.keeps_place:
-            # Taken out first: after a restart orders queue as they stand in this table, and this one lost its place.
+            # Move the order to the end: it lost its priority, and a restart rebuilds the queues in this dict's order.
             self._orders.pop(event.order_id, None)
         order = replace(
             order,
@@ -213,7 +216,7 @@ class ExchangeState:
             update_ms=event.time_ms,
         )
         if order.leaves <= 0:
-            # Earlier versions journalled replacements by a quantity that was executed already.
+            # Earlier versions journalled amendments to a quantity that was already executed.
             order = replace(order, status=OrderStatus.FILLED)
         self._by_client[order.owner, order.client_order_id] = order.order_id
         return self._put(order)
@@ -253,9 +256,9 @@ class ExchangeState:
         return self.events_total - self._archived_events
 
     def checkpoint(self, position: Position) -> None:
-        """Hand what ended to the archive, with this state, which is that of the journal at `position`.
+        """Move ended orders and trades to the archive, with a snapshot of this state at the journal's `position`.
 
-        Raises JournalError, and memory then still holds everything; ValueError without an archive.
+        Raises ValueError without an archive, or JournalError, in which case everything stays in memory.
         """
         if self._archive is None:
             raise ValueError("cannot write a checkpoint: the exchange was created without an archive")
@@ -289,8 +292,7 @@ class ExchangeState:
         return bytes(msgpack.packb(state))
 
     def load(self, state: bytes) -> bool:
-        """Take the state of a checkpoint, as a new exchange. False, and nothing changes, where it has another number
-        of instruments."""
+        """Load a checkpoint into a new exchange. Return False, and change nothing, if its instrument count differs."""
         total, step, closes, next_order_id, next_trade_id, trade_counts, accounts, rows = msgpack.unpackb(
             state, use_list=False, strict_map_key=False
         )
@@ -303,9 +305,9 @@ class ExchangeState:
         for owner, cash, base, *extra in accounts:
             account = self.accounts[owner] = Account(owner, self._instruments, cash)
             account.base = list(base)
-            account.extra_e8 = dict(extra[0]) if extra else {}  # earlier versions had none
+            account.extra_e8 = dict(extra[0]) if extra else {}  # absent in earlier versions
         orders = [unpack_order(row) for row in rows]
         self._orders = {order.order_id: order for order in orders}
-        for order in sorted(orders, key=lambda order: order.order_id):  # an account's are oldest first
+        for order in sorted(orders, key=lambda order: order.order_id):  # an account keeps its orders oldest first
             self.accounts[order.owner].put(order)
         return True

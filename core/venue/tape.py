@@ -1,7 +1,7 @@
 """Maps a recording onto the exchange's clock: the public trades up to a given time, and the bars they form.
 
-Public trades are a function of the recording and the time asked about, so nothing has to be played, and history is the
-same whenever it is asked for. Only our accounts' trades are kept; they are numbered among the recorded ones.
+Public trades are computed from the recording and the queried time, so nothing has to be played, and the history is the
+same whenever it is queried. Only our accounts' trades are stored; they share one id sequence with the recorded trades.
 """
 
 from __future__ import annotations
@@ -21,28 +21,28 @@ from core.venue.liquidity import Level
 
 BOOK_LEVELS: Final = 1_000
 _STEP_US: Final = 1_000_000
-"""Recorded trades are cut into seconds."""
+"""Length of one row in a recording of trades: one second."""
 _NEVER: Final = 1 << 62
 _Array = NDArray[np.int64]
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How a recording becomes a market of today."""
+    """How a recording's rows are mapped onto the exchange's clock."""
 
     first_row: int
-    """The row that begins as the exchange starts."""
+    """The row that begins when the exchange starts."""
     start_ms: int
-    """When it begins, in the exchange's time."""
+    """The exchange's time at the start of `first_row`."""
     bar_ms: int = 0
-    """How long a row lasts; 0: as long as it was recorded."""
+    """Duration of a row; 0 uses the recorded duration."""
     speed: float = 1.0
-    """Prices move so many times as fast."""
+    """Playback speed, as a multiple of real time."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublicTrades:
-    """Consecutive trades of one instrument, oldest first. int64 [n]; `buyer_is_maker` is bool."""
+    """Consecutive trades of one instrument, oldest first. The arrays are int64 [n], except for `buyer_is_maker`."""
 
     first_id: int
     time_ms: _Array
@@ -53,7 +53,7 @@ class PublicTrades:
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """Prices in ticks, quantities in lots. Without a trade the last close stands, and `first_id` is -1."""
+    """A kline in ticks and lots. A bar without trades repeats the last close, and its `first_id` is -1."""
 
     open: int
     high: int
@@ -63,7 +63,7 @@ class Bar:
     value_quanta: int = 0
     count: int = 0
     bought: int = 0
-    """Lots that a buyer took."""
+    """Lots bought by takers."""
     bought_quanta: int = 0
     first_id: int = -1
     last_id: int = -1
@@ -71,7 +71,7 @@ class Bar:
 
 @dataclass(slots=True)
 class _Prints:
-    """The recorded trades of one instrument; `time_us` is their place in a lap."""
+    """The recorded trades of one instrument. `time_us` is each trade's time since the start of a lap."""
 
     price: _Array
     lots: _Array
@@ -94,17 +94,20 @@ class _Edits:
     """Changes to the recorded trades of one instrument. Positions count recorded trades over all laps."""
 
     gaps: list[tuple[int, int]] = field(default_factory=list)
-    """Ranges of positions that never traded, oldest first; one that has not ended stops at `_NEVER`."""
+    """Ranges of positions skipped during halts, oldest first. The range of an ongoing halt ends at `_NEVER`."""
     grids: list[tuple[int, int, int]] = field(default_factory=list)
-    """From a position on, prices are multiples of so many ticks and quantities of so many lots."""
+    """Rows of (position, ticks, lots): from that position on, prices and quantities are multiples of these sizes."""
 
 
 class Tape:
-    """Every public trade of a market, by exchange time. A row of closes is one trade of the smallest quantity that can
-    be ordered, at its very end; a whole bar is trades at its open, high, low and close, which have its volume."""
+    """Every public trade of a market, by exchange time.
+
+    A row with only a close becomes one trade of the minimum order quantity, at the end of the row. A full bar becomes
+    trades at its open, high, low and close, which share its volume.
+    """
 
     def __init__(self, data: MarketData, pace: Pace, copies: int = 1) -> None:
-        """`copies` of the instruments, one after the other, make a larger market of the same prices."""
+        """`copies` repeats the list of instruments, to make a larger market with the same prices."""
         self.pace = pace
         events = data.events
         bar_us = pace.bar_ms * 1_000
@@ -119,7 +122,7 @@ class Tape:
         self._us_per_ms = max(1, round(pace.speed * 1_000))
         self._prints = _prints_of(data, self._row_ends_us, bar_us) * copies
         self.now_ms = pace.start_ms
-        """How far the market has moved; `PublicMarket` moves it."""
+        """The time that the market has reached; `PublicMarket` advances it."""
         self._close = events.close if isinstance(events, PanelEvents) and events.rest is None else None
         self._copies = copies
         self._least = data.spec.order_lots
@@ -157,18 +160,18 @@ class Tape:
         return self.pace.start_ms + (place_us - self._origin_us) // self._us_per_ms
 
     def rows_over(self, time_ms: int) -> int:
-        """How many rows have ended by then, over all laps."""
+        """Return the number of rows that have ended by `time_ms`, across all laps."""
         lap, rest = divmod(self._place_us(time_ms), self._lap_us)
         return lap * len(self._row_ends_us) + int(np.searchsorted(self._row_ends_us, rest, side="right"))
 
     # Prices
 
     def advance_to(self, step: int) -> tuple[int, ...]:
-        """See `core.venue.process.PriceSource`: there is one step, within which the price moves by itself."""
+        """Return the current prices. `step` is ignored: a tape has one step, within which prices follow the clock."""
         return self.closes(self.now_ms)
 
     def closes(self, time_ms: int) -> tuple[int, ...]:
-        """The last price of each instrument at a time, in ticks; before its first trade, the price of that."""
+        """Return each instrument's last price at `time_ms` in ticks, or its first price if it has not traded yet."""
         if self._close is not None:
             at = max(0, self._position(0, time_ms + 1) - 1) % len(self._close)
             found: list[int] = self._close[at].tolist() * self._copies
@@ -183,12 +186,12 @@ class Tape:
         return tuple(found)
 
     def has_traded(self, after_ms: int, until_ms: int) -> bool:
-        """Whether there is a recorded trade after one time up to another."""
-        several = range(1 if self._close is not None else len(self._prints))  # a panel's trade at the same times
+        """Return whether any instrument has a recorded trade in the interval (`after_ms`, `until_ms`]."""
+        several = range(1 if self._close is not None else len(self._prints))  # a panel's instruments trade together
         return any(self._position(at, after_ms + 1) != self._position(at, until_ms + 1) for at in several)
 
     def extremes(self, instrument: int, after_ms: int, until_ms: int) -> list[int]:
-        """The lowest and the highest recorded price after one time up to another, in the order in which they came."""
+        """Return the lowest and highest recorded prices in (`after_ms`, `until_ms`], in chronological order."""
         first, stop = (self._recorded_before(instrument, at + 1) for at in (after_ms, until_ms))
         if first >= stop:
             return []
@@ -198,7 +201,7 @@ class Tape:
 
     @property
     def recorded_book(self) -> Callable[[int], tuple[Sequence[Level], Sequence[Level]]] | None:
-        """The recorded depth of now; None where there is none."""
+        """A function that returns the current recorded depth; None if the recording has no depth."""
         return self._book if self._books else None
 
     def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:
@@ -217,7 +220,7 @@ class Tape:
     # Trades
 
     def record(self, instrument: int, price: int, lots: int, buyer_is_maker: bool, time_ms: int) -> int:
-        """Take a trade of our accounts; returns its number."""
+        """Store a trade of one of our accounts, and return its trade id."""
         own = self._own[instrument]
         time_ms = max(time_ms, own.time_ms[-1]) if own.time_ms else time_ms
         trade_id = self.count(instrument, time_ms)
@@ -229,21 +232,21 @@ class Tape:
         return trade_id
 
     def count(self, instrument: int, time_ms: int) -> int:
-        """How many trades there were up to a time, that included: the number of the next one."""
+        """Return the number of trades up to and including `time_ms`, which is also the next trade id."""
         return self.first_from(instrument, time_ms + 1)
 
     def first_from(self, instrument: int, time_ms: int) -> int:
-        """The number of the first trade at a time or later."""
+        """Return the id of the first trade at or after `time_ms`."""
         return self._recorded_before(instrument, time_ms) + bisect_left(self._own[instrument].time_ms, time_ms)
 
     def trades(self, instrument: int, first: int, stop: int) -> PublicTrades:
-        """Trades by their numbers, from `first` to before `stop`."""
+        """Return the trades with ids first..stop-1."""
         first = max(0, first)
         stop = max(first, stop)
         own = self._own[instrument]
         low, high = bisect_left(own.ids, first), bisect_left(own.ids, stop)
         begin, end = first - low, stop - high
-        earlier = min(1, begin)  # the trade before shows whether the price fell
+        earlier = min(1, begin)  # the previous trade shows whether the price fell
         found = self._recorded(instrument, begin - earlier, end)
         price, lots, time_ms = found.price[earlier:], found.lots[earlier:], self._times_ms(found.time_us[earlier:])
         fell = price < (found.price[:-1] if earlier else np.concatenate([price[:1], price[:-1]]))
@@ -256,7 +259,7 @@ class Tape:
         return PublicTrades(first, time_ms, price, lots, fell)
 
     def bars(self, instrument: int, edges_ms: list[int]) -> list[Bar]:
-        """A bar between each two neighbours of `edges_ms`, its beginning included, its end not.
+        """Return one bar for each half-open interval between consecutive `edges_ms`.
 
         There must have been a trade before the second edge.
         """
@@ -273,12 +276,14 @@ class Tape:
         return bars
 
     def windows(self, from_ms: int, until_ms: int) -> list[Bar]:
-        """The bar of every instrument from one time to before another. Each must have traded before the end."""
+        """Return each instrument's bar for [`from_ms`, `until_ms`). Every instrument must have traded before the
+        end."""
         edges = [[max(from_ms, self.began_ms(at)), until_ms] for at in range(len(self._prints))]
         first, stop = (self._position(0, edge) for edge in edges[0])
         if self._close is None or first == stop or stop > len(self._close):
             return [self.bars(at, edge)[0] for at, edge in enumerate(edges)]
-        # Rows are the same for all: one look at each column, but where our accounts have traded.
+        # All instruments share the rows, so compute their bars at once. Those with own trades or edits are redone
+        # below.
         rows = self._close[first:stop]
         before = self._close[max(0, first - 1) : stop - 1] if first else np.concatenate([rows[:1], rows[:-1]])
         bought = np.where(rows >= before, rows, 0)
@@ -296,7 +301,7 @@ class Tape:
         return found
 
     def began_ms(self, instrument: int) -> int:
-        """When the first trade of an instrument was."""
+        """Return the time of an instrument's first trade."""
         own = self._own[instrument]
         if own.ids and own.ids[0] == 0:
             return own.time_ms[0]
@@ -331,7 +336,7 @@ class Tape:
 def _bar(found: PublicTrades, first: int, stop: int) -> Bar:
     rows = slice(first - found.first_id, stop - found.first_id)
     price, lots = found.price[rows], found.lots[rows]
-    # In floating point, which is exact up to 2^53 quanta and never overflows.
+    # Use floating point, which is exact up to 2^53 quanta and never overflows.
     value = price.astype(np.float64) * lots
     bought = ~found.buyer_is_maker[rows]
     return Bar(
@@ -387,7 +392,7 @@ def _prints_of(data: MarketData, row_ends_us: _Array, bar_us: int) -> list[_Prin
         within = np.arange(len(row)) - (trades.ends - count)[row]
         stop = int(trades.ends[-1])
         if trades.ts_ns is None:
-            part_us = (2 * within + 1) * bar_us // (2 * count[row])  # evenly
+            part_us = (2 * within + 1) * bar_us // (2 * count[row])  # spread evenly over the row
         else:
             into_us = _STEP_US - (data.ts_ns[row] - trades.ts_ns[:stop]) // 1_000
             part_us = np.clip(into_us, 0, _STEP_US - 1) * bar_us // _STEP_US

@@ -1,13 +1,13 @@
 """Binance Spot's WebSocket API, sans-I/O: one request in, one response out.
 
-Source: Binance Spot API documentation, "WebSocket API". A request is `{"id", "method", "params"}`; an answer has
-`status` 200 and `result`, or another status and `error` with `code` and `msg`. Every trading request is signed, or its
-connection has logged on with an Ed25519 key. `replay.advance` and `replay.times` are ours and exist only on a replaying
-venue: the one moves the recorded price, the other tells when which order was handled. An exchange with a `PublicMarket`
-has neither.
+Source: Binance Spot API documentation, "WebSocket API". A request is `{"id", "method", "params"}`; a response has
+`status` 200 and `result`, or another status and an `error` with `code` and `msg`. Every trading request must be signed,
+unless its connection has logged on with an Ed25519 key.
 
-A session's own venue also takes `omitResponded` in a subscription to the user stream. It then pushes no event that a
-FULL response to `order.place` on the same connection contains, and journals the requests of one read together.
+Our extensions `replay.advance` (advance the market) and `replay.times` (report when each order was handled) exist only
+on a replaying venue, not on an exchange with a `PublicMarket`. A session's own venue also accepts `omitResponded` in a
+user stream subscription. It then does not push events that a FULL response to `order.place` on the same connection
+already contains, and journals the requests of one read together.
 """
 
 from __future__ import annotations
@@ -57,22 +57,22 @@ _CONDITIONAL: Final = ("STOP_LOSS", "STOP_LOSS_LIMIT", "TAKE_PROFIT", "TAKE_PROF
 _RESPONSES: Final = ("ACK", "RESULT", "FULL")
 
 ORDER_METHODS: Final = frozenset(("order.place", "order.cancelReplace"))
-"""Their answers tell the counts of orders."""
+"""Methods whose responses include the order counts."""
 
 _STREAM_METHODS: Final = ("userDataStream.subscribe", "userDataStream.subscribe.signature")
 
 AdvanceTo = Callable[[int], int]
-"""Moves the recorded price to a step; returns the step that the venue is at afterwards."""
+"""Advances the market to a step, and returns the venue's resulting step."""
 
 
 @dataclass(slots=True)
 class ApiSession:
-    """What the venue remembers of one connection."""
+    """The API state of one connection."""
 
     subscribed: int | None = None
     """Owner whose executionReports are pushed on this connection."""
     shows_limits: bool = True
-    """Answers say how much of each limit is used, unless a request says otherwise."""
+    """Whether responses include rate limit usage by default; a request can override this."""
     opened_ms: int = 0
     api_key: str | None = None
     """The API key that the connection logged on with, if any."""
@@ -80,11 +80,11 @@ class ApiSession:
     omits_responded: bool = False
     """Whether the connection subscribed with `omitResponded`."""
     responded: dict[int, int] = field(default_factory=dict)
-    """By order id, the number of the last event that a response contains. The server empties it after pushing."""
+    """By order id, the number of the last event covered by a response. The server clears this after pushing."""
 
 
 class SpotApi:
-    """Answers requests about one exchange."""
+    """Handles the API requests for one exchange."""
 
     def __init__(
         self,
@@ -95,8 +95,11 @@ class SpotApi:
         market: PublicMarket | None = None,
         limits: RateLimits | None = None,
     ) -> None:
-        """`keys`: API key to its credentials and account. Without `advance_to` there is no replay.advance, without
-        `market` no public data but books and our accounts' trades, without `limits` no request is one too many."""
+        """`keys` maps each API key to its credentials and account.
+
+        Without `advance_to`, the `replay.*` methods do not exist. Without `market`, the only public market data are the
+        books and our accounts' trades. Without `limits`, requests are not rate-limited.
+        """
         self.exchange = exchange
         self.answers = Answers(exchange.scale, exchange.settings)
         self.answers.name_assets(exchange.assets.name)
@@ -138,9 +141,9 @@ class SpotApi:
             self._signed["replay.times"] = self._times
 
     def handle(self, text: bytes, session: ApiSession, now_ms: int, arrived_ms: int | None = None) -> bytes:
-        """The answer to one request, as JSON. Never raises for anything that a client can send.
+        """Return the JSON response to one request. Never raises, whatever the client sends.
 
-        `arrived_ms` is when it came, where that was earlier: its receive window counts from then.
+        For a delayed request, `arrived_ms` is its arrival time, against which the receive window is checked.
         """
         self._arrived_ms = arrived_ms
         request: dict[str, Any] = {}
@@ -157,7 +160,7 @@ class SpotApi:
         return as_json(answer)
 
     def charge(self, method: str, params: Params, now_ms: int) -> None:
-        """Count a request. Raises VenueReject for one too many."""
+        """Count a request against the rate limits. Raises VenueReject if it exceeds one."""
         if self.limits is not None:
             self.limits.request(weight_of(method, params), now_ms)
 
@@ -216,18 +219,18 @@ class SpotApi:
         }
 
     def is_public(self, method: str) -> bool:
-        """Whether a method needs no signature."""
+        """Return whether a method needs no signature."""
         return method in self._public
 
     def public(self, method: str, params: Params, now_ms: int) -> Any:
-        """The result of a public method. Raises VenueReject."""
+        """Run a public method and return its result. Raises VenueReject."""
         if not self.exchange.settings.as_documented:
             return self._public[method](params, now_ms)
         check_symbols(params, self.exchange)
         return filter_by_status(method, params, self._public[method](params, now_ms), self.exchange)
 
     def signed(self, method: str, params: Params, owner: int, now_ms: int) -> Any:
-        """The result of a method for the account that signed. Raises VenueReject."""
+        """Run a signed method for the authenticated `owner` and return its result. Raises VenueReject."""
         if self.exchange.settings.as_documented:
             check_symbols(params, self.exchange)
         return self._signed[method](params, owner, now_ms)
@@ -239,9 +242,9 @@ class SpotApi:
         return self.owner(_text(params, "apiKey"), params, arrived_ms, partial(is_signed, params=params))
 
     def owner(self, api_key: str, params: Params, now_ms: int, is_right: Callable[[str], bool]) -> int:
-        """The account that signed. Raises VenueReject for a bad key, clock or signature.
+        """Authenticate a request and return its account. Raises VenueReject for a bad key, timestamp or signature.
 
-        `is_right` says whether the signature is right by this secret; how it is made depends on the front end.
+        `is_right(secret)` verifies the signature, because each front end signs different bytes.
         """
         known = self._keys.get(api_key)
         if known is None:
@@ -321,7 +324,7 @@ class SpotApi:
         return NewOrder(client_order_id, instrument, side, price, quantity, in_force)
 
     def _lots_worth(self, params: Params, instrument: int, side: int, now_ms: int) -> int:
-        """How many lots `quoteOrderQty` buys, or has to be sold for it, by the book of now."""
+        """Convert `quoteOrderQty` to the number of lots that it buys or sells in the current book."""
         amount = _text(params, "quoteOrderQty")
         if len(amount) > 40 or not amount.replace(".", "", 1).isdecimal() or not amount.isascii():
             raise rejects.illegal_parameter("quoteOrderQty")
@@ -380,7 +383,7 @@ class SpotApi:
         return [self.answers.status(order) for order in self.exchange.open_orders(owner, instrument)]
 
     def _recent_trades(self, params: Params, now_ms: int) -> Any:
-        """The newest public trades of a symbol, oldest first."""
+        """Return a symbol's latest public trades, oldest first."""
         instrument = self._instrument(params)
         return [self.answers.public_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 
@@ -470,7 +473,7 @@ def _parse(text: bytes) -> dict[str, Any]:
         try:
             request = msgspec.json.decode(text)
         except ValueError:
-            request = json.loads(text)  # slower, but it also takes a byte order mark, NaN and lone surrogates
+            request = json.loads(text)  # slower, but also accepts a byte order mark, NaN and lone surrogates
     except (ValueError, RecursionError):
         raise VenueReject(rejects.UNKNOWN_ERROR, "Request is not valid JSON.") from None
     if not isinstance(request, dict) or not isinstance(request.get("id"), _ID_TYPES):
@@ -479,7 +482,7 @@ def _parse(text: bytes) -> dict[str, Any]:
 
 
 def is_new_order(text: bytes) -> bool:
-    """Whether a request of the WebSocket API places an order."""
+    """Return whether a WebSocket API request places an order."""
     try:
         return str(_parse(text).get("method")).removeprefix("v3/") == "order.place"
     except VenueReject:
@@ -487,13 +490,13 @@ def is_new_order(text: bytes) -> bool:
 
 
 def timed_out(text: bytes) -> bytes:
-    """The answer to a request of which nobody knows what became."""
+    """Return the timeout response (-1007) for a request whose execution status is unknown."""
     words = "Timeout waiting for response from backend server. Send status unknown; execution status unknown."
     return as_json({"id": _parse(text).get("id"), "status": 504, "error": {"code": rejects.TIMEOUT, "msg": words}})
 
 
 def error_of(reject: VenueReject, now_ms: int) -> dict[str, Any]:
-    """A refusal as the WebSocket API words it."""
+    """Return the `error` object of a WebSocket API response for a rejection."""
     error: dict[str, Any] = {"code": reject.code, "msg": reject.message}
     if reject.retry_at_ms is not None:
         error["data"] = {"serverTime": now_ms, "retryAfter": reject.retry_at_ms}
@@ -511,5 +514,5 @@ def _count(params: Params, name: str, scale: DecimalScale, filter_name: str) -> 
         raise rejects.filter_failure(filter_name) from None
 
 
-# names that stood here in release 0.1
+# Forward the names that this module exported in release 0.1.
 __getattr__ = forward("core.protocols.websocket")

@@ -20,22 +20,22 @@ from core.venue.rejects import VenueReject
 
 DAY_MS: Final = 86_400_000
 PAGE: Final = 1_000
-"""Rows looked at together while a span of time is searched for."""
+"""Number of rows fetched at a time during a search by time."""
 
 _Row = TypeVar("_Row", VenueOrder, Traded)
 
 
 class Histories:
-    """Order and trade history requests for one exchange. Invalid parameters raise VenueReject."""
+    """Handles order and trade history requests for one exchange. Invalid parameters raise VenueReject."""
 
     def __init__(self, exchange: Exchange, answers: Answers) -> None:
         self._exchange = exchange
         self._answers = answers
         self.lag_ms = 0
-        """Orders and trades are told so much later."""
+        """Injected delay before orders and trades appear in the history."""
 
     def orders(self, params: Params, owner: int, now_ms: int) -> Any:
-        """The orders of a symbol: the newest, or those from `orderId` on; at most `limit`."""
+        """Return up to `limit` orders in a symbol: from `orderId` or `startTime` onward, or else the newest."""
         instrument, count = instrument_of(params, self._exchange.scale), limit(params)
         first = integer(params, "orderId") if "orderId" in params else None
         since, until = self._span(params, now_ms)
@@ -51,7 +51,7 @@ class Histories:
         return [self._answers.status(order) for order in orders]
 
     def trades(self, params: Params, owner: int, now_ms: int) -> Any:
-        """The trades of a symbol: of one order, from a number or a time on, or the newest; at most `limit`."""
+        """Return an account's trades in a symbol, selected by `orderId`, `fromId`, a time range and `limit`."""
         instrument = instrument_of(params, self._exchange.scale)
         since, until = self._span(params, now_ms)
         from_id, count = integer(params, "fromId", 0), limit(params)
@@ -74,7 +74,7 @@ class Histories:
         return [self._answers.trade(self._exchange.order(owner, t.order_id, None), t) for t in trades]
 
     def _span(self, params: Params, now_ms: int) -> tuple[int | None, int | None]:
-        """`startTime` and `endTime`; the end is earlier where history lags."""
+        """Return `startTime` and `endTime`, with the end capped by any history lag."""
         since = moment_ms(params, "startTime") if "startTime" in params else None
         until = moment_ms(params, "endTime") if "endTime" in params else None
         if since is not None and until is not None and until - since > DAY_MS:
@@ -86,13 +86,13 @@ class Histories:
 
 
 def _pages(page: Callable[[int], list[_Row]], number: Callable[[_Row], int], first: int) -> Iterator[_Row]:
-    """Everything from a number on, a page at a time."""
+    """Yield all rows with an id of at least `first`, fetching one page at a time."""
     while rows := page(first):
         yield from rows
         first = number(rows[-1]) + 1
 
 
 def _first(rows: Iterator[_Row], since: int, until: int | None, count: int) -> list[_Row]:
-    """The oldest of a span of time."""
+    """Return the first `count` rows whose time is from `since` to `until`, inclusive."""
     there = (row for row in rows if row.time_ms >= since and (until is None or row.time_ms <= until))
     return list(islice(there, count))

@@ -1,6 +1,6 @@
 """Binance Spot's public market data (klines, tickers and trades), from a recording played in real time.
 
-Source: Binance Spot API documentation, "Market Data endpoints". Nobody but the clock moves the price.
+Source: Binance Spot API documentation, "Market Data endpoints". Prices advance only with the clock.
 """
 
 from __future__ import annotations
@@ -28,21 +28,21 @@ from core.venue.tape import Bar, PublicTrades, Tape
 DAY_MS: Final = 86_400_000
 AVERAGE_MINUTES: Final = 5
 SYMBOLS_MAX: Final = 100
-"""Most symbols in one request for rolling-window tickers."""
+"""Maximum number of symbols in one request for rolling-window tickers."""
 _NEVER_MS: Final = 1 << 62
 
 
 class PublicMarket:
-    """The public side of one exchange. Its answers about the past lag behind by `history_lag_ms`."""
+    """Serves one exchange's public market data. Responses about the past lag by `history_lag_ms`."""
 
     def __init__(self, exchange: Exchange, tape: Tape, history_lag_ms: int = 0) -> None:
         self.exchange = exchange
         self.tape = tape
         self.lag_ms = history_lag_ms
         self.late_ms: dict[int, int] = {}
-        """By instrument, how late its klines are, in streams and in responses."""
+        """Injected delay of each instrument's klines, in streams and in responses."""
         self._breaks: dict[int, list[tuple[int, int]]] = {}
-        """By instrument, the periods without klines, oldest first; one that has not ended stops at `_NEVER_MS`."""
+        """Each instrument's periods without klines, oldest first. An ongoing period ends at `_NEVER_MS`."""
         self.methods: Mapping[str, Callable[[Params, int], Any]] = {
             "trades.recent": self._recent,
             "trades.historical": self._historical,
@@ -56,10 +56,10 @@ class PublicMarket:
             "ticker.price": self._price_ticker,
             "ticker.book": self._book_ticker,
         }
-        """By their names in the WebSocket API."""
+        """The request handlers, by method name in the WebSocket API."""
 
     def catch_up(self, now_ms: int) -> int:
-        """Move the price to where it is at `now_ms`; what rests on its way is filled. Returns the time."""
+        """Advance prices to `now_ms`, filling the resting orders that they pass, and return the market's time."""
         if now_ms <= self.tape.now_ms:
             return self.tape.now_ms
         before_ms, self.tape.now_ms = self.tape.now_ms, now_ms
@@ -71,7 +71,7 @@ class PublicMarket:
             for price in self.tape.extremes(at, before_ms, now_ms):
                 if price != self.exchange.closes[at]:
                     self.exchange.reprice((*closes[:at], price, *closes[at + 1 :]), now_ms)
-        # The house renews in each second what was taken from it.
+        # The house replenishes its quotes every second.
         if is_new_second or closes != self.exchange.closes:
             self.exchange.reprice(closes, now_ms)
         return now_ms
@@ -138,7 +138,7 @@ class PublicMarket:
         ]
 
     def stream_trades(self, at: int, first: int, stop: int) -> list[tuple[dict[str, Any], int, int]]:
-        """Trades by number in the short form of streams, each with its price in ticks and its lots."""
+        """Return trades first..stop-1 as (row in the short stream format, price in ticks, lots)."""
         found = self.tape.trades(at, first, stop)
         numbers = zip(found.price.tolist(), found.lots.tolist(), strict=True)
         return [(self._short(at, found, row), price, lots) for row, (price, lots) in enumerate(numbers)]
@@ -154,7 +154,7 @@ class PublicMarket:
         }
 
     def _aggregate(self, params: Params, now_ms: int) -> Any:
-        """Every trade is an aggregate of its own."""
+        """Return aggregate trades, with one aggregate per trade."""
         at, count = instrument(params, self.exchange.scale), limit(params)
         stop = self.tape.count(at, now_ms - self.lag_ms)
         if "endTime" in params:
@@ -225,7 +225,7 @@ class PublicMarket:
         ]
 
     def stream_kline(self, at: int, interval: str, opening: int, end: int, now_ms: int) -> dict[str, Any]:
-        """`k` of a kline event; the kline is closed once `now_ms` is past its end."""
+        """Return the `k` object of a kline event. The kline is closed once `now_ms` reaches its end."""
         (bar,) = self.tape.bars(at, [opening, min(end, now_ms + 1)])
         return {
             "t": opening,
@@ -257,7 +257,7 @@ class PublicMarket:
     # Tickers
 
     def average(self, at: int, now_ms: int) -> tuple[int, int]:
-        """The average price of the last minutes in ticks, and when the last trade was."""
+        """Return the average price over the last `AVERAGE_MINUTES` in ticks, and the time of the last trade."""
         (bar,) = self._bars(at, now_ms - AVERAGE_MINUTES * 60_000, now_ms)
         last = self.tape.trades(at, self.tape.count(at, now_ms) - 1, self.tape.count(at, now_ms))
         return _average_ticks(bar), int(last.time_ms[0])
@@ -273,7 +273,10 @@ class PublicMarket:
     def ticker(
         self, at: int, from_ms: int, now_ms: int, until_ms: int | None = None, bar: Bar | None = None
     ) -> dict[str, Any]:
-        """Statistics of a window that ends now, or would end at `until_ms`; `bar` is what traded in it."""
+        """Return ticker statistics from `from_ms` until now.
+
+        `until_ms` overrides the reported close time. `bar` is the window's bar, if the caller has already computed it.
+        """
         bar = bar or self._bars(at, from_ms, now_ms)[0]
         change = bar.close - bar.open
         return {
@@ -295,7 +298,7 @@ class PublicMarket:
         }
 
     def day_ticker(self, at: int, now_ms: int, bar: Bar | None = None) -> dict[str, Any]:
-        """Statistics of the last 24 hours, with the last trade and the best prices."""
+        """Return the statistics of the last 24 hours, with the last trade and the best prices."""
         found = self.ticker(at, now_ms - DAY_MS, now_ms, bar=bar)
         last = self.tape.count(at, now_ms) - 1
         before = max(0, found["firstId"] - 1) if found["count"] else last
@@ -332,7 +335,7 @@ class PublicMarket:
         return self._each(params, lambda at: {"symbol": self.symbol(at), "price": self.price(at, closes[at])})
 
     def book_ticker(self, at: int, now_ms: int) -> dict[str, Any]:
-        """The best prices; an empty side is 0."""
+        """Return the best bid and ask, with zeros for an empty side."""
         (bid, bid_lots), (ask, ask_lots) = ((side or [(0, 0)])[0] for side in self.exchange.depth(at, 1, now_ms))
         return {
             "symbol": self.symbol(at),
@@ -346,7 +349,10 @@ class PublicMarket:
         return self._each(params, lambda at: self.book_ticker(at, now_ms))
 
     def _each(self, params: Params, row: Callable[[int], dict[str, Any]], most: int = 0) -> Any:
-        """The row of `symbol`, or those of `symbols`; of all where neither is there, unless `most` are allowed."""
+        """Return the row for `symbol`, or a list of rows for `symbols`, or for all symbols if neither is given.
+
+        If `most` is not 0, one of the two parameters is required, and `symbols` may have at most `most` entries.
+        """
         names = texts(params, "symbols")
         if "symbol" in params:
             if names is not None:
@@ -364,7 +370,7 @@ class PublicMarket:
 
 
 def aggregate(row: Mapping[str, Any]) -> dict[str, Any]:
-    """A trade in the short form as an aggregate of one."""
+    """Convert a trade in the short stream format to an aggregate of one trade."""
     number = row["t"]
     return {"a": number, "p": row["p"], "q": row["q"], "f": number, "l": number, **{k: row[k] for k in ("T", "m", "M")}}
 

@@ -1,7 +1,7 @@
 """The venue's responses and events, in the JSON format of Binance Spot's WebSocket API.
 
-Source: Binance Spot API documentation, "WebSocket API" (responses) and "User Data Streams" (executionReport).
-Beyond Binance: `duplicate` in an answer to order.place, and `step` in exchangeInfo and replay.advance.
+Source: Binance Spot API documentation, "WebSocket API" (responses) and "User Data Streams" (executionReport). Our
+additions are `duplicate` in a response to order.place, and `step` in exchangeInfo and replay.advance.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from core.venue.settings import Commission, ExchangeSettings
 _PREVENTION_NONE = "NONE"
 _EVERY_PERMISSION: Final = "every permission"
 _PERMISSIONS: Final = msgspec.json.encode([["SPOT", "MARGIN", *(f"TRD_GRP_{number:03d}" for number in range(2, 320))]])
-"""A permission list as long as Binance's for each symbol; it makes up most of the response."""
+"""A per-symbol permission list of the same length as Binance's; it makes up most of an exchangeInfo response."""
 _PERMISSIONS_PLACEHOLDER: Final = f'"permissionSets":"{_EVERY_PERMISSION}"'.encode()
 
 
 def as_json(value: Any) -> bytes:
-    """An answer as it is sent."""
+    """Encode a response as JSON."""
     try:
         text = msgspec.json.encode(value)
     except (ValueError, OverflowError):
-        # The client's own id, which it gets back whatever it is: of more than 64 bits, or half a character.
+        # The client's request id is echoed even if it exceeds 64 bits or contains a lone surrogate.
         text = json.dumps(value, separators=(",", ":")).encode()
-    # Written once, not for each of thousands of symbols, which would hold up everybody else for a second.
+    # Insert the pre-encoded list: encoding it for thousands of symbols would block other clients for a second.
     if _PERMISSIONS_PLACEHOLDER in text:
         return text.replace(_PERMISSIONS_PLACEHOLDER, b'"permissionSets":' + _PERMISSIONS)
     return text
@@ -50,7 +50,7 @@ def order_type(order: VenueOrder) -> str:
 
 
 class Answers:
-    """Builds results for one market."""
+    """Builds the API's results and events for one market."""
 
     def __init__(self, scale: MarketScale, settings: ExchangeSettings) -> None:
         self.scale = scale
@@ -58,7 +58,7 @@ class Answers:
         self._asset: Callable[[int], str] = scale.instruments.__getitem__
 
     def name_assets(self, asset: Callable[[int], str]) -> None:
-        """Let base assets have names of their own, as `Exchange.asset` gives them."""
+        """Set the function that names base assets, normally `Assets.name`. By default they are named by symbol."""
         self._asset = asset
 
     def _time_in_force(self, order: VenueOrder) -> str:
@@ -66,7 +66,7 @@ class Answers:
         return "GTC" if is_market or order.time_in_force == TimeInForce.POST_ONLY else order.time_in_force
 
     def order(self, order: VenueOrder) -> dict[str, Any]:
-        """The fields that every answer about an order has."""
+        """Return the fields that all responses about an order share."""
         scale = self.scale
         lot = scale.lots[order.instrument]
         quantity = lot.text(order.quantity_lots)
@@ -88,7 +88,7 @@ class Answers:
         }
 
     def placed(self, order: VenueOrder, trades: Sequence[Traded], response: str, duplicate: bool) -> dict[str, Any]:
-        """The result of order.place; `response` is ACK, RESULT or FULL."""
+        """Return the result of order.place. `response` is ACK, RESULT or FULL."""
         if response == "ACK":
             result = {
                 "symbol": self.scale.instruments[order.instrument],
@@ -123,7 +123,7 @@ class Answers:
         return self.scale.quantum.text(trade.fee_quanta), self.scale.quote_asset
 
     def status(self, order: VenueOrder) -> dict[str, Any]:
-        """The result of order.status, and a row of openOrders.status."""
+        """Return the result of order.status, which is also a row of openOrders.status."""
         return self.order(order) | {
             "stopPrice": "0",
             "icebergQty": "0",
@@ -141,7 +141,7 @@ class Answers:
         }
 
     def commission_rates(self, instrument: int) -> dict[str, Any]:
-        """The result of account.commission."""
+        """Return the result of account.commission."""
         fees = self._settings.fees
         none = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
         standard = none | {"maker": f"{fees.maker_ppm / 1e6:.8f}", "taker": f"{fees.taker_ppm / 1e6:.8f}"}
@@ -159,11 +159,11 @@ class Answers:
         }
 
     def amended(self, order: VenueOrder, events_total: int) -> dict[str, Any]:
-        """The result of order.amend.keepPriority."""
+        """Return the result of order.amend.keepPriority."""
         return {"transactTime": order.update_ms, "executionId": events_total, "amendedOrder": self.order(order)}
 
     def trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
-        """A row of myTrades."""
+        """Return a row of myTrades."""
         return self._fill(order.instrument, trade) | {
             "symbol": self.scale.instruments[order.instrument],
             "id": trade.trade_id,
@@ -177,7 +177,7 @@ class Answers:
         }
 
     def public_trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
-        """A row of trades.recent; `order` is the one of `trade`."""
+        """Return a row of trades.recent for a trade and its order."""
         scale, value = self.scale, trade.price_ticks * trade.quantity_lots
         return {
             "id": trade.trade_id,
@@ -190,13 +190,13 @@ class Answers:
         }
 
     def aggregate_trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
-        """A row of trades.aggregate; `order` is the one of `trade`."""
+        """Return a row of trades.aggregate for a trade and its order."""
         row = self.public_trade(order, trade)
         number = {"a": row["id"], "f": row["id"], "l": row["id"]}
         return number | {"p": row["price"], "q": row["qty"], "T": row["time"], "m": row["isBuyerMaker"], "M": True}
 
     def book_ticker(self, instrument: int, bids: Sequence[Level], asks: Sequence[Level]) -> dict[str, Any]:
-        """The result of ticker.book; an empty side is 0."""
+        """Return the result of ticker.book, with zeros for an empty side."""
         scale = self.scale
         tick, lot = scale.ticks[instrument], scale.lots[instrument]
         (bid, bid_lots), (ask, ask_lots) = (bids or [(0, 0)])[0], (asks or [(0, 0)])[0]
@@ -209,9 +209,9 @@ class Answers:
         }
 
     def balances(self, account: Account, instruments: Iterable[int]) -> list[tuple[str, str, str]]:
-        """Name, free and locked amount: of the quote currency, then of these instruments' base assets.
+        """Return (asset, free, locked) for the quote currency, then for the base assets of `instruments`.
 
-        A margin account's free amount may be negative. The number of instruments stands for BNB.
+        A margin account's free amount may be negative. An index equal to the number of instruments means BNB.
         """
         scale, settings = self.scale, self._settings
         locked = account.locked_cash(settings)
@@ -227,7 +227,7 @@ class Answers:
         return found
 
     def account(self, account: Account, now_ms: int, omit_zero: bool = True) -> dict[str, Any]:
-        """The result of account.status."""
+        """Return the result of account.status."""
         settings = self._settings
         everything = [*range(len(account.base)), *(at for at in account.extra_e8 if at == len(account.base))]
         held = [at for at in everything if at in account.extra_e8 or account.base[at] or account.locked_base(at)]
@@ -269,9 +269,9 @@ class Answers:
         symbols: Sequence[str] | None = None,
         rules: Sequence[InstrumentRules] = (),
     ) -> dict[str, Any]:
-        """The result of exchangeInfo; `halted` names the symbols whose trading rests, `symbols` those asked for.
+        """Return the result of exchangeInfo for `symbols` (default: all). `halted` names the halted symbols.
 
-        `rules` has the current status and filters of each instrument; by default they are those at the start.
+        `rules` has the current status and filters of each instrument, and defaults to the initial ones.
         """
         scale = self.scale
         rules = rules or [InstrumentRules(lots, self._settings.notional_min_quanta) for lots in scale.order_lots]
@@ -351,7 +351,7 @@ class Answers:
         return filters
 
     def _documented(self) -> dict[str, Any]:
-        """What a symbol of the exchange has beside what a session's venue tells of it."""
+        """Return the extra symbol fields that a public exchange reports, and a session's venue does not."""
         off = ("icebergAllowed", "ocoAllowed", "otoAllowed", "opoAllowed", "allowTrailingStop", "cancelReplaceAllowed")
         return {
             "baseCommissionPrecision": 8,
@@ -364,7 +364,7 @@ class Answers:
         }
 
     def execution_report(self, happened: Happened) -> dict[str, Any] | None:
-        """The user stream's event for one change of an order; None where the event is of no order."""
+        """Return the user stream's executionReport for an event, or None if the event concerns no order."""
         event, order = happened.event, happened.order
         if order is None:
             return None
@@ -412,14 +412,14 @@ class Answers:
         }
 
     def account_position(self, account: Account, instrument: int, now_ms: int) -> dict[str, Any]:
-        """The user stream's event for balances that may have changed with an order of this instrument."""
+        """Return the user stream's event with the balances that an order in this instrument may have changed."""
         changed = [instrument, *(at for at in account.extra_e8 if self._asset(at) == "BNB" and at != instrument)]
         balances = [{"a": name, "f": free, "l": locked} for name, free, locked in self.balances(account, changed)]
         return {"e": "outboundAccountPosition", "E": now_ms, "u": now_ms, "B": balances}
 
 
 def execution_type(event: VenueEvent, order: VenueOrder) -> str:
-    """Binance's name for what happened to an order."""
+    """Return Binance's execution type for an order's event."""
     if isinstance(event, Traded):
         return "TRADE"
     if isinstance(event, OrderAccepted):

@@ -1,7 +1,7 @@
-"""Binance Spot's REST API over the same requests as the WebSocket API: `/api/v3/…`.
+"""Binance Spot's REST API (`/api/v3/…`), served by the same handlers as the WebSocket API.
 
-Source: Binance Spot API documentation, "REST API", "Request security": the key travels in the header X-MBX-APIKEY, the
-signature is HMAC-SHA256 over the query string and, right behind it, the body, both as sent but without the signature.
+Source: Binance Spot API documentation, "REST API", "Request security". The key is sent in the header X-MBX-APIKEY. The
+signature covers the query string followed directly by the body, both as sent but without the `signature` parameter.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ ROUTES: Final[Mapping[tuple[str, str], str]] = {
     ("POST", "replay/advance"): "replay.advance",
     ("GET", "replay/times"): "replay.times",
 }
-"""Method and path to the name of the same request in the WebSocket API."""
+"""Maps each HTTP method and path to the name of the same request in the WebSocket API."""
 
 CONTROL_PATH: Final = "/control"
 
@@ -68,7 +68,7 @@ class RestServer:
         faults: FaultSource,
         clock_ms: Callable[[], int],
     ) -> None:
-        """`publish` journals and tells what happened before an answer leaves."""
+        """`publish` journals and pushes the pending events; it is called before each response is sent."""
         self._api = api
         self._publish = publish
         self._faults = faults
@@ -76,12 +76,12 @@ class RestServer:
         self._server: asyncio.Server | None = None
         self._connections: set[HttpConnection] = set()
         self.control: Callable[[RestRequest], HttpAnswer] | None = None
-        """Responds to `CONTROL_PATH`, which no rate limit counts and no injected fault drops."""
+        """Handler for `CONTROL_PATH`, which is exempt from rate limits and injected drops."""
         self.streams_refused_until_ms = 0
-        """Injected: until then a new market stream gets HTTP status 503."""
+        """An injected fault: until this time, new market streams are refused with HTTP status 503."""
 
     async def start(self, host: str, port: int) -> int:
-        """Listen. Returns the port taken. Raises OSError where it is in use."""
+        """Start listening, and return the bound port. Raises OSError if the port is in use."""
         self._server = await asyncio.get_running_loop().create_server(self.accept, host, port)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
@@ -96,14 +96,14 @@ class RestServer:
             await self._server.wait_closed()
 
     def accept(self, websocket: Callable[[], asyncio.Protocol] | None = None) -> HttpConnection:
-        """The protocol of a new connection; `websocket` makes the one that it goes on with where a client asks so."""
+        """Return the protocol for a new connection. `websocket` creates the protocol for after a WebSocket upgrade."""
         upgrade = None if websocket is None else lambda path: self._refusal(path) or websocket()
         connection = HttpConnection(self._answer_or_not, self._faults, self._connections.discard, upgrade)
         self._connections.add(connection)
         return connection
 
     def _refusal(self, path: str) -> HttpAnswer | None:
-        """The answer to a client that may open no WebSocket now."""
+        """Return the error response if a WebSocket upgrade must be refused now, otherwise None."""
         if self._api.limits is None:
             return None
         now_ms = self._clock_ms()
@@ -118,7 +118,7 @@ class RestServer:
         return None
 
     def _answer_or_not(self, request: RestRequest) -> HttpAnswer | Fate:
-        """The answer, or the fate of a request that is harmed on purpose and gets none."""
+        """Return the response to a request, or its `Fate` if an injected fault suppresses the response."""
         if request.path == CONTROL_PATH and self.control is not None:
             return self.control(request)
         fate = self._faults.fate()
@@ -128,7 +128,7 @@ class RestServer:
         return answer if fate.answers else fate
 
     def answer(self, request: RestRequest) -> tuple[int, bytes]:
-        """Status and JSON. Never raises for anything that a client can send."""
+        """Return the status and JSON body of the response. Never raises, whatever the client sends."""
         return self._answer(request)[:2]
 
     def _answer(self, request: RestRequest) -> HttpAnswer:
@@ -173,7 +173,7 @@ def _refused(reject: VenueReject, now_ms: int) -> HttpAnswer:
 
 
 def _method(request: RestRequest) -> str | None:
-    """What is asked for, by its name in the WebSocket API; None for something that there is not."""
+    """Return the request's method name in the WebSocket API, or None for an unknown route."""
     if not request.path.startswith(PREFIX):
         return None
     return ROUTES.get((request.method, request.path.removeprefix(PREFIX)))
@@ -188,15 +188,13 @@ def _parameters(sent: str) -> dict[str, str]:
 
 
 def _is_signed(secret: str, sent: tuple[str, str], params: Mapping[str, str]) -> bool:
-    """Whether query string and body are signed."""
+    """Return whether the `signature` parameter is valid for the query string and body as sent."""
     payload = "".join("&".join(pair for pair in part.split("&") if not pair.startswith("signature=")) for part in sent)
     return is_signature(secret, payload.encode("latin-1"), params.get("signature", ""))
 
 
-# A small HTTP/1.1 server for REST: requests of known length, answers in order, connections kept alive.
-#
-# Source: RFC 9112. It refuses what clients of an exchange do not use: chunked bodies, upgrades, and pipelining of more
-# than `PIPELINED_MAX` requests.
+# A small HTTP/1.1 server for REST, with keep-alive and in-order responses. Source: RFC 9112.
+# It refuses what exchange clients do not use: chunked bodies, and more than `PIPELINED_MAX` pipelined requests.
 
 HEAD_BYTES_MAX: Final = 16_384
 
@@ -216,12 +214,12 @@ _REASONS: Final = {
 }
 
 HttpAnswer = tuple[int, bytes, Mapping[str, str]]
-"""Status, JSON and further headers."""
+"""An HTTP response: status, JSON body and extra headers."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestRequest:
-    """One request. Header names in lower case."""
+    """A parsed HTTP request, with header names in lower case."""
 
     method: str
     path: str
@@ -231,20 +229,20 @@ class RestRequest:
 
 
 class HttpError(ValueError):
-    """Bytes that are no request which we serve; the connection is closed after saying so."""
+    """A malformed or unsupported HTTP request. The server responds with status 400 and closes the connection."""
 
 
 class HttpParser:
-    """Bytes in, requests out."""
+    """Splits a byte stream into HTTP requests."""
 
     def __init__(self, *, upgrades: bool = False) -> None:
-        """With `upgrades`, a request for a WebSocket is none of ours: it and all behind it go to `upgrade`."""
+        """With `upgrades`, parsing stops at a WebSocket handshake, which is put in `upgrade` with all later bytes."""
         self._buffer = bytearray()
         self._upgrades = upgrades
         self.upgrade = b""
 
     def feed(self, data: bytes) -> list[RestRequest]:
-        """Every request that is whole by now. Raises HttpError."""
+        """Append `data` and return every complete request. Raises HttpError."""
         self._buffer += data
         found = []
         while (request := self._next()) is not None:
@@ -285,7 +283,7 @@ class HttpParser:
 
 
 def response(status: int, body: bytes, headers: Mapping[str, str] | None = None, *, close: bool = False) -> bytes:
-    """A JSON answer."""
+    """Serialise an HTTP response with a JSON body."""
     reason = _REASONS.get(status, "Error")
     end = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
     end += "Connection: close\r\n" if close else ""
@@ -294,7 +292,7 @@ def response(status: int, body: bytes, headers: Mapping[str, str] | None = None,
 
 
 class HttpConnection(asyncio.Protocol):
-    """One client's connection."""
+    """The server's end of one HTTP connection."""
 
     def __init__(
         self,
@@ -303,8 +301,10 @@ class HttpConnection(asyncio.Protocol):
         closed: Callable[[HttpConnection], None],
         upgrade: Callable[[str], asyncio.Protocol | HttpAnswer] | None = None,
     ) -> None:
-        """`answer` gives the answer to a request, or the fate of one that gets no answer: the link is cut, or
-        silent from then on (a later answer would be taken for the lost one's)."""
+        """`answer` returns a request's response, or its `Fate` if it gets none.
+
+        The connection is then dropped or stays silent, because a later response would be mistaken for the lost one.
+        """
         self._answer = answer
         self._closed = closed
         self._upgrade = upgrade
@@ -346,7 +346,7 @@ class HttpConnection(asyncio.Protocol):
         protocol.data_received(data)
 
     def _take(self, request: RestRequest) -> None:
-        if "origin" in request.headers:  # no page in a browser may talk to a venue on loopback
+        if "origin" in request.headers:  # web pages must not be able to reach a venue on loopback
             self._send(response(403, b'{"code":0,"msg":"no browsers"}'))
             return
         answer = self._answer(request)

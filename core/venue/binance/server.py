@@ -23,12 +23,12 @@ from core.venue.journal import JournalError, VenueJournal
 from core.venue.settings import ConnectionRules
 
 STREAMS_PATH: Final = "/ws"
-"""Market streams; the name of one may follow, as in `/ws/btcusdt@trade`."""
+"""Path for market streams. A stream's name may follow, as in `/ws/btcusdt@trade`."""
 COMBINED_PATH: Final = "/stream"
-"""The same, each event with the name of its stream."""
+"""Path for combined market streams, which wrap each event with the name of its stream."""
 CONNECTIONS_MAX: Final = ConnectionRules().connections_max
 ENGINE_TIMEOUT_S: Final = 10.0
-"""How long the exchange waits for its matching engine."""
+"""How long a late order may take before its client gets a timeout response."""
 
 
 class _Client:
@@ -41,11 +41,11 @@ class _Client:
         writer = faults.delayed(connection.send, connection.abort)
         self.send, self._stop = writer.send, writer.stop
         self.responses: list[bytes] = []
-        """Responses that wait for the journal."""
+        """Responses that are held until their events are journalled."""
         self.timers: list[asyncio.TimerHandle] = []
         self.pinging: asyncio.TimerHandle | None = None
         self.second, self.messages = 0, 0
-        """Messages of the running second."""
+        """The current second, and the number of messages received in it."""
 
     def stop(self) -> None:
         self._stop()
@@ -76,17 +76,17 @@ class VenueServer:
         self._connections: set[WebSocketConnection] = set()
         self._server: asyncio.Server | None = None
         self.on_unlinked: Callable[[int], None] = lambda owner: None
-        """Told which account lost a link that it subscribed on."""
+        """Called with the account whose subscribed connection has closed."""
         self.on_failed: Callable[[JournalError], None] = lambda failure: None
-        """Told once, when something happened that the journal does not hold: the venue must end."""
+        """Called when the journal or the archive fails; the venue must then stop."""
         self._failure: JournalError | None = None
         self._listeners: list[Callable[[list[Happened]], None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
 
     async def start(self, host: str, port: int, accept: Callable[[], asyncio.Protocol] | None = None) -> int:
-        """Listen; `accept` makes the protocol of a new connection, by default `self.accept`. Returns the port taken.
+        """Start listening, and return the bound port. Raises OSError if the port is in use.
 
-        Raises OSError where it is in use.
+        `accept` creates the protocol for each new connection, and defaults to `self.accept`.
         """
         loop = self._loop = asyncio.get_running_loop()
         self._server = await loop.create_server(accept or self.accept, host, port)
@@ -94,7 +94,7 @@ class VenueServer:
         return bound
 
     async def stop(self) -> None:
-        """Close every connection and the port; no checkpoint is begun from now on."""
+        """Close every connection and the port, and start no further checkpoint."""
         self._loop = None
         if self._server is not None:
             self._server.close()
@@ -104,7 +104,7 @@ class VenueServer:
             await self._server.wait_closed()
 
     async def shut_down(self, notice_s: float | None = None) -> None:
-        """Announce it, and cut every connection after the notice; new ones are taken all the while."""
+        """Announce a shutdown, and close the existing connections after the notice. New ones are still accepted."""
         before = list(self._clients)
         self.announce_shutdown()
         await asyncio.sleep(self._rules.shutdown_notice_s if notice_s is None else notice_s)
@@ -118,7 +118,7 @@ class VenueServer:
                 connection.close("market streams are refused")
 
     def announce_shutdown(self) -> None:
-        """Tell every connection that it will be cut."""
+        """Send a `serverShutdown` event on every connection."""
         now_ms = self._clock_ms()
         self.streams.announce_shutdown(now_ms)
         told = msgspec.json.encode({"event": {"e": "serverShutdown", "E": now_ms}})
@@ -127,31 +127,31 @@ class VenueServer:
                 client.send(told)
 
     def accept(self) -> WebSocketConnection:
-        """The protocol of a new connection."""
-        # origins=[None]: no page in a browser may talk to a venue on loopback.
+        """Return the protocol for a new connection."""
+        # origins=[None]: web pages must not be able to reach a venue on loopback.
         protocol = ServerProtocol(origins=[None], max_size=REQUEST_BYTES_MAX)
         connection = WebSocketConnection(protocol, self, PATH, STREAMS_PATH, COMBINED_PATH)
         self._connections.add(connection)
         return connection
 
     def owners(self) -> set[int]:
-        """Accounts with a link that they subscribed on."""
+        """Return the accounts that have a connection subscribed to their user stream."""
         found = (client.session.subscribed for client in self._clients.values())
         return {owner for owner in found if owner is not None}
 
     def add_listener(self, listener: Callable[[list[Happened]], None]) -> None:
-        """Another front end: it hears what happened once that is in the journal."""
+        """Register another front end's callback, which receives events once they are journalled."""
         self._listeners.append(listener)
 
     def publish(self) -> None:
-        """Journal what happened, then tell the subscribers. Called before any answer that depends on it leaves.
+        """Journal the pending events, then push them to subscribers. Call it before any response that depends on them.
 
-        Raises JournalError where the journal does not take it, and from then on always: what the exchange then holds in
-        memory never was, so nobody may be told of it, not even in answer to a question.
+        Raises JournalError if the write fails, and on every later call: the state in memory is then not durable, so no
+        client may see it, even in response to a query.
         """
         if self._failure is not None:
             raise self._failure
-        # Telling may quote a book anew, and so fill an order that rests there.
+        # Publishing may requote a book, which can fill a resting order and so create more events.
         while happened := self._api.exchange.take_happened():
             self._write(happened)
             self._api.times.journalled()
@@ -165,9 +165,9 @@ class VenueServer:
                     order = item.order
                     if order and order.owner == owner and item.event.number > responded.get(order.order_id, 0):
                         self._push(item, order, client)
-        self._api.times.journalled()  # of a request that changed nothing, such as an order that was refused
+        self._api.times.journalled()  # for requests without events, such as a rejected order
         if self._loop is not None and self._api.exchange.is_checkpoint_due:
-            self._loop.call_soon(self._checkpoint)  # behind the answer, which need not wait for it
+            self._loop.call_soon(self._checkpoint)  # after the response, which need not wait for it
 
     def _write(self, happened: list[Happened]) -> None:
         try:
@@ -186,12 +186,12 @@ class VenueServer:
             self.fail(failure)
 
     def fail(self, failure: JournalError) -> None:
-        """The journal or the archive cannot be used any more: nothing is answered from here on."""
+        """Stop responding, because the journal or the archive is unusable."""
         self._failure = failure
         self.on_failed(failure)
 
     def abort_links(self, reason: str) -> None:
-        """Cut every connection now."""
+        """Drop every connection immediately."""
         for connection in list(self._connections):
             connection.abort(reason)
 
@@ -266,7 +266,7 @@ class VenueServer:
         return answer
 
     def _respond(self, client: _Client) -> None:
-        """Journal the requests that a client's responses wait for, and send those."""
+        """Journal the pending events, then send the responses that were held for this client."""
         if client.responses:
             responses, client.responses = client.responses, []
             self.publish()
@@ -275,14 +275,14 @@ class VenueServer:
                 client.send(response)
 
     def _take_late(self, client: _Client, data: bytes) -> None:
-        """Have the matching engine take an order long after it came; its client may have given up, or be gone."""
+        """Process an order after the injected delay, by which time its client may have timed out or disconnected."""
         arrived_ms, late_s = self._clock_ms(), self._faults.injection.late_ms / 1e3
         loop = asyncio.get_running_loop()
         if late_s > ENGINE_TIMEOUT_S:
             client.timers.append(loop.call_later(ENGINE_TIMEOUT_S, client.send, timed_out(data)))
 
         def take() -> None:
-            with contextlib.suppress(JournalError):  # the venue ends, and has been told why
+            with contextlib.suppress(JournalError):  # already reported through `on_failed`
                 answer = self._take(client, data, arrived_ms)
                 if late_s <= ENGINE_TIMEOUT_S:
                     client.send(answer)
@@ -297,7 +297,7 @@ class VenueServer:
         self._connections.discard(connection)
         client = self._clients.pop(connection, None)
         if client is not None:
-            with contextlib.suppress(JournalError):  # the venue ends, and has been told why
+            with contextlib.suppress(JournalError):  # already reported through `on_failed`
                 self._respond(client)
             client.stop()
             self.streams.forget(client)

@@ -21,14 +21,14 @@ from core.venue.exchange import Exchange, Happened
 from core.venue.instrument_rules import Status
 
 STREAMS_MAX: Final = 1_024
-"""Most streams on one connection."""
+"""Maximum number of streams on one connection."""
 DEPTH_LEVELS: Final = 5_000
 BEAT_MS: Final = 100
 ALL: Final = -1
-"""Stands for every instrument."""
+"""Instrument index of a stream that covers all instruments."""
 _KINDS: Final = ("trade", "bookTicker", "depth")
 _PAST: Final = ("trade", "aggTrade", "kline")
-"""Streams that still report, during a break, what traded before it."""
+"""Stream kinds that continue during a break, to report the trades from before it."""
 _PARTIAL: Final = {"depth5": 5, "depth10": 10, "depth20": 20}
 _WINDOWS: Final = ("1h", "4h", "1d")
 _SLOW_MS: Final = 1_000
@@ -38,19 +38,19 @@ _KLINE_MS: Final = 2_000
 EAST: Final = "+08:00"
 
 Levels = tuple[dict[int, int], dict[int, int]]
-"""Lots by price, of bids and of asks."""
+"""An order book: lots by price, for bids and for asks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """One stream, whatever its connections call it."""
+    """Identifies a stream, independently of the name under which a connection subscribed to it."""
 
     instrument: int
     kind: str
     detail: str = ""
-    """Interval of a kline, window of a ticker."""
+    """A kline's interval, or a ticker's window."""
     every_ms: int = 0
-    """Its update speed; 0: as things happen."""
+    """Update interval; 0 publishes on every change."""
     zone: str = ""
 
 
@@ -60,14 +60,14 @@ class Subscriber(Protocol):
 
 @dataclass(slots=True)
 class _Listener:
-    """What one connection listens to, by the names that it uses."""
+    """One connection's subscriptions, keyed by the stream names that it used."""
 
     streams: dict[str, Stream] = field(default_factory=dict)
     combined: bool = False
 
 
 class _Refusal(ValueError):
-    """A request that gets an error; `code` is the documentation's."""
+    """An invalid stream request. `code` is the error code from Binance's documentation."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(message)
@@ -75,7 +75,7 @@ class _Refusal(ValueError):
 
 
 class MarketStreams:
-    """What each connection listens to, and the books as they were last told."""
+    """Manages each connection's stream subscriptions, and publishes market events to them."""
 
     def __init__(
         self,
@@ -92,20 +92,20 @@ class MarketStreams:
         self._listeners: dict[Subscriber, _Listener] = {}
         self._followed: dict[Stream, dict[Subscriber, str]] = {}
         self._told: dict[Stream, tuple[int, Levels]] = {}
-        """Books as followers of their differences know them."""
+        """For each depth stream, the update id and the book as last published."""
         self._last: dict[Stream, Any] = {}
         """For each other stream, the last value used to detect a change."""
         self._beaten_ms = 0
 
     @property
     def followed(self) -> frozenset[Stream]:
-        """What anybody listens to."""
+        """The streams that have at least one subscriber."""
         return frozenset(self._followed)
 
     # Connections
 
     def opened(self, subscriber: Subscriber, path: str, query: str) -> None:
-        """A connection to `/ws`, `/ws/NAME` or `/stream?streams=NAME/NAME`. A name that there is not stays silent."""
+        """Register a connection to `/ws`, `/ws/NAME` or `/stream?streams=NAME/NAME`. Unknown names are ignored."""
         combined = path.startswith("/stream")
         listener = self._listeners[subscriber] = _Listener(combined=combined)
         if combined:
@@ -117,7 +117,7 @@ class MarketStreams:
                 self._follow(subscriber, name, stream)
 
     def message(self, subscriber: Subscriber, data: bytes) -> bytes:
-        """The answer to one request of a connection, as JSON."""
+        """Handle a connection's request, and return the JSON response."""
         request_id: Any = None
         try:
             request = _request(data)
@@ -166,20 +166,20 @@ class MarketStreams:
         if followers.get(subscriber) == name:
             del followers[subscriber]
         if not followers:
-            # A book that nobody follows is no longer told, so it would be a stale base for whoever asks next.
+            # Without subscribers the stored book is not updated, so it would be a stale base for the next one.
             del self._followed[stream]
             self._told.pop(stream, None)
             self._last.pop(stream, None)
 
     def forget(self, subscriber: Subscriber) -> None:
-        """The connection is gone."""
+        """Remove a closed connection's subscriptions."""
         if subscriber in self._listeners:
             for name in list(self._listeners[subscriber].streams):
                 self._leave(subscriber, name)
             del self._listeners[subscriber]
 
     def announce_shutdown(self, now_ms: int) -> None:
-        """Tell every connection that it will be cut."""
+        """Send a `serverShutdown` event on every connection."""
         event = {"e": "serverShutdown", "E": now_ms}
         for subscriber, listener in self._listeners.items():
             subscriber.send(_json({"stream": "!serverShutdown", "data": event} if listener.combined else event))
@@ -195,7 +195,7 @@ class MarketStreams:
         if name.startswith("!"):
             of, _, window = symbol[1:].partition("_")
             known = (of, window) in (("miniTicker", ""), ("ticker", "")) or (of == "ticker" and window in _WINDOWS)
-            # Clients that ask for a speed get the one there is.
+            # A requested update speed is ignored, because there is only one.
             return Stream(ALL, of, window, _SLOW_MS) if known and kind == "arr" else None
         return None if at is None else self._find_public(at, kind, speed)
 
@@ -223,7 +223,7 @@ class MarketStreams:
     # Events
 
     def published(self, happened: list[Happened]) -> None:
-        """Tell the subscribers what happened; it is in the journal."""
+        """Publish journalled events on the streams that update immediately."""
         if not self._followed:
             return
         moved = any(isinstance(item.event, StepAdvanced) for item in happened)
@@ -235,7 +235,7 @@ class MarketStreams:
                 self._tell(stream, self._clock_ms())
 
     def beat(self, now_ms: int) -> None:
-        """Tell what is due; to be called at each multiple of 100 ms, or a little later."""
+        """Publish the updates that are due. Call it at, or shortly after, each multiple of 100 ms."""
         for stream in list(self._followed):
             every_ms = stream.every_ms or BEAT_MS
             if now_ms // every_ms != self._beaten_ms // every_ms or stream.kind == "kline":
@@ -243,7 +243,7 @@ class MarketStreams:
         self._beaten_ms = now_ms
 
     def _begin(self, stream: Stream) -> None:
-        """Everything before now is known to a new follower."""
+        """Record the current state as a new stream's baseline, so that only later changes are published."""
         if stream.kind == "depth":
             self._told[stream] = self._book(stream.instrument)
         elif self._market is not None:
@@ -297,7 +297,7 @@ class MarketStreams:
             self._send(stream, {"e": stream.kind, "E": now_ms, "s": self._symbol(at)} | shown)
 
     def _tell_klines(self, stream: Stream, market: PublicMarket, now_ms: int) -> None:
-        """Each kline that closed, then the running one at the stream's speed."""
+        """Publish each kline that has closed, then the open kline if the stream's update interval is due."""
         at, interval, offset_ms = stream.instrument, stream.detail, _offset_ms(stream)
         opening, known_ms = self._last[stream], now_ms - market.late_ms.get(at, 0)
         if opening < market.tape.began_ms(at):
@@ -335,7 +335,7 @@ class MarketStreams:
         before_number, before = self._told[stream]
         after = self._book(stream.instrument)
         sides = [self._changes(stream.instrument, old, new) for old, new in zip(before, after[1], strict=True)]
-        # Only what was told moves the number: the next difference begins right behind it.
+        # Advance the update id only when an update is sent, so that consecutive updates have no gap in their ids.
         if any(sides):
             self._told[stream] = after
             told = {"e": "depthUpdate", "E": self._clock_ms(), "s": self._symbol(stream.instrument)}
@@ -377,7 +377,7 @@ class MarketStreams:
 
 
 def _statistics(market: PublicMarket, at: int, stream: Stream, now_ms: int) -> dict[str, Any]:
-    """A ticker's or the average price's event."""
+    """Return the event for a ticker or average price stream."""
     if stream.kind == "avgPrice":
         ticks, time_ms = market.average(at, now_ms)
         told = {"i": "5m", "w": market.price(at, ticks), "T": time_ms}

@@ -40,14 +40,14 @@ _REJECT_REASONS: Final = (("Duplicate order", 6), ("Invalid symbol", 1), ("insuf
 
 
 class FixReports:
-    """Builds the bodies of messages for one market."""
+    """Builds the FIX message bodies for one market."""
 
     def __init__(self, scale: MarketScale) -> None:
         self._scale = scale
         self._refusals = itertools.count(time.time_ns())
 
     def happened(self, item: Happened) -> Pairs | None:
-        """The ExecutionReport of one event; None where it is of no order."""
+        """Return the ExecutionReport for an event, or None if the event concerns no order."""
         event, order = item.event, item.order
         if order is None:
             return None
@@ -59,11 +59,11 @@ class FixReports:
         return [*pairs, (60, timestamp(event.time_ms / 1e3))]
 
     def status(self, order: VenueOrder, extra: Pairs) -> Pairs:
-        """How an order stands (ExecType I), with what the request wants back."""
+        """Return an order status report (ExecType I). `extra` holds the fields to echo from the request."""
         return [(17, "0"), (150, "I"), *self._order(order), (60, timestamp(order.update_ms / 1e3)), *extra]
 
     def securities(self, request_id: str) -> Pairs:
-        """SecurityList: every instrument with the steps of its price and quantity."""
+        """Return a SecurityList with every instrument's price step and quantity step."""
         scale = self._scale
         pairs: Pairs = [(320, request_id), (322, request_id), (560, 0), (146, len(scale.instruments))]
         for instrument, name in enumerate(scale.instruments):
@@ -73,14 +73,14 @@ class FixReports:
         return pairs
 
     def no_orders(self, request_id: str, now_ms: int) -> Pairs:
-        """The answer to a mass status request where there is nothing to tell."""
+        """Return the response to an OrderMassStatusRequest when there are no open orders."""
         return [
             (37, "NONE"), (17, "0"), (150, "I"), (39, "8"), (54, "1"), (55, "NONE"), (151, "0"), (14, "0"), (6, "0"),
             (584, request_id), (911, 0), (912, "Y"), (60, timestamp(now_ms / 1e3)),
         ]  # fmt: skip
 
     def rejected(self, client_order_id: str, symbol: str, side: str, reject: VenueReject, now_ms: int) -> Pairs:
-        """A refused NewOrderSingle."""
+        """Return the ExecutionReport that rejects a NewOrderSingle."""
         reason = next((code for text, code in _REJECT_REASONS if text in reject.message), 99)
         return [
             (37, "NONE"), (11, client_order_id), (17, f"R{next(self._refusals)}"), (150, "8"), (39, "8"),
@@ -92,7 +92,7 @@ class FixReports:
     def cancel_rejected(
         self, client_order_id: str, original_id: str, order: VenueOrder | None, is_replace: bool, reject: VenueReject
     ) -> Pairs:
-        """A refused OrderCancelRequest or OrderCancelReplaceRequest."""
+        """Return the OrderCancelReject for an OrderCancelRequest or OrderCancelReplaceRequest."""
         unknown = order is None
         return [
             (37, "NONE" if order is None else str(order.order_id)), (11, client_order_id), (41, original_id),
@@ -102,7 +102,7 @@ class FixReports:
         ]  # fmt: skip
 
     def trade(self, order: VenueOrder, trade: Traded, request_id: str, total: int, last: bool) -> Pairs:
-        """A TradeCaptureReport."""
+        """Return a TradeCaptureReport."""
         scale = self._scale
         tick, lot = scale.ticks[order.instrument], scale.lots[order.instrument]
         value = scale.quantum.text(trade.fee_quanta)
@@ -116,7 +116,7 @@ class FixReports:
         ]  # fmt: skip
 
     def position(self, account: Account, instrument: int | None, request_id: str, total: int, now_ms: int) -> Pairs:
-        """A PositionReport of one instrument; of the cash where `instrument` is None."""
+        """Return a PositionReport for one instrument, or for the cash if `instrument` is None."""
         scale = self._scale
         symbol = scale.quote_asset if instrument is None else scale.instruments[instrument]
         pairs: Pairs = [(721, f"{request_id}-{symbol}"), (710, request_id), (727, total), (728, 0), (1, "1"), (581, 1)]
@@ -175,5 +175,5 @@ def _execution_type(event: VenueEvent, order: VenueOrder) -> str:
 
 
 def _renamed(pairs: Pairs, client_order_id: str, original_id: str) -> Pairs:
-    """A cancel's report goes by the cancel's own id; the order's stands in OrigClOrdID."""
+    """Put the cancel's own id in ClOrdID (11), and the order's id in OrigClOrdID (41)."""
     return [(tag, client_order_id if tag == 11 else value) for tag, value in pairs] + [(41, original_id)]

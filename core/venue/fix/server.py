@@ -1,10 +1,11 @@
 """The venue's FIX 4.4 front end, which shares the exchange and journal with the other front ends.
 
-Logon: Username (553) is the API key; RawData (96) is HMAC-SHA256 by the secret, as hex, over MsgType, SenderCompID,
-TargetCompID, MsgSeqNum and SendingTime joined by SOH (the fields that Binance's FIX API signs). Application messages:
-NewOrderSingle, OrderCancelRequest, OrderCancelReplaceRequest, OrderStatusRequest, OrderMassStatusRequest,
-TradeCaptureReportRequest, RequestForPositions, SecurityListRequest; and ours, UAD, which moves a replaying venue to the
-step in tag 5001.
+In a Logon, Username (553) is the API key. RawData (96) is the hex HMAC-SHA256, keyed with the secret, of MsgType,
+SenderCompID, TargetCompID, MsgSeqNum and SendingTime joined by SOH (the fields that Binance's FIX API signs).
+
+The supported application messages are NewOrderSingle, OrderCancelRequest, OrderCancelReplaceRequest,
+OrderStatusRequest, OrderMassStatusRequest, TradeCaptureReportRequest, RequestForPositions, SecurityListRequest, and our
+own UAD, which advances a replaying venue to the step in tag 5001.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ _TIMES_IN_FORCE: Final = {"1": TimeInForce.GTC, "3": TimeInForce.IOC, "4": TimeI
 
 
 class _Client:
-    """One client's session, and the link that it has at present."""
+    """One client's FIX session, and its current connection if it has one."""
 
     def __init__(self, owner: int, store: MessageStore, session: FixSession, clock_s: Callable[[], float]) -> None:
         self._clock_s = clock_s
@@ -92,8 +93,11 @@ class FixServer:
         comp_id: str = COMP_ID,
         clock_ms: Callable[[], int] = unix_ms,
     ) -> None:
-        """`publish` journals and tells what happened, to all front ends. `directory` keeps the sessions' stores,
-        `times` what all front ends had in hand. `comp_id` is the venue's name in every session."""
+        """`publish` journals the pending events and pushes them to all front ends.
+
+        `directory` holds the sessions' message stores. `times` records order timings for all front ends. `comp_id` is
+        the venue's CompID in every session.
+        """
         self._comp_id = comp_id
         self._now_ms = clock_ms
         self._exchange = exchange
@@ -103,7 +107,7 @@ class FixServer:
         self._faults = faults
         self._times = times
         self._muted: FixConnection | None = None
-        """Its bytes are lost at this moment, on purpose."""
+        """The connection whose output an injected fault is currently discarding."""
         self._advance_to = advance_to
         self._reports = FixReports(exchange.scale)
         self._clients: dict[str, _Client] = {}
@@ -111,7 +115,7 @@ class FixServer:
         self._writers: dict[FixConnection, Callable[[bytes], None]] = {}
         self._originals: dict[tuple[int, str], str] = {}
         self.on_unlinked: Callable[[int], None] = lambda owner: None
-        """Told which account lost a link."""
+        """Called with the account whose connection has closed."""
         self._server: asyncio.Server | None = None
         self._handlers: dict[str, Callable[[FixConnection, int, FixMessage], None]] = {
             "D": self._new_order,
@@ -127,8 +131,10 @@ class FixServer:
             self._handlers[ADVANCE] = self._advance
 
     async def start(self, host: str, port: int) -> int:
-        """Listen, with every session that was ever opened. Returns the port taken. Raises OSError where it is in use,
-        sqlite3.Error for a damaged store."""
+        """Reopen all stored sessions, start listening, and return the bound port.
+
+        Raises OSError if the port is in use, or sqlite3.Error for a damaged store.
+        """
         for path in sorted(self._directory.glob("*-*.sqlite")):
             owner, _, sender = path.stem.partition("-")
             self._open(int(owner), sender)
@@ -153,16 +159,16 @@ class FixServer:
             client.store.close()
 
     def drop_links(self) -> None:
-        """Cut every link, as when a cable is pulled; sessions and their messages stay."""
+        """Drop every connection without a Logout. The sessions and their stored messages are kept."""
         for connection in list(self._owners):
             connection.abort("dropped")
 
     def owners(self) -> set[int]:
-        """Accounts with a link."""
+        """Return the accounts that have a connection."""
         return set(self._owners.values())
 
     def published(self, happened: list[Happened]) -> None:
-        """Tell the owners' sessions what happened (it is in the journal); one without a link gets it at its next."""
+        """Send journalled events to their owners' sessions. A disconnected session gets them when it reconnects."""
         for item in happened if self._clients else ():
             clients = [each for each in self._clients.values() if item.order and each.owner == item.order.owner]
             pairs = self._reports.happened(item) if clients else None
@@ -185,7 +191,7 @@ class FixServer:
     # FixHandler
 
     def session_of(self, connection: FixConnection, first: FixMessage) -> FixSession | None:
-        """The session of a Logon that is signed by one of our keys."""
+        """Return the session for a Logon that is signed with a known API key, or None to refuse the connection."""
         sender = first.get(49) or ""
         known = self._keys.get(first.get(553) or "")
         if first.kind != LOGON or known is None or not _CLIENT_COMP_ID.fullmatch(sender):
@@ -211,12 +217,12 @@ class FixServer:
         return client
 
     def logged_on(self, connection: FixConnection) -> None:
-        """Nothing waits for it: what a session missed it asks for."""
+        """Do nothing: a client requests the messages that it missed."""
 
     def message(self, connection: FixConnection, message: FixMessage) -> None:
-        """One application message; whatever is wrong with it is answered.
+        """Handle an application message, and respond with a reject if it is invalid.
 
-        An answer that is lost on purpose is numbered all the same: the session's resend brings it when it is missed.
+        A response that an injected fault drops still gets a sequence number, so the client can recover it by a resend.
         """
         fate = self._faults.fate()
         self._muted = None if fate.answers else connection
@@ -240,10 +246,10 @@ class FixServer:
         self._publish()
 
     def drained(self, connection: FixConnection) -> None:
-        """Each answer was sent by its own request."""
+        """Do nothing: each request's events were journalled when it was handled."""
 
     def closed(self, connection: FixConnection, reason: str) -> None:
-        """The link is gone; the session stays."""
+        """Detach a closed connection from its session, which is kept."""
         owner = self._owners.pop(connection, None)
         self._writers.pop(connection, None)
         for client in self._clients.values():
@@ -261,7 +267,7 @@ class FixServer:
     def _new_order(self, connection: FixConnection, owner: int, message: FixMessage) -> None:
         name, now_ms = message.text(11), self._now_ms()
         if message.get(97) == "Y" and self._holds(owner, name):
-            return  # PossResend: the client was not sure that it came
+            return  # PossResend of an order that has already arrived
         try:
             new = self._new(message, name)
             self._times.order(owner, name)
@@ -358,7 +364,7 @@ class FixServer:
             connection.send(EXECUTION_REPORT, self._reports.status(order, extra))
 
     def _trades(self, connection: FixConnection, owner: int, message: FixMessage) -> None:
-        """TradeCaptureReportRequest: of one order by ClOrdID, or of a symbol from SecondaryTradeReportID on."""
+        """Report the trades of one order (ClOrdID), or of a symbol from SecondaryTradeReportID onward."""
         request_id, exchange = message.text(568), self._exchange
         name = message.get(11)
         try:
@@ -418,7 +424,7 @@ class FixServer:
 
 
 class _Business(Exception):
-    """A request that is answered by BusinessMessageReject with this reason."""
+    """Refuses a request with a BusinessMessageReject. `reason` is the BusinessRejectReason (380)."""
 
     def __init__(self, reason: int, text: str) -> None:
         super().__init__(text)
