@@ -43,7 +43,7 @@ from core.tracing.cycle_trace import SwarmTrace
 
 POLL_S: Final = 0.02
 REVIEW_S: Final = 1.0
-"""How often the state is recorded and the warnings are renewed."""
+"""Interval at which the state is recorded and the warnings are updated."""
 PROBE_WAIT_S: Final = 10.0
 """How long a command may take to start Python before the user is warned."""
 SUGGEST_AFTER_S: Final = 2.0
@@ -51,11 +51,11 @@ STOP_S: Final = 45.0
 """How long an interrupted program may take to end; `--try` alone may need 30 s to finish its comparisons."""
 SAMPLE_S_MAX: Final = 60.0
 RECENT_CYCLES: Final = 8_000
-"""Cycles that wait for the recording; a probe sends at most 3,000 at once, and then 500 per second."""
+"""Maximum cycles buffered for the recording; a probe sends at most 3,000 at once, and then 500 per second."""
 
 
 class Collector:
-    """Use `running` to start the program, and `follow` inside it to collect until the program ends."""
+    """Runs and measures one program: `running` starts it, and `follow`, inside that block, collects until it ends."""
 
     def __init__(self, plan: Plan, session: Session, recording_mb_max: int) -> None:
         self.plan, self.session = plan, session
@@ -82,7 +82,7 @@ class Collector:
     async def running(self, environment: Mapping[str, str], *, detached: bool) -> AsyncIterator[None]:
         """Start the program and serve monitors. Raises SessionError if it cannot be started.
 
-        A `detached` program gets a process group of its own, no input, and a log for its output. Otherwise it inherits
+        A `detached` program gets its own process group, no input, and a log file for its output. Otherwise it inherits
         all of these from this process.
         """
         self._is_detached = detached
@@ -103,7 +103,7 @@ class Collector:
             self._write_state("running", is_running=True)
             yield
             if self.monitors.has_monitors and not detached:
-                await asyncio.sleep(3 * PUSH_INTERVAL_S)  # They learn the exit code from a last update.
+                await asyncio.sleep(3 * PUSH_INTERVAL_S)  # Let a final update deliver the exit code.
 
     def _start(self, environment: Mapping[str, str]) -> None:
         with contextlib.ExitStack() as stack:
@@ -135,7 +135,7 @@ class Collector:
 
     @property
     def child_pid(self) -> int | None:
-        """The id of the command's process while it runs."""
+        """The process id of the command; None unless it is running."""
         return self._process.pid if hasattr(self, "_process") and self._process.returncode is None else None
 
     # Collecting
@@ -186,13 +186,13 @@ class Collector:
         return bool(messages)
 
     def _record(self, keeper: RecordingKeeper) -> None:
-        """Offer the recent cycles again with the new ones: an offer replaces one that is still waiting."""
+        """Offer all recent cycles to the recorder, not only new ones, because an offer replaces a pending one."""
         events, self._events_offset = self.session.read_events(self._events_offset)
         self._events.extend(events)
         keeper.offer(replace(self.snapshot(), cycles=tuple(self._recent), events=tuple(self._events)), ())
 
     def _review(self, recording_problem: str) -> None:
-        """Renew the errors, warnings and notes, and log those that are new."""
+        """Recompute the errors, warnings and notes, and log the new ones."""
         seen, has_ended = self.observation, self.exit_code is not None
         age_s = time.monotonic() - self._started_s
         errors, warnings = (
@@ -253,16 +253,16 @@ class Collector:
         self._signal(signal.SIGTERM if signal.getsignal(signal.SIGINT) is signal.SIG_IGN else signal.SIGINT)
 
     def _signal(self, number: int) -> None:
-        """Signal the program's group if it has its own, else the measured process inside any wrapper."""
+        """Send a signal to the program's process group if it has its own, or else to the measured process."""
         with contextlib.suppress(ProcessLookupError, psutil.Error):
             if self._is_detached:
                 os.killpg(self._process.pid, number)
                 return
-            # The probe's word on its process id is checked, because it decides who gets the signal.
+            # Trust the process id that the probe reported only if it is a descendant of the command.
             family = [child.pid for child in psutil.Process(self._process.pid).children(recursive=True)]
             os.kill(self.observation.pid if self.observation.pid in family else self._process.pid, number)
 
-    # What monitors ask for
+    # Requests from monitors
 
     def status(self) -> ProgramStatus:
         seen = self.observation

@@ -18,7 +18,7 @@ from core.tracing.cycle_trace import CycleTrace
 from kernels.timeline import span_times
 
 OTHERS: Final = "other stages"
-"""The last span of a full tree, which stands for all that did not fit."""
+"""The name of the catch-all span for stages that do not fit into a full tree."""
 TRACED_CALLS_MAX: Final = 2_000
 FILE_CHARACTERS_MAX: Final = 1_000
 MEANING_OF_ROLE: Final = {
@@ -45,7 +45,7 @@ def mask_of(toggles: Toggles) -> int:
 
 
 def described(span: wire.Span, parent: str = "") -> Span:
-    """Return the tree's entry for a span of the probe."""
+    """Convert a span that the probe reported into an entry of the span tree."""
     meaning = MEANING_OF_ROLE.get(span.role, "")
     return Span(span_name(span.name), parent, meaning, span.file[:FILE_CHARACTERS_MAX], span.line)
 
@@ -72,11 +72,11 @@ class CycleBuilder:
         return self.tree.index[name]
 
     def forget_callers(self) -> None:
-        """Let spans move in the tree: a function between a span and its parent has become timed, or no longer is."""
+        """Forget the known callers, so that spans can move in the tree after the set of timed functions changed."""
         self._callers.clear()
 
     def add_background(self, span: wire.Span, time_ns: int) -> None:
-        """Count time that `span` ran outside cycles; it goes into the next record."""
+        """Add time that `span` ran outside cycles to the next record."""
         if span.role != "found" or span_name(span.name) in self.tree:
             self._background_ms[self.index_of(span)] += time_ns / 1e6
 
@@ -91,7 +91,7 @@ class CycleBuilder:
     ) -> tuple[CycleRecord, NDArray[np.int64]]:
         """Return the cycle's record, and its calls as int64[n, 5]: span, parent, depth, start and end.
 
-        Overlapping cycles end out of order; then `number` is raised, because records must have increasing numbers.
+        Overlapping cycles end out of order, so `number` is increased if necessary: record numbers must increase.
         """
         calls, folded = self._in_tree(cycle, spans)
         size = len(self.tree)
@@ -126,7 +126,7 @@ class CycleBuilder:
         rows = np.concatenate((cycle.intervals, cycle.folded))
         entry = self.index_of(spans[cycle.span])
         edges = sorted(set(map(tuple, rows[:, 2::-1].tolist())))  # depth, parent, span: callers come first
-        indices = np.full(max(spans) + 2, entry)  # The last element serves the parent -1.
+        indices = np.full(max(spans) + 2, entry)  # Index -1, the cycle as parent, maps to the last element.
         for _, parent, span in edges:
             indices[span] = self.index_of(spans[span])
             indices[parent] = self.index_of(spans[parent]) if parent >= 0 else entry
@@ -170,7 +170,7 @@ class CycleBuilder:
 
 
 def load_kernel() -> None:
-    """Load the compiled code now. In the first cycle, loading would keep the stage finder waiting for a second."""
+    """Load the compiled timeline kernel now; loading it at the first cycle would delay the stage finder by a second."""
     _times_ns(np.zeros((1, 5), np.int64), 1)
 
 
@@ -190,7 +190,10 @@ def _times_ns(calls: NDArray[np.int64], size: int) -> tuple[NDArray[np.int64], N
 def _summed_times_ns(
     calls: NDArray[np.int64], folded: NDArray[np.int64], size: int, wall_ns: int
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the same for a cycle in which some calls have only a duration. Concurrent times are scaled to fit."""
+    """Return each span's exclusive and inclusive time if some calls have only a duration (`folded`).
+
+    Concurrent times are scaled down to fit into `wall_ns`.
+    """
     rows = np.concatenate((calls, folded))
     durations = np.concatenate((calls[:, 4] - calls[:, 3], folded[:, 4]))
     inclusive = np.bincount(rows[:, 0], durations, size)

@@ -1,7 +1,7 @@
-"""Runs a collector in a process of its own, so that the program and its recording outlive the monitor and the terminal.
+"""Runs a collector in its own process, so that the program and its recording outlive the monitor and the terminal.
 
-The order arrives on standard input, because a command line is visible to other users. The starter keeps that pipe open
-while its monitor runs; until then the collector stays, even if the program has already ended.
+The plan and the environment arrive on standard input, because a command line is visible to other users. The starting
+process keeps that pipe open while its monitor runs; the collector stays until it closes, even if the program has ended.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ async def _collect(session: Session, order: _Order) -> None:
     loop.add_reader(0, on_end_of_input)
     collector = Collector(order.plan, session, order.recording_mb_max)
     async with collector.running(order.environment, detached=True):
-        give_way()  # Only now, because the program would inherit it.
+        give_way()  # Only after the start, or the program would inherit the scheduling policy.
         await collector.follow(leaving)
         while not leaving.is_set() and (collector.monitors.has_monitors or not starter_left.is_set()):
             await asyncio.sleep(POLL_S)

@@ -1,4 +1,4 @@
-"""Sentences that say why a program could not be profiled as requested, and what to do about it."""
+"""Messages that explain why a program could not be profiled as requested, and what to do about it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from net.bounded import shorten
 CANDIDATES_MAX: Final = 5
 LINE_CHARACTERS_MAX: Final = 600
 UNTIMED_SHARE_MIN: Final = 0.1
-"""The untimed time is explained from this share of the samples on, and so is each of its parts."""
+"""Share of the sampled time above which untimed time is explained; also the minimum share of a part that is listed."""
 NO_PROBE: Final = (
     "the probe has not entered the program. It needs CPython 3.9 or later on this machine, started without -I, -E or "
     "-S, by a command that passes PYTHONPATH on (sudo, docker and ssh do not)"
@@ -26,7 +26,7 @@ NO_PROBE: Final = (
 
 
 def one_sentence(text: str) -> str:
-    """Make text that quotes the program safe to show."""
+    """Sanitise and shorten text that contains strings from the profiled program."""
     return shorten(plain(text), LINE_CHARACTERS_MAX)
 
 
@@ -73,7 +73,7 @@ def name_errors(plan: Plan, spans: Iterable[wire.Span]) -> list[str]:
 
 
 def untimed_sentence(parts_ns: Counter[str], total_ns: int) -> str:
-    """Return where the samples put the untimed time, or an empty string if there is little of it."""
+    """Return a sentence on where the samples locate the untimed time, or "" if there is little untimed time."""
     untimed_ns = parts_ns.total()
     if untimed_ns <= UNTIMED_SHARE_MIN * total_ns:
         return ""

@@ -1,7 +1,7 @@
 """Decides which of a program's functions are timed as stages. It does no I/O.
 
-Samples only nominate a function; its times then come from the probe's exact measurement. While no cycle has run, the
-finder instead times the functions that appear most in samples, to learn which of them is called again and again.
+Samples only nominate a function; its times then come from the probe's exact measurement. Until a cycle has run, the
+finder instead times the functions that appear most in samples, to learn which of them are called repeatedly.
 """
 
 from __future__ import annotations
@@ -15,23 +15,24 @@ from core.profiling.messages import Command, Cycle, Cycles, Decoder, Frame, Mess
 
 DECIDE_S = 0.1
 SHARE_MIN = 0.01
-"""Far below the 5 % that must be found: on a busy machine, the sampler seldom runs while the program computes."""
+"""Minimum sampled share of a stage. Stages of 5 % must be found, but a busy machine undersamples computing code."""
 CANDIDATE_SHARE_MIN = 0.02
 FOREIGN_SHARE_MIN = 0.05
 FOREIGN_SAMPLES_MIN = 20
-"""Functions that the user did not write need more evidence: a framework has hundreds of them."""
+"""Minimum samples for a function that the user did not write; it is high because a framework has hundreds of them."""
 NUMERIC_PACKAGES = ("numpy", "pandas", "polars", "scipy")
 SAMPLES_MIN = 2
 FORWARDS = 0.9
-"""A function that spends this part of its time in one callee only forwards to it."""
+"""A function that spends at least this fraction of its time in one callee counts as a mere wrapper."""
 STAGES_MAX = 40
 HALF_LIFE_S = 120.0
-"""Old samples fade, so that a stage that grows later is found too. Measured in time spent in cycles."""
+"""Half-life of samples, in time spent in cycles. Old samples fade, so that a stage that grows later is found too."""
 STACKS_MAX = 5_000
 UNTIMED_MAX = 0.04
 FINE_S = 1.0
 FINE_PAUSE_S = (2.0, 120.0)
-"""While much time is untimed, fine sampling is repeated, with pauses that double from the first to the second value."""
+"""First and longest pause between rounds of fine sampling. Rounds repeat, with doubling pauses, while much is
+untimed."""
 CALL_COST_NS = 1_500
 COST_SHARE_MAX = 0.02
 CANDIDATES_MAX = 12
@@ -46,15 +47,15 @@ class Candidate:
     file: str
     line: int
     share: float
-    """The part of the samples in which it was running or waiting, from 0 to 1."""
+    """The fraction of the sampled time in which the function was on the stack."""
     calls: int
-    """Calls that began and ended while it was timed."""
+    """Number of calls that began and ended while the function was timed."""
     mean_ms: float | None
 
 
 @dataclass(slots=True)
 class _Seen:
-    """What the samples say about one function. Callers and callees are the nearest ones that could be timed."""
+    """The sample totals of one function. Its callers and callees are the nearest ones that could be timed."""
 
     frame: Frame
     depth: int
@@ -65,7 +66,7 @@ class _Seen:
 
 
 def _all_of(function: _Seen, seen: dict[str, _Seen]) -> list[_Seen]:
-    """Return the callers that only forward to `function`, except the cycle."""
+    """Return the callers that are mere wrappers of `function`, except the cycle."""
     callers = ((seen[name], ns) for name, ns in function.callers.items())
     return [caller for caller, ns in callers if ns >= FORWARDS * caller.ns and caller.depth > 0]
 
@@ -80,11 +81,11 @@ def _could_be_stage(frame: Frame) -> bool:
 def _stage_path(stack: Stack) -> list[Frame]:
     """Return a stack's root, and the functions below it that could be stages.
 
-    The root is the cycle, or the main function of a thread or task that was busy during the cycle. Such a worker
-    may be what the cycle waits for; its stages are reported as background time.
+    The root is the cycle, or the main function of a thread or task that was busy during the cycle. The cycle may be
+    waiting for such a worker; its stages are reported as background time.
 
-    A library's function counts only if the cycle or the framework calls it. Below a function of the user's, that
-    function is the finding: timing the pandas calls of a loop over rows would only slow it and take over its time.
+    A library function counts only if the cycle or the framework calls it. If a user's function calls it, that function
+    is the stage: timing the pandas calls in a loop over rows would only slow the loop and absorb its time.
     """
     root, *frames = stack.frames
     if not stack.inside:
@@ -101,25 +102,25 @@ def _stage_path(stack: Stack) -> list[Frame]:
 
 
 def _candidate_path(stack: Stack) -> list[Frame]:
-    """Return the functions of a stack that could be the cycle. What libraries do while being imported cannot."""
+    """Return the functions of a stack that could be the cycle, excluding library code that runs during an import."""
     is_import = any(frame.name.endswith(":_find_and_load") for frame in stack.frames)
     origins = ("own",) if is_import else ("own", "framework", "library")
     return [frame for frame in stack.frames if frame.timeable and frame.origin in origins]
 
 
 class Finder:
-    """Takes one program's messages and returns commands for its probe. With `stages` false it only ranks candidates."""
+    """Turns one program's messages into commands for its probe. If `stages` is false, it only ranks candidates."""
 
     def __init__(self, program: Decoder, stages: bool = True) -> None:
         self._program, self._finds_stages = program, stages
         self._stacks: dict[tuple[Frame, ...], list[float]] = {}
-        """Count and ns of each path through the functions that matter."""
+        """The sample count and ns of each call path, reduced to the functions that could be timed."""
         self._sampled_ns = 0.0
         self._has_cycled = False
         self._asked: set[str] = set()
         self._candidates: dict[str, Frame] = {}
         self._calls: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-        """Count and ns by span: inside recent cycles, or before the first cycle anywhere."""
+        """Call count and ns by span id: within recent cycles, or in the whole program before the first cycle."""
         self._wall_ns = self._untimed_ns = self._cycles = 0
         self._started_s: float | None = None
         self._decide_at_s = self._fine_at_s = 0.0
@@ -171,7 +172,7 @@ class Finder:
         self._untimed_ns += max(cycle.wall_ns - timed_ns, 0)
 
     def commands(self, now_s: float) -> list[Command]:
-        """Return what the probe should do now. `now_s` is any monotonic clock."""
+        """Return the commands to send to the probe now. `now_s` may come from any monotonic clock."""
         if self._started_s is None:
             self._started_s = self._fine_at_s = now_s
         if now_s < self._decide_at_s:
@@ -184,7 +185,7 @@ class Finder:
             waited = now_s - self._started_s >= CANDIDATES_AFTER_S
             return self._sample_finely(now_s) + (self._time_candidates() if waited else [])
         if not self._finds_stages or any(span.role == "marked" for span in spans):
-            return []  # Who marks stages by hand has chosen them.
+            return []  # A program that marks its own stages needs no others.
         seen = self._seen()
         commands = self._untime_costly() + self._untime_helpers(seen) + self._time_stages(seen)
         if self._has_untimed() or any(each["type"] == "time" for each in commands):
@@ -236,7 +237,7 @@ class Finder:
 
     def _is_stage(self, function: _Seen, seen: dict[str, _Seen]) -> bool:
         frame, share = function.frame, function.ns / max(self._sampled_ns, 1)
-        # While time is unexplained, anything of the user's that the cycle calls directly is worth timing.
+        # While much time is untimed, time any of the user's functions that the cycle calls directly.
         is_suspect = function.depth == 1 and self._has_untimed()
         if function.depth == 0 or (not is_suspect and (function.count < SAMPLES_MIN or share < SHARE_MIN)):
             return False
@@ -244,14 +245,14 @@ class Finder:
             return False
         is_all_of = _all_of(function, seen)
         if frame.origin in ("library", "stdlib"):
-            # A library's function explains nothing unless it is one of several things that its caller does.
+            # A library function is informative only if its caller also does other work.
             return not is_all_of
         if frame.shared or len(function.callers) > 1:
-            # A helper that does all the work of several stages would take over their time and hide who is slow.
+            # Timing a helper that does all the work of several stages would hide which of them is slow.
             return function.count >= 10 and not is_all_of
         if frame.origin == "framework":
             return max(function.callees.values(), default=0) < FORWARDS * function.ns and not is_all_of
-        # Of a chain of functions that only forward, the first and the last are enough.
+        # In a chain of wrappers, timing the first and the last function is enough.
         return not is_all_of or max(function.callees.values(), default=0) < FORWARDS * function.ns
 
     def _untime_costly(self) -> list[Command]:

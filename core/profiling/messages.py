@@ -1,7 +1,7 @@
 """The probe's messages, and a decoder from bytes to messages. It does no I/O.
 
-The bytes come from somebody else's program, so every type, index and length is checked. Names, files and texts are
-arbitrary text; whoever displays them must treat them as such.
+The bytes come from an untrusted program, so every type, index and length is checked. Names, paths and texts may contain
+any characters, and must be sanitised before display.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ class Span(msgspec.Struct, frozen=True):
     id: Annotated[int, msgspec.Meta(ge=0, le=2 * SPANS_MAX)]
     name: str
     role: Literal["cycle", "named", "found", "marked", "candidate"]
-    """A candidate is timed only until the first cycle, to see whether it could be the cycle."""
+    """Why the span is timed. A candidate is timed only until the first cycle, to test whether it could be the cycle."""
     state: Literal["waiting", "timed", "missing", "refused", "removed"]
-    """A span is waiting until its module is imported. After some seconds, and at exit, it becomes missing; it can
-    still be timed later."""
+    """A span is `waiting` until its module is imported. After some seconds, or at exit, it becomes `missing`, but it
+    can still become `timed` later."""
     file: str = ""
     line: Count = 0
     reason: str = ""
@@ -68,10 +68,10 @@ class Cycle:
     """One timed cycle. Pauses that `--try` caused have been cut out of all its times."""
 
     number: int
-    """The program's own count, from 1. Overlapping cycles arrive in the order in which they end."""
+    """The cycle's number in its process, from 1. Overlapping cycles arrive in the order in which they end."""
     span: int
     started_ns: int
-    """Unix time."""
+    """The cycle's start, in Unix time."""
     wall_ns: int
     switches: int
     cpu_ns: int | None
@@ -79,7 +79,7 @@ class Cycle:
     run_queue_ns: int | None
     """How long the cycle's thread waited for a core during the cycle; never more than `wall_ns`."""
     failed: bool
-    """The cycle ended with an exception."""
+    """Whether the cycle ended with an exception."""
     intervals: NDArray[np.int64]
     """int64[n, 5]: span, parent span (-1 is the cycle), depth from 1, start and end in ns from the cycle's start."""
     folded: NDArray[np.int64]
@@ -88,22 +88,22 @@ class Cycle:
 
 @dataclass(frozen=True, slots=True)
 class Cycles:
-    """New cycles, and totals since the program started. Nothing is counted while nobody listens."""
+    """New cycles, and totals since the program started. Nothing is counted while no collector is connected."""
 
     cycles: tuple[Cycle, ...]
     total: int
-    """Cycles that have ended, whether timed, skipped or dropped."""
+    """Number of cycles that have ended, whether timed, skipped or dropped."""
     skipped: int = 0
-    """Cycles between two bursts, whose stages were not timed."""
+    """Number of cycles that ran between bursts of timing, so their stages were not timed."""
     skipped_ns: int = 0
     skipped_max_ns: int = 0
     dropped: int = 0
-    """Timed cycles that were lost because the listener did not keep up."""
+    """Number of timed cycles that were lost because the listener did not keep up."""
 
 
 class Progress(msgspec.Struct, frozen=True):
     open: tuple[tuple[int, int], ...]
-    """Each cycle and span that is in progress: its span's id and its ns so far."""
+    """The span id and elapsed ns of each cycle and span in progress."""
     background: tuple[tuple[int, Count, Count], ...]
     """Time outside cycles since the previous message: span id, calls and ns."""
 
@@ -115,28 +115,28 @@ class Frame(msgspec.Struct, frozen=True, array_like=True):
     file: str
     line: Count
     origin: Literal["own", "framework", "library", "stdlib"] = "own"
-    """The framework is the package that contains the cycle function, unless that is the user's own code."""
+    """Whose code this is. `framework` is the package of the cycle function, unless that is the user's own code."""
     timeable: bool = True
     shared: bool = False
-    """The code of several stages refers to the function."""
+    """Whether the code of several stages refers to this function."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
     inside: bool
-    """The thread or task was working for a cycle; then the first frame is the cycle's."""
+    """Whether the thread or task was working for a cycle; if so, the first frame is the cycle's."""
     frames: tuple[Frame, ...]
-    """Outermost first."""
+    """The stack's functions, outermost first."""
     count: int
     seen_ns: int
     """The time of the samples that contained this stack. Concurrent stacks each get all of it."""
     weight_ns: int
-    """The stack's part of that time. The weights of one sample add up to its time, as a profile needs."""
+    """This stack's share of `seen_ns`, split among concurrent stacks so that a sample's weights sum to its time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """`count` samples that stand for `ns`. After the first cycle has begun, samples are taken only during cycles."""
+    """`count` stack samples that represent `ns` of time. Once a cycle has begun, only cycles are sampled."""
 
     stacks: tuple[Stack, ...]
     count: int
@@ -149,7 +149,7 @@ class Try(msgspec.Struct, frozen=True):
 
 
 class Notice(msgspec.Struct, frozen=True):
-    """Something that the user should know, such as a limit that was reached."""
+    """A message for the user, for example that a limit was reached."""
 
     text: str
 

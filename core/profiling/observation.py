@@ -53,16 +53,16 @@ class _Process:
 
 @dataclass(slots=True)
 class _Trial:
-    """One `--try`, with the time of the old function and of the cycles in which it decided."""
+    """The results of one `--try`, with the time of the old function and of the cycles that used its result."""
 
     tally: TryTally
     first_calls: int = 0
-    """How many of the first calls follow a fork. Page faults slow those, so later calls give a truer share."""
+    """Number of initial calls that follow a fork. Page faults slow them, so later calls give a more accurate share."""
     calls: int = 0
     old_ms: float = 0.0
     wall_ms: float = 0.0
     early: tuple[int, float, float] = (0, 0.0, 0.0)
-    """The three sums above, up to the cycle that held the last of the first calls."""
+    """The values of `calls`, `old_ms` and `wall_ms` after the cycle that completed the `first_calls`."""
     span: str = field(init=False)
 
     def __post_init__(self) -> None:
@@ -104,7 +104,7 @@ class Observation:
         self._name = plan.label
         self._processes: dict[wire.Program, _Process] = {}
         self._main: _Process | None = None
-        """The measured process; before the first cycle, the most likely one."""
+        """The measured process; before the first cycle, the best guess at it."""
         self._builder: CycleBuilder | None = None
         self._placeholder = SpanTree((Span(span_name(plan.cycle or ANY_CYCLE)),))
         self._totals = Totals()
@@ -117,7 +117,7 @@ class Observation:
         self._earlier_cycles = self._ended = 0
         self._late: dict[str, _LateStage] = {}
         self._changes: set[int] = set()
-        """The cycles from which a large stage was timed."""
+        """The numbers of the cycles at which timing of a large, newly found stage began."""
         self.samples = SampleTotals()
         self.cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
         self.toggles = Toggles()
@@ -125,7 +125,7 @@ class Observation:
         self.has_bursts = False
         self.notices: list[str] = []
         self.removed: dict[str, str] = {}
-        """For each found stage that is no longer timed, a sentence that says why."""
+        """For each found stage that is no longer timed, a sentence with the reason."""
 
     # Input
 
@@ -164,13 +164,13 @@ class Observation:
                     process.program.send(command)
 
     def set_toggles(self, toggles: Toggles) -> None:
-        """Have the measured process use these switches from its next cycle on."""
+        """Make the measured process use these switches from its next cycle on."""
         self.toggles = toggles_of(mask_of(toggles) & ((1 << len(self.switches)) - 1))
         if self._main is not None:
             self._main.program.set_switches(mask_of(self.toggles))
 
     def _likelihood(self, process: _Process) -> tuple[int, int]:
-        """Rank a process as the one that the user means: by the named functions that it knows, then by its age."""
+        """Score how likely a process is the user's target: first by the named functions it has, then by its age."""
         flags = self._plan.flags
         named = [span for span in process.program.spans.values() if span.name in flags]
         known = sum(2 if span.state in ("timed", "refused") else bool(span.near) for span in named)
@@ -289,7 +289,7 @@ class Observation:
 
     @property
     def switches(self) -> tuple[OwnSwitch, ...]:
-        """The tries, then the switches that the program has declared."""
+        """The program's switches: one for each `--try`, then those that the program declares."""
         tried = [(old, "old", "new") for old, _ in self._plan.tries]
         declared = [(span_name(name), "off", "on") for name in (self._main.program.switches if self._main else ())]
         labels = (*tried, *declared[len(tried) :])
@@ -307,9 +307,9 @@ class Observation:
         return tuple(each.result() for each in self._trials)
 
     def errors(self, *, has_ended: bool) -> list[str]:
-        """Return a sentence for each name of the command line that is wrong."""
+        """Return a sentence for each function on the command line that cannot be timed or tried."""
         program = self.program
-        # Until the command ends, a process that came and went without a cycle may have been only a helper.
+        # While the command runs, a process that exited without a cycle may have been only a helper.
         counts = program is not None and (has_ended or bool(self.cycles) or not program.closed)
         errors = name_errors(self._plan, program.spans.values()) if program is not None and counts else []
         return errors + [f"--try {each.old}={each.new}: {each.error}" for each in self.tries() if each.error]

@@ -1,4 +1,4 @@
-"""What the user asked `tradetui profile` to do."""
+"""The options of one run of `tradetui profile`."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from core.runtime.masking import mask_command
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Functions are named `MODULE:FUNCTION`."""
+    """The command to profile, and what to measure in it. Functions are named `MODULE:FUNCTION`."""
 
     command: tuple[str, ...]
     cycle: str = ""
-    """Empty to rely on recipes and the program's own marks."""
+    """The function whose call is one cycle; empty to rely on recipes and the program's own marks."""
     spans: tuple[str, ...] = ()
     tries: tuple[tuple[str, str], ...] = ()
     tolerance: float = 0.0
     cycles: int = 0
-    """Interrupt the program after so many cycles; 0 lets it run."""
+    """Number of cycles after which the program is interrupted; 0 for no limit."""
     try_calls: int = 0
-    """How many of its first calls each try compares without sampling."""
+    """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
     limits_delay: bool = True
-    """Whether to give up `try_calls` if they delay the program too long."""
+    """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
 
     @property
     def flags(self) -> dict[str, str]:

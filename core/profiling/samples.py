@@ -21,7 +21,7 @@ Stacks = Mapping[tuple[wire.Frame, ...], int]
 
 
 class SampleTotals:
-    """The samples of the whole run, not of the last seconds: a candle bot sleeps through most seconds."""
+    """Sums the stack samples of the whole run. Recent ones would not do, as a candle bot sleeps most of the time."""
 
     def __init__(self) -> None:
         self.inside: Counter[tuple[wire.Frame, ...]] = Counter()
@@ -30,7 +30,7 @@ class SampleTotals:
     def add(self, samples: wire.Samples) -> None:
         for stack in samples.stacks:
             totals, frames = self.inside if stack.inside else self.outside, stack.frames
-            # In a full table, a new stack counts for its nearest known caller.
+            # If the table is full, attribute a new stack to its longest known prefix.
             while len(totals) >= STACKS_MAX and frames and frames not in totals:
                 frames = frames[:-1]
             if frames and stack.weight_ns:

@@ -35,7 +35,7 @@ class ProgramFile:
     """Path of the Unix socket on which the collector serves monitors."""
     pid: int = 0
     started_s: float = 0.0
-    """The process's creation time, which tells it from a later one with the same id."""
+    """The process's creation time, which distinguishes it from a later process with the same id."""
     exit_code: int | None = None
     """None until the collector has seen the program end; negative for a signal."""
     errors: tuple[str, ...] = ()
@@ -92,7 +92,7 @@ def create_program_session(command: str, directory: Path | None, recording_mb_ma
 
 
 def why_not_running(session: Session) -> str:
-    """Return what has become of the program of a session that has no collector."""
+    """Return a message on whether the program of a session without a collector is still running."""
     file, name = ProgramFile.read(session), session.directory.name
     replay = f"`tradetui replay {shlex.quote(str(session.directory))}` shows its recording"
     with contextlib.suppress(psutil.Error, ValueError, OverflowError):

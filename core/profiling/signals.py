@@ -1,8 +1,8 @@
 """Makes signals reach a child in the foreground exactly as they would without this process in between.
 
 The child shares our process group, so it keeps the terminal and job control. A signal to the group, such as Ctrl-C,
-reaches it directly; a signal to our process id must be passed on. Passing on both would interrupt a bot's clean-up with
-a second Ctrl-C. The receiver cannot tell the two apart, so a witness in the same group reports which signals it got.
+reaches it directly; a signal to our process id must be forwarded. Forwarding both would interrupt a bot's clean-up with
+a second Ctrl-C. A receiver cannot distinguish the two, so a witness process in the same group reports what it received.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ while request := os.read(0, 1):
 
 
 class SignalRelay:
-    """Create it before the child starts, so that no signal ends this process in between."""
+    """Forwards signals to the child. Create it before the child starts, so that no signal ends this process first."""
 
     def __init__(self, child_pid: Callable[[], int | None]) -> None:
         """`child_pid` returns None once the child has ended."""
@@ -67,7 +67,7 @@ class SignalRelay:
         try:
             self._witness.stdin.write(bytes([number]))
             return self._witness.stdout.read(1) == b"\x01"
-        except (OSError, ValueError):  # Without a witness, a signal twice is better than none.
+        except (OSError, ValueError):  # Without a witness, forward it: a duplicate is better than a loss.
             return False
 
     def close(self) -> None:
@@ -82,7 +82,7 @@ def shell_code(exit_code: int) -> int:
 
 
 def end_like(exit_code: int) -> NoReturn:
-    """End this process as the child ended. A shell script stops on Ctrl-C only if its command dies of the signal."""
+    """Exit with the child's code or signal. A shell script stops on Ctrl-C only if its command dies of the signal."""
     if exit_code < 0:
         sys.stderr.flush()
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Our core dump would replace the child's.

@@ -19,7 +19,7 @@ from core.model.loop import SPANS_MAX, SpanTree
 from core.model.records import CycleRecord
 
 SAMPLED_CYCLES_MAX: Final = 20_000
-"""Beyond so many cycles, percentiles come from a uniform sample of this size. Counts and totals stay exact."""
+"""Number of cycles above which percentiles come from a uniform sample of this size. Counts and totals stay exact."""
 PERIODS_MAX: Final = 500
 NEGLIGIBLE_SHARE: Final = 0.005
 """Early cycles with less than this share of the time are kept, because they cannot distort a share by more."""
@@ -38,7 +38,7 @@ class _Period:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """`spans` has the fields of `run --json`; the root's count is the number of cycles that the figures cover."""
+    """The figures of a whole run. `spans` has the fields of `run --json`; the root's count is the cycles covered."""
 
     first_cycle: int
     untimed_ms: float
@@ -62,7 +62,7 @@ class Totals:
         self._random = random.Random(0)
 
     def split(self, cycle: int) -> None:
-        """Keep the totals from `cycle` on apart from earlier ones. Call it before that cycle is added."""
+        """Start a separate period of totals at `cycle`. Call this before that cycle is added."""
         if cycle > self._periods[-1].first_cycle and len(self._periods) < PERIODS_MAX:
             self._periods.append(_Period(cycle))
 

@@ -61,7 +61,7 @@ PROBE_FILE = Path(probe.__file__)
 TRIAL_FILE = Path(core.probe.__file__).with_name("trial.py")
 PROGRAMS_MAX = 32
 READ_BYTES_MAX = 4 << 20
-"""The most that one poll reads from one program."""
+"""Maximum number of bytes that one poll reads from one program."""
 COMMAND_BYTES_MAX = 1 << 20
 SOCKET_PATH_BYTES_MAX = 100
 
@@ -71,7 +71,7 @@ class Config:
     """What the probe times. Functions are named `MODULE:FUNCTION`."""
 
     cycles: tuple[str, ...] = ()
-    """A call of any of these begins a cycle. Inside a cycle it is an ordinary span."""
+    """The functions whose call begins a cycle. A call inside another cycle is an ordinary span."""
     spans: tuple[str, ...] = ()
     overrides: tuple[str, ...] = ()
     """Methods whose overrides are timed, each under the name of its subclass."""
@@ -81,13 +81,13 @@ class Config:
     find: bool = True
     """Whether to time the cycle function's callees from the first cycle on."""
     try_calls: int = 0
-    """How many of its first calls each `--try` compares without sampling."""
+    """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
     limits_delay: bool = True
-    """Whether to give up `try_calls` if they delay the program too long."""
+    """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
 
 
 class Program(Decoder):
-    """One connected process: what it has reported so far, and the commands that it takes."""
+    """The connection to one profiled process: it decodes the probe's messages and sends it commands."""
 
     def __init__(self, connection: socket.socket, folder: Path) -> None:
         super().__init__()
@@ -111,7 +111,7 @@ class Program(Decoder):
         self.send({"type": "untime", "names": list(names), "reason": reason})
 
     def send(self, command: Command) -> None:
-        if len(self._unsent) < COMMAND_BYTES_MAX:  # A program that is stopped reads nothing.
+        if len(self._unsent) < COMMAND_BYTES_MAX:  # A suspended program reads nothing, so bound the backlog.
             self._unsent += json.dumps(command).encode() + b"\n"
         self._flush()
 
@@ -195,7 +195,7 @@ class Listener:
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
 
     def environment(self, base: Mapping[str, str]) -> dict[str, str]:
-        """Return `base` with what makes Python load the probe."""
+        """Return a copy of the environment `base` with the probe's folder first on PYTHONPATH."""
         paths = [str(self.folder), *([base["PYTHONPATH"]] if base.get("PYTHONPATH") else [])]
         return {**base, "PYTHONPATH": os.pathsep.join(paths)}
 

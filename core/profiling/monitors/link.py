@@ -1,4 +1,4 @@
-"""The messages between a collector and its monitors: MessagePack on a Unix socket, each after its length."""
+"""The messages between a collector and its monitors: length-prefixed MessagePack on a Unix socket."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """From a monitor."""
+    """A monitor's request to the collector; the response repeats its `number`."""
 
     number: int
     action: Action
@@ -52,7 +52,7 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class Push:
-    """From the collector: an update, or the response to the request `number`."""
+    """A message from the collector: either a state update, or the response to the request `number`."""
 
     update: Update | None = None
     number: int = 0

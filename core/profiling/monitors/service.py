@@ -17,11 +17,11 @@ from core.tracing.cycle_trace import SwarmTrace
 PUSH_INTERVAL_S: Final = 0.1
 MONITORS_MAX: Final = 16
 REQUESTS_MAX: Final = 16
-"""Requests of one monitor that may be in progress."""
+"""Maximum number of requests in progress per monitor."""
 
 
 class Served(Protocol):
-    """What monitors can ask of a collector. A method that fails raises SessionError."""
+    """The collector's operations that monitors can request. A method that fails raises SessionError."""
 
     def snapshot(self) -> SwarmSnapshot: ...
 
@@ -34,11 +34,11 @@ class Served(Protocol):
     async def stop(self) -> None: ...
 
     def release_switches(self) -> None:
-        """Go back to the original code, because the monitor that changed the switches has gone."""
+        """Turn all switches off, because the monitor that changed them has disconnected."""
 
 
 class MonitorService:
-    """A slow monitor misses updates; nothing is queued for it."""
+    """Serves a collector's monitors. Updates are not queued, so a slow monitor skips some."""
 
     def __init__(self, served: Served) -> None:
         self._served = served

@@ -34,7 +34,7 @@ LOST: Final = "the collector of this session has gone, so nothing is measured an
 
 
 class ProgramSource:
-    """Call `connect` before anything else."""
+    """A profiled program as a `CycleSource`, read from its collector. Call `connect` before anything else."""
 
     seekable = False
 
@@ -150,7 +150,7 @@ class ProgramSource:
         return SwarmTrace(msgspec.convert(await self._request(Action.TRACE), tuple[CycleTrace, ...]))
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        """Write the folder of `e`. It has no samples if the program has ended, or this monitor is read-only."""
+        """Write the export folder for the key `e`. It has no samples if the program ended or this is read-only."""
         before = self.snapshot()
         files: dict[str, bytes] = await self._request(Action.SAMPLE, seconds=seconds) if self.may_stop else {}
         if not self._listening.done():

@@ -26,7 +26,7 @@ class Recipe:
 
 @functools.cache
 def recipes() -> tuple[Recipe, ...]:
-    """Return all recipes."""
+    """Load all recipes from this folder, in order of name."""
     return tuple(
         msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")) | {"name": file.stem}, Recipe)
         for file in sorted(Path(__file__).parent.glob("*.toml"))
