@@ -169,7 +169,6 @@ class MarketData:
         return int(self.ts_ns[min(row, last)]) + max(0, row - last) * self.spec.step_ms * 1_000_000
 
     def times_ns(self, rows: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Return `time_ns` for each of `rows`."""
         last = len(self.ts_ns) - 1
         times: NDArray[np.int64] = self.ts_ns[np.minimum(rows, last)]
         times += np.maximum(0, rows - last) * self.spec.step_ms * 1_000_000  # the indexing above made a copy

@@ -93,10 +93,7 @@ class Feed:
         return self._latest(self._columns).copy()
 
     def windows(self, length: int = WINDOW_STEPS) -> NDArray[np.float64]:
-        """Return the last `length` columns of `history`: float64 [n, length].
-
-        Raises ValueError for a length outside 1..history_rows.
-        """
+        """Return the last `length` columns of `history`. Raises ValueError for a length outside 1..history_rows."""
         if not 1 <= length <= self._columns:
             raise ValueError(f"a window of {length} steps does not fit the price history of {self._columns} steps")
         return self._latest(length).copy()

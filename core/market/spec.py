@@ -21,8 +21,7 @@ class Instrument:
 
 @dataclass(frozen=True, slots=True)
 class Instruments:
-    """A session's instruments and units. They are stored, so that they stay fixed if a later release reads the data
-    differently."""
+    """A session's instruments and units, stored so that they stay fixed however a later release reads the data."""
 
     symbols: tuple[str, ...]
     """The index of a symbol here identifies its instrument in positions, orders and the log."""
@@ -184,10 +183,7 @@ def tick_size_for(prices: NDArray[np.float64]) -> float:
 
 
 def tick_size_of_parts(exact: NDArray[np.bool_], lowest: float, highest: float, bits: int = 45) -> float:
-    """Choose a tick size like `tick_size_for`, from the prices' combined `exact_places` and their extremes.
-
-    Every price in ticks fits in `bits` bits.
-    """
+    """Choose a tick size like `tick_size_for`, from `exact_places` and the extremes. Prices fit in `bits` bits."""
     found = np.flatnonzero(exact[: _places_room(highest, bits) + 1])
     return _tick_of(int(found[0]) if found.size else None, lowest, highest, bits)
 

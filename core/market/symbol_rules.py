@@ -118,10 +118,7 @@ class SymbolRules:
         )
 
     def fitted(self, side: int, quantity: Decimal, price: Decimal | None) -> tuple[Decimal, Decimal | None]:
-        """Fit an order's quantity and price to the rules, never increasing the quantity or worsening the price.
-
-        `price` is None for a market order.
-        """
+        """Fit an order to the rules without raising its quantity or worsening its price (None: a market order)."""
         if price is not None:
             price = self.nearest_price(side, price)
         return self.largest_quantity(quantity, price), price

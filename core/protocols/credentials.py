@@ -40,7 +40,7 @@ class Credentials:
     secret: str = field(repr=False)
     """An HMAC secret shared with the exchange, or the PEM text of an Ed25519 private key registered there."""
     passphrase: str = field(default="", repr=False)
-    """A passphrase, which some exchanges require with each key."""
+    """Required with each key by some exchanges."""
 
 
 def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credentials:

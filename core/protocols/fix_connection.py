@@ -96,7 +96,6 @@ class FixConnection(asyncio.Protocol):
         return self.session is not None and self.session.is_logged_on
 
     def send(self, kind: str, fields: list[tuple[int, str | int]]) -> None:
-        """Send an application message."""
         if self.session is not None:
             self._perform(self.session.send(kind, fields, self._clock_s()))
 

@@ -103,8 +103,7 @@ class SessionIdentity:
     heartbeat_s: int = 30
     reset_on_logon: bool = False
     resends: bool = True
-    """If False, lost messages are gap-filled instead of resent. Required for an order sender: a late order is
-    harmful."""
+    """Whether lost messages are resent or gap-filled. An order sender must gap-fill: a late order is harmful."""
 
 
 class FixSession:
@@ -235,10 +234,7 @@ class FixSession:
             return self._leave(str(error), now)
 
     def receive_early(self, now: float) -> list[Effect] | None:
-        """Process the next queued message if it is in sequence, or else return None.
-
-        After each `receive`, call this method until it returns None.
-        """
+        """Process the next queued message, or return None if none is in sequence. Loop on it after each `receive`."""
         message = self._early.pop(self._store.next_in, None)
         if message is None or not self.is_logged_on or self._leaving:
             if self._gap_until < self._store.next_in:
@@ -278,8 +274,7 @@ class FixSession:
             self._store.received(sequence + 1)
 
     def _leave(self, reason: str, now: float) -> list[Effect]:
-        """Send a Logout for the peer's error. If logged on, wait briefly for a response, so the peer reads the
-        reason."""
+        """Send a Logout for the peer's error. If logged on, wait briefly so that the peer can read the reason."""
         logout = self._admin(LOGOUT, [(58, reason)], now)
         if not self.is_logged_on:
             return [logout, *self._end(reason)]
@@ -343,8 +338,7 @@ class FixSession:
         return effects
 
     def _reset(self, now: float, is_answered: bool) -> None:
-        """Reset both sequence numbers to 1. If `is_answered`, the Logon that we have already sent counts as number
-        1."""
+        """Reset both sequence numbers to 1. If `is_answered`, the Logon that we already sent counts as number 1."""
         self._store.reset()
         self._early.clear()
         self._gap_until = self._held = 0

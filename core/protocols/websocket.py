@@ -49,8 +49,6 @@ _SHORT_BYTES_MAX: Final = 0xFFFF
 
 
 class ConnectionHandler(Protocol):
-    """Receives the events of a WebSocket connection."""
-
     def opened(self, connection: WebSocketConnection) -> None:
         """Handle a completed handshake, after which messages may be sent."""
 

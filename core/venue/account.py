@@ -83,8 +83,7 @@ class Account:
         self.cash = cash_quanta
         self.base = [0] * instruments
         self.extra_e8: dict[int, int] = {}
-        """Holdings in addition to `base`, in units of 1e-8: credits minus commissions. Keyed like
-        `Traded.commission_asset`."""
+        """Credits minus commissions by asset (see `Assets`), in units of 1e-8. They are not included in `base`."""
         self.open_orders: dict[int, VenueOrder] = {}
         self._open_lots = {BUY: [0] * instruments, SELL: [0] * instruments}
         self._marks: Sequence[int] = ()

@@ -95,8 +95,7 @@ class OrderArchive:
         db = sqlite3.connect(self.path, isolation_level=None)
         try:
             db.execute("PRAGMA journal_mode = WAL")
-            # Stay consistent after a power cut, whatever the journal's sync setting: a lost client order id could be
-            # accepted twice.
+            # Stay consistent after a power cut, even without journal sync: a lost client id could be accepted twice.
             db.execute("PRAGMA synchronous = NORMAL")
             db.execute(SQLITE_FULL_SYNC)
             if db.execute("PRAGMA user_version").fetchone()[0] not in (0, FORMAT):
@@ -131,7 +130,6 @@ class OrderArchive:
             raise failure from error
 
     def clear(self) -> None:
-        """Replace the archive with an empty one."""
         self._db.close()
         self._db = self._anew()
 
@@ -228,7 +226,6 @@ class OrderArchive:
 
 
 def pack_order(order: VenueOrder) -> tuple[Any, ...]:
-    """Convert an order to a tuple that MessagePack can encode."""
     fields: tuple[Any, ...] = _order_fields(order)
     return fields
 

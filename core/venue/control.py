@@ -115,7 +115,6 @@ class Control:
         return found | ({} if self._api.limits is None else self._api.limits.counters(now_ms))
 
     def captions(self) -> list[str]:
-        """Describe each fault that is active."""
         now_ms, market, limits = self._market.tape.now_ms, self._market, self._api.limits
         found = [text for at in sorted(self._changed) for text in self._describe(at)]
         found += [f"{market.symbol(at)} klines are {ms} ms late" for at, ms in market.late_ms.items() if ms]

@@ -77,8 +77,7 @@ class Traded:
     commission_e8: int = 0
     """Commission paid in an asset other than the quote currency, in units of 1e-8."""
     commission_asset: int = -1
-    """Index of the instrument whose base asset paid the commission; the instrument count means BNB if it is not
-    traded."""
+    """The asset of `commission_e8`: an instrument's index for its base asset, or the next index for untraded BNB."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -487,7 +487,6 @@ class Exchange(ExchangeState):
         self._emit(OrderEnded(self.events_total + 1, now_ms, order_id, str(status), ""))
 
     def _number(self, instrument: int, trade: BookTrade, taker_side: int, now_ms: int) -> int:
-        """Return the id for a new trade."""
         if self._record_trade is not None:
             return self._record_trade(instrument, trade.price_ticks, trade.quantity_lots, taker_side == SELL, now_ms)
         trade_id = self._next_trade_id

@@ -46,7 +46,6 @@ class FaultSource:
         return bool(injection.drop_rate or injection.disconnect_rate or injection.late_rate)
 
     def fate(self) -> Fate:
-        """Choose the outcome of the next request."""
         lost, cut = self._draw(self.injection.drop_rate), self._draw(self.injection.disconnect_rate)
         if not lost and not cut:
             return UNHARMED
@@ -55,7 +54,6 @@ class FaultSource:
         return Fate(acts=self._faults % 2 == 0, answers=False, cuts=cut)
 
     def delay_s(self) -> float:
-        """Choose the delay of the next response."""
         injection = self.injection
         jitter = injection.jitter_ms * self._random.random() if injection.jitter_ms else 0.0
         return (injection.latency_ms + jitter) / 1e3

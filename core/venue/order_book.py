@@ -48,7 +48,6 @@ class BookTrade:
     price_ticks: int
     quantity_lots: int
     maker_leaves: int
-    """Lots that the resting order has left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +62,6 @@ class Match:
 
 
 class RestingOrder:
-    """One order in the book's queue."""
-
     __slots__ = ("leaves", "order_id", "owner", "price", "side")
 
     def __init__(self, order_id: int, owner: int, side: int, price: int, leaves: int) -> None:

@@ -201,7 +201,6 @@ class RateLimits:
         return (self.order_rows(now_ms) if with_orders else []) + weights
 
     def headers(self, with_orders: bool, now_ms: int) -> dict[str, str]:
-        """Return the rate limit headers for a REST response."""
         found = {f"X-MBX-USED-WEIGHT-{count.limit.suffix}": str(count.used(now_ms)) for count in self._weights}
         if with_orders:
             found |= {f"X-MBX-ORDER-COUNT-{count.limit.suffix}": str(count.used(now_ms)) for count in self._orders}

@@ -74,8 +74,6 @@ class Halt:
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """Injected faults and delays."""
-
     latency_ms: float = 0.0
     """Delay of every response and event; the order itself is matched at once."""
     jitter_ms: float = 0.0
@@ -107,7 +105,6 @@ class Injection:
                 raise ValueError(f"venue: {name} = {getattr(self, name)}; must be 0 to 1")
 
     def captions(self) -> tuple[str, ...]:
-        """Return the captions to show with every result."""
         found = []
         if self.latency_ms:
             found.append(f"venue latency {self.latency_ms:g} ms (injected)")

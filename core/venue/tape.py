@@ -259,10 +259,7 @@ class Tape:
         return PublicTrades(first, time_ms, price, lots, fell)
 
     def bars(self, instrument: int, edges_ms: list[int]) -> list[Bar]:
-        """Return one bar for each half-open interval between consecutive `edges_ms`.
-
-        There must have been a trade before the second edge.
-        """
+        """Return a bar for each half-open interval between `edges_ms`. A trade must precede the second edge."""
         ids = [self.first_from(instrument, edge) for edge in edges_ms]
         found = self.trades(instrument, ids[0], ids[-1])
         bars: list[Bar] = []
@@ -276,14 +273,12 @@ class Tape:
         return bars
 
     def windows(self, from_ms: int, until_ms: int) -> list[Bar]:
-        """Return each instrument's bar for [`from_ms`, `until_ms`). Every instrument must have traded before the
-        end."""
+        """Return each instrument's bar for [`from_ms`, `until_ms`). Each must have traded before `until_ms`."""
         edges = [[max(from_ms, self.began_ms(at)), until_ms] for at in range(len(self._prints))]
         first, stop = (self._position(0, edge) for edge in edges[0])
         if self._close is None or first == stop or stop > len(self._close):
             return [self.bars(at, edge)[0] for at, edge in enumerate(edges)]
-        # All instruments share the rows, so compute their bars at once. Those with own trades or edits are redone
-        # below.
+        # Compute all instruments' bars at once from the shared rows, then redo those with own trades or edits.
         rows = self._close[first:stop]
         before = self._close[max(0, first - 1) : stop - 1] if first else np.concatenate([rows[:1], rows[:-1]])
         bought = np.where(rows >= before, rows, 0)

@@ -198,6 +198,5 @@ def _quotes_of(table: Table, tick_size: float, ts_ns: NDArray[np.int64]) -> Quot
 
 
 def _ends(event_ts_ns: NDArray[np.int64], row_ts_ns: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Count the events strictly before the end of each row. Both inputs are sorted int64; the result is int64
-    [rows]."""
+    """Count the events strictly before the end of each row, int64 [rows]. Both inputs are sorted int64 arrays."""
     return np.searchsorted(event_ts_ns, row_ts_ns, side="left").astype(np.int64)

@@ -51,7 +51,6 @@ class UnpackBudget:
             )
 
     def spend(self, path: Path, size_bytes: int, *, is_text: bool = True) -> None:
-        """Check a file's unpacked size and take it from the budget."""
         self.check(path, size_bytes, is_text=is_text)
         self._used_bytes += size_bytes
 

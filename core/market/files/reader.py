@@ -120,8 +120,7 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) ->
         raise
     except (duckdb.Error, UnicodeDecodeError) as error:
         if "quoted new lines" in str(error) and sheet.beyond is not None and "parallel" not in sheet.scan:
-            # Values with line breaks need a single-threaded scan. `replace` is safe: a CSV scan contains no column or
-            # file name.
+            # Quoted line breaks need a single-threaded scan. `replace` is safe: the scan has no name from the file.
             alone = sheet.scan.replace("null_padding", "parallel = false, null_padding")
             return read_prices(replace(sheet, scan=alone), choices, rows_most)
         raise unreadable(sheet.label, error) from error
@@ -192,7 +191,6 @@ class _Reader:
         return self._long(Table(self._sheet.label, named, rows), comma)
 
     def _long(self, table: Table, comma: bool | None) -> Prices:
-        """Build `Prices` from a table that has one price per row."""
         form, names, rows = self._form, self._sheet.names, table.rows
         price = names[form.prices[0]]
         if form.aside:
@@ -288,7 +286,6 @@ class _Reader:
             self._form = replace(form, prices=form.aside[:1], aside=())
 
     def _keep_span(self, time: tuple[str, str]) -> None:
-        """Restrict the scan to the rows within the chosen time span."""
         start, stop = self._choices.start, self._choices.stop
         if start is None and stop is None:
             return
@@ -426,8 +423,7 @@ class _Reader:
         except duckdb.ConversionException:
             if not sheet.is_text:
                 raise
-            # DuckDB 2 casts while it splits the rows, and fails where TRY_CAST should give NULL. trim() separates the
-            # two steps.
+            # DuckDB 2 casts while it splits rows, and fails where TRY_CAST should give NULL; trim() prevents that.
             trimmed = ", ".join(f"trim({column}) AS {column}" for column in sheet.identifiers)
             found = sheet.query(with_table(sql, f"(SELECT {trimmed} FROM {{}})")).fetchnumpy()
         return [found[f"v{place}"] for place in range(len(expressions))]
@@ -691,8 +687,7 @@ class _Reader:
         raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row + 1, column=name)
 
     def _check_no_value_beyond(self) -> None:
-        """Refuse a row with an extra separator, as in an unquoted 1,234.50, which would shift values between
-        columns."""
+        """Refuse a row with an extra separator, as in an unquoted 1,234.50, which would shift its values."""
         beyond = self._sheet.beyond
         if beyond is None:
             return

@@ -163,10 +163,7 @@ def _is_unix(text: str) -> bool:
 
 
 def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
-    """Identify the role of each column. Raises Unrecognised.
-
-    `sample` holds the first rows as text; `price` and `layout` are the user's choices.
-    """
+    """Identify each column's role from its name, the `sample` rows and the user's choices. Raises Unrecognised."""
     columns = _Columns(names, sample)
     time, clock = columns.time()
     others = [place for place in range(len(names)) if place not in (time, clock)]
@@ -265,8 +262,7 @@ class _Columns:
         self._sample = sample
 
     def find(self, wanted: Iterable[str]) -> int | None:
-        """Return the index of the first `wanted` name in the file. Raises Unrecognised if two columns have that
-        name."""
+        """Return the index of the first `wanted` name in the file. Raises Unrecognised if that name occurs twice."""
         for name in wanted:
             found = [place for place, plain in enumerate(self._plain) if plain == name]
             exact = [place for place in found if self._names[place] == name]

@@ -184,7 +184,7 @@ def check_parquet_size(connection: duckdb.DuckDBPyConnection, path: Path, budget
 
 
 def is_nested(kind: str) -> bool:
-    """Whether a DuckDB type holds several values, as a list does."""
+    """Return whether a DuckDB type holds several values, as a list does."""
     return kind.endswith("]") or kind.startswith(("STRUCT", "MAP", "UNION", "VARIANT"))
 
 

@@ -117,8 +117,7 @@ class BarFeed:
         if before is None:
             self._gaps[instrument].restart()
         if self.listings is not None:
-            # Binance streams empty bars in the status HALT, so an empty bar may indicate a halt and does not prove that
-            # one has ended.
+            # Binance streams empty bars during a HALT, so an empty bar may indicate a halt, but not its end.
             if self._is_halted(instrument):
                 if opened.bar[4] or before is None:
                     self.listings.doubt(instrument, "trade" if opened.bar[4] else "bar", may_be_back=True)

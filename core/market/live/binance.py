@@ -59,7 +59,7 @@ _INVALID_SYMBOL: Final = re.compile(r'"code":\s*-(1121|1100)\b')
 
 
 class BinanceMarket:
-    """Implements `core.market.live.source.MarketSource`."""
+    """The `core.market.live.source.MarketSource` for Binance Spot's own protocol."""
 
     def __init__(
         self,
@@ -93,7 +93,6 @@ class BinanceMarket:
         return await self._client.get(path, params, is_repeated=self._traded is not None)
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
-        """See `MarketSource.listings`."""
         try:
             info = await self._info(symbols)
         except SourceError as error:
@@ -133,7 +132,6 @@ class BinanceMarket:
         return now_ms
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
-        """See `MarketSource.bars`."""
         assert self._traded is not None
         asked = {"symbol": self._traded.symbols[instrument], "interval": self._step, "startTime": from_ms}
         limit = min(count + 1, PAGE)
@@ -163,7 +161,6 @@ class BinanceMarket:
     # Streams
 
     async def follow_bars(self, teller: BarTeller) -> None:
-        """See `MarketSource.follow_bars`."""
 
         def take(instrument: int, event: Mapping[str, Any]) -> None:
             kline = event["k"]

@@ -53,7 +53,6 @@ class LiveBooks:
         self.changes = 0
         """Incremented on every change of a book."""
         self.quoted: BookTeller = lambda instrument, bids, asks: None
-        """Called on every book update."""
 
     @property
     def is_fresh(self) -> bool:

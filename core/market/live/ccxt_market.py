@@ -34,7 +34,6 @@ from net.extras import install_command
 from net.transport.proxy import proxy_failure
 
 MARKETS_TIMEOUT_S: Final = 60.0
-"""Timeout for loading an exchange's list of markets."""
 SILENCE_S: Final = 120.0
 """Silence after which a stream fails. A stream without trades sends no data, but still responds to pings."""
 REQUEST_TIMEOUT_S: Final = WAIT_S_MAX + 20.0
@@ -82,7 +81,7 @@ def spot_market(exchange: Any, name: str, quote: str = "") -> dict[str, Any]:
 
 
 class CcxtMarket:
-    """Implements `core.market.live.source.MarketSource`."""
+    """The `core.market.live.source.MarketSource` for any exchange that ccxt can stream."""
 
     def __init__(
         self,
@@ -236,10 +235,7 @@ class CcxtMarket:
         return [market["symbol"] for market in self.facts["markets"]]
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
-        """See `MarketSource.bars`.
-
-        Exchanges omit bars without trades and choose their own page size, so more bars may follow any non-empty page.
-        """
+        """See `MarketSource.bars`. Exchanges omit empty bars and choose the page size, so more bars may follow."""
         name, length = self._names()[instrument], length_ms(self._step)
         limit = min(count + 1, self._exchange.feature_value(name, "fetchOHLCV", "limit") or PAGE_LEAST)
         rows = await self._ask(lambda: self._exchange.fetch_ohlcv(name, self._step, from_ms, limit))
@@ -281,7 +277,6 @@ class CcxtMarket:
         await self._follow(follow, teller.heard)
 
     async def follow_books(self, levels: int, told: BookTeller, heard: Callable[[], None]) -> None:
-        """See `MarketSource.follow_books`."""
         assert self._scale is not None
         scale, newest = self._scale, NewestLink()
 
@@ -340,7 +335,6 @@ class _Stream:
         self._first_heard_s = math.inf
 
     def delivered(self, instrument: int) -> None:
-        """Record that an update for the instrument has arrived."""
         self._missing.discard(instrument)
         self._alive()
 

@@ -73,8 +73,7 @@ class ExchangeClock:
         self._upper_ms = None
 
     def heard(self, sent_ms: int) -> None:
-        """Record a message's timestamp. The least delayed message sets the estimate; old ones expire, as clocks
-        drift."""
+        """Record a message's timestamp. The least delayed recent message sets the estimate, because clocks drift."""
         self._add_suspended_time()
         now_s = time.monotonic()
         offset_ms = sent_ms - now_s * 1e3

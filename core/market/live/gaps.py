@@ -20,7 +20,7 @@ class Gap:
     examined: int = 0
     """Before this step, each missing bar was requested without success, or the nodes agreed that it is unknown."""
     complete: int = 0
-    """Before this step, each bar is known or examined."""
+    """Before this step, every bar has arrived or is covered by `examined`."""
     due_ms: int = 0
     """The earliest time for the next request."""
     stalled_ms: int | None = None

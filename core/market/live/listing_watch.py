@@ -143,7 +143,6 @@ class ListingWatch:
         return self.listings
 
     async def run(self) -> NoReturn:
-        """Read the listings whenever a reading is due, until cancelled."""
         while True:
             if self.is_due:
                 with contextlib.suppress(SourceError):

@@ -100,7 +100,6 @@ class LiveBars:
             self.put(row, instrument, (before[3], before[3], before[3], before[3], 0))
 
     def bar(self, row: int, instrument: int) -> Bar | None:
-        """Return a bar if it is known."""
         if self.lacks(row, instrument) or (row < self.first and not self._history_known[row, instrument]):
             return None
         first, high, low, close, volume = self._row(row)[instrument].tolist()

@@ -18,7 +18,6 @@ class Pause:
     """A pause in requests, shared through a file because an exchange counts requests per address, not per process."""
 
     def __init__(self, file: Path | None = None) -> None:
-        """`file` is shared by the processes of a session."""
         self._file = file
         self._until_s = 0.0
         """End of this process's pause, on the monotonic clock."""

@@ -136,7 +136,6 @@ class RequestBudget:
         return bool(self._intervals or self._paused_until_ms)
 
     def limits(self, kind: Counted) -> list[Limit]:
-        """Return the known limits of one kind."""
         return [Limit(kind, each.length_ms, each.limit) for (of, _), each in self._intervals.items() if of == kind]
 
     def used(self, limit: Limit, now_ms: int) -> int:

@@ -1,6 +1,4 @@
-"""The interface to a live market source, for any protocol. Numbers are ticks and lots; times are Unix milliseconds on
-the exchange's clock.
-"""
+"""The interface to a live market source. Numbers are ticks and lots; times are the exchange's Unix milliseconds."""
 
 from __future__ import annotations
 
@@ -17,7 +15,7 @@ from core.market.spec import Instruments
 from net.bounded import shorten
 
 Level: TypeAlias = tuple[int, int]
-"""Price and quantity."""
+"""An order book level: (price in ticks, lots)."""
 Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 """Bids and asks, best first."""
 DELISTED: Final = "delisted"
@@ -111,10 +109,7 @@ class MarketSource(Protocol):
         """JSON data that `listings` fetched. A session stores it, so that its processes need not request it again."""
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
-        """Return the listings in the order of `symbols`.
-
-        Raises SourceError, or UnknownSymbolError for the first symbol that is not listed.
-        """
+        """Return the listings in order. Raises SourceError, or UnknownSymbolError for the first unlisted symbol."""
 
     async def clock_ms(self) -> int:
         """Return the exchange's time. Raises SourceError."""
@@ -177,7 +172,6 @@ class UnitScale:
     def book(
         self, instrument: int, bids: Sequence[Sequence[str | float]], asks: Sequence[Sequence[str | float]]
     ) -> tuple[list[Level], list[Level]]:
-        """Convert both sides of a book; see `levels`."""
         return self.levels(instrument, bids, 1), self.levels(instrument, asks, -1)
 
     def levels(self, instrument: int, rows: Sequence[Sequence[str | float]], side: int = 0) -> list[Level]:

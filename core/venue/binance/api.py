@@ -78,7 +78,6 @@ class ApiSession:
     """The API key that the connection logged on with, if any."""
     authorized_ms: int | None = None
     omits_responded: bool = False
-    """Whether the connection subscribed with `omitResponded`."""
     responded: dict[int, int] = field(default_factory=dict)
     """By order id, the number of the last event covered by a response. The server clears this after pushing."""
 
@@ -219,7 +218,6 @@ class SpotApi:
         }
 
     def is_public(self, method: str) -> bool:
-        """Return whether a method needs no signature."""
         return method in self._public
 
     def public(self, method: str, params: Params, now_ms: int) -> Any:
@@ -482,7 +480,6 @@ def _parse(text: bytes) -> dict[str, Any]:
 
 
 def is_new_order(text: bytes) -> bool:
-    """Return whether a WebSocket API request places an order."""
     try:
         return str(_parse(text).get("method")).removeprefix("v3/") == "order.place"
     except VenueReject:

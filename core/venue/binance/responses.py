@@ -31,7 +31,6 @@ _PERMISSIONS_PLACEHOLDER: Final = f'"permissionSets":"{_EVERY_PERMISSION}"'.enco
 
 
 def as_json(value: Any) -> bytes:
-    """Encode a response as JSON."""
     try:
         text = msgspec.json.encode(value)
     except (ValueError, OverflowError):
@@ -117,7 +116,6 @@ class Answers:
         }
 
     def _commission(self, trade: Traded) -> tuple[str, str]:
-        """Return the amount and the asset of a trade's commission."""
         if trade.commission_e8:
             return _e8_text(trade.commission_e8), self._asset(trade.commission_asset)
         return self.scale.quantum.text(trade.fee_quanta), self.scale.quote_asset
@@ -419,7 +417,6 @@ class Answers:
 
 
 def execution_type(event: VenueEvent, order: VenueOrder) -> str:
-    """Return Binance's execution type for an order's event."""
     if isinstance(event, Traded):
         return "TRADE"
     if isinstance(event, OrderAccepted):

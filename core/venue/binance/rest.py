@@ -87,7 +87,6 @@ class RestServer:
         return bound
 
     async def stop(self) -> None:
-        """Close every connection and the port."""
         if self._server is not None:
             self._server.close()
         for connection in list(self._connections):
@@ -233,8 +232,6 @@ class HttpError(ValueError):
 
 
 class HttpParser:
-    """Splits a byte stream into HTTP requests."""
-
     def __init__(self, *, upgrades: bool = False) -> None:
         """With `upgrades`, parsing stops at a WebSocket handshake, which is put in `upgrade` with all later bytes."""
         self._buffer = bytearray()
@@ -292,8 +289,6 @@ def response(status: int, body: bytes, headers: Mapping[str, str] | None = None,
 
 
 class HttpConnection(asyncio.Protocol):
-    """The server's end of one HTTP connection."""
-
     def __init__(
         self,
         answer: Callable[[RestRequest], HttpAnswer | Fate],

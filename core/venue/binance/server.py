@@ -32,8 +32,6 @@ ENGINE_TIMEOUT_S: Final = 10.0
 
 
 class _Client:
-    """One WebSocket connection and its session."""
-
     def __init__(self, faults: FaultSource, connection: WebSocketConnection, now_ms: int) -> None:
         self.session = ApiSession(
             shows_limits="returnRateLimits=false" not in connection.requested_query, opened_ms=now_ms
@@ -127,7 +125,6 @@ class VenueServer:
                 client.send(told)
 
     def accept(self) -> WebSocketConnection:
-        """Return the protocol for a new connection."""
         # origins=[None]: web pages must not be able to reach a venue on loopback.
         protocol = ServerProtocol(origins=[None], max_size=REQUEST_BYTES_MAX)
         connection = WebSocketConnection(protocol, self, PATH, STREAMS_PATH, COMBINED_PATH)
@@ -191,7 +188,6 @@ class VenueServer:
         self.on_failed(failure)
 
     def abort_links(self, reason: str) -> None:
-        """Drop every connection immediately."""
         for connection in list(self._connections):
             connection.abort(reason)
 

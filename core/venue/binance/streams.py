@@ -172,7 +172,6 @@ class MarketStreams:
             self._last.pop(stream, None)
 
     def forget(self, subscriber: Subscriber) -> None:
-        """Remove a closed connection's subscriptions."""
         if subscriber in self._listeners:
             for name in list(self._listeners[subscriber].streams):
                 self._leave(subscriber, name)

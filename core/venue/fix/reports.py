@@ -40,8 +40,6 @@ _REJECT_REASONS: Final = (("Duplicate order", 6), ("Invalid symbol", 1), ("insuf
 
 
 class FixReports:
-    """Builds the FIX message bodies for one market."""
-
     def __init__(self, scale: MarketScale) -> None:
         self._scale = scale
         self._refusals = itertools.count(time.time_ns())

@@ -164,7 +164,6 @@ class FixServer:
             connection.abort("dropped")
 
     def owners(self) -> set[int]:
-        """Return the accounts that have a connection."""
         return set(self._owners.values())
 
     def published(self, happened: list[Happened]) -> None:

@@ -81,7 +81,6 @@ class AddressBudget:
             return self._take(bucket, limits.limits(Counted.CONNECTIONS), 1)
 
     def note_failure(self) -> None:
-        """Note that this client's stream could not connect."""
         with self._counters.synced():
             self._failed_s = self._counters.now_s
 

@@ -28,8 +28,7 @@ class CcxtBudget:
     """The budget of one exchange, for any number of ccxt objects of one client."""
 
     def __init__(self, name: str, *, is_gateway: bool = False, is_urgent: Callable[[], bool] = lambda: False) -> None:
-        """`is_urgent` returns whether the current task is placing or cancelling an order; such requests ignore
-        pauses."""
+        """`is_urgent` returns whether the current task places or cancels an order; such requests ignore pauses."""
         self._name = name
         self._is_gateway = is_gateway
         self._is_urgent = is_urgent
@@ -41,8 +40,7 @@ class CcxtBudget:
         """The HTTP status of the latest response if that was an error; otherwise 0."""
 
     async def request(self, cost_s: float, unit_s: float) -> None:
-        """Wait until a request may be sent. Raises SourceError during a pause, or if market data would wait too
-        long."""
+        """Wait for a request's turn. Raises SourceError during a pause, or if market data would wait too long."""
         self._refuse_paused()
         deadline_s = time.monotonic() + WAIT_S_MAX
         wait_s = 0.0 if self._is_gateway else self.shared.queue(cost_s, WAIT_S_MAX)
