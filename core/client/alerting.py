@@ -53,7 +53,7 @@ WAITING_MAX: Final = KINDS_MAX
 LAST_WORD_S: Final = 3.0
 """How long a stopping recorder tries to send the last alerts; a supervisor kills it after 5 s."""
 GAP_S: Final = 1.0
-"""Time between two messages, which is Slack's limit. After each failure it doubles, up to `RETRY_S_MAX`."""
+"""Minimum time between two messages, which is Slack's limit. It doubles after each failure, up to `RETRY_S_MAX`."""
 RETRY_S_MAX: Final = 30.0
 ATTEMPTS_PER_TURN: Final = 3
 HEARTBEAT_S: Final = 30.0
@@ -66,7 +66,7 @@ class Message:
 
     alert: Alert
     left_out: int = 0
-    """Alerts since the last message that were not sent."""
+    """Number of alerts suppressed since the previous message."""
 
 
 class Allowance:
@@ -105,7 +105,7 @@ class Allowance:
 
 
 class Alerter:
-    """Queues alerts, and sends one after another until each is accepted. A slow receiver or disk delays no look."""
+    """Queues alerts and sends each until it is accepted. Sending and saving run in the background."""
 
     def __init__(
         self, target: str, minute_max: int, session: str, fail: Callable[[str], None], file: Path | None = None
@@ -144,7 +144,7 @@ class Alerter:
         self._failures, self._next_s = 0, 0.0
 
     def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], more: Iterable[Alert] = ()) -> None:
-        """Call once a second, and a last time when the swarm has stopped. The arguments are `AlertWatch.look`'s."""
+        """Check a snapshot for new alerts (`AlertWatch.look`). Call it every second, and after the swarm stops."""
         found = self.watch.look(snapshot, changed, time.time_ns(), more)
         self.ledger.tick(self.watch.standing)
         self.tell(found)
@@ -163,7 +163,7 @@ class Alerter:
         self._look.set()
 
     async def close(self) -> None:
-        """Give the last messages a moment to leave, and store the rest for the next start."""
+        """Try for `LAST_WORD_S` to send the waiting alerts, and store the rest for the next start."""
         self._is_closing = True
         self.tell(())
         with contextlib.suppress(TimeoutError):
@@ -176,7 +176,7 @@ class Alerter:
         await self._saving
 
     def _next(self) -> tuple[str, Entry] | None:
-        """Return the alert to send next. One that the receiver refused does not hold up the others."""
+        """Return the alert to send next, or None. Alerts that the receiver refused go last."""
         if not self._target or (self.peers is not None and not self.peers.may_send):
             return None
         is_full = self._allowance.is_full(time.monotonic())
@@ -249,7 +249,7 @@ class Alerter:
 
 
 class SessionAlerter:
-    """An `Alerter` and the heartbeat, following the session's settings while the swarm trades."""
+    """Runs an `Alerter` and the heartbeat, and reconfigures them whenever the session's settings file changes."""
 
     def __init__(self, session: Session, fail: Callable[[str], None]) -> None:
         self._session = session
@@ -265,7 +265,7 @@ class SessionAlerter:
 
     @property
     def alerter(self) -> Alerter:
-        """Return the alerter with the current settings. The first call creates it, and needs an event loop."""
+        """The alerter, updated to the current settings. The first access creates it, and needs an event loop."""
         if self._alerter is None:
             self._alerter = Alerter("", 1, self._session.directory.name, self._fail, queue_file(self._session))
         self._follow_settings(self._alerter)

@@ -27,14 +27,14 @@ from core.state.signed_changes import TradingState
 
 STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
-"""Twenty rounds of gossip."""
+"""How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
 FAILED, HALTED = "failed", "halted"
 NO_PRICES, ALL_HALTED, NODE_PRICES = "no prices", "all instruments halted", "prices of node"
 REQUESTS_REFUSED = "requests refused"
-"""The start of a kind that ends with the HTTP status, so that a ban after a 429 is a new alert."""
+"""Prefix of an alert kind that ends with the HTTP status, so that a ban after a 429 is a new alert."""
 _BANNED = 418
 _SILENCE_MS = 2_000
-"""A stream counts as silent if it has sent nothing for a step and this long."""
+"""A price stream counts as silent if it has sent nothing for one step plus this long."""
 _NAMED_MAX = 10
 
 
@@ -43,11 +43,11 @@ class Alert:
     severity: Severity
     text: str
     kind: str = ""
-    """Stays the same while the words change; empty for what passes by itself, which calls nobody to the screen."""
+    """Identifies the alert while its text changes. Empty for a transient alert, which notifies nobody."""
 
 
 def quorum(nodes: int, consensus: Consensus) -> int:
-    """Nodes that must agree: a majority in Raft, ceil((n + f + 1) / 2) with f = (n - 1) // 3 otherwise."""
+    """Return the quorum size: a majority in Raft, otherwise ceil((n + f + 1) / 2) with f = (n - 1) // 3."""
     if consensus is Consensus.RAFT:
         return nodes // 2 + 1
     faulty = (nodes - 1) // 3
@@ -55,7 +55,7 @@ def quorum(nodes: int, consensus: Consensus) -> int:
 
 
 def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
-    """Who votes, by the word of the node that is farthest; every node while none has said so."""
+    """Return the voters according to the reachable node that is furthest ahead; all nodes if none has reported."""
     told = [each.replica for each in snapshot.nodes if each.reachable and each.replica is not None]
     farthest = max(told, key=lambda replica: (replica.epoch, replica.commit_index), default=None)
     if farthest is not None and farthest.voters:
@@ -66,20 +66,20 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
     """Return the alerts, worst first. `drift` is the latest drift check; `mended` means failed strategies work again.
 
-    A swarm that has run no cycle yet is starting, which is no alarm unless it failed.
+    A swarm that has run no cycle yet is starting, and raises an alert only for a failure or a full disk.
     """
     if snapshot.program is not None:
         return tuple(_of_program(snapshot, snapshot.program, now_ns))
     found: list[Alert] = []
     if has_failed(snapshot):
-        # The supervisor says so, or its place does: nobody starts a process again now.
+        # Reported by the supervisor, or by the monitor if the supervisor is gone. No process will be restarted.
         found.append(Alert(Severity.ERROR, plain(snapshot.phase), FAILED))
     elif disk := full_disk_in(snapshot.phase):
         found.append(Alert(Severity.ERROR, plain(disk), "full disk"))
     if not snapshot.cycles_total:
         return tuple(found)
     if snapshot.phase.startswith("stopped"):
-        # every other alarm would tell of the same
+        # Every other alert would only be a consequence of the stop.
         return (Alert(Severity.WARNING, "the swarm was stopped: the figures shown are final"),)
     if snapshot.phase.startswith("stopping"):
         return (*found, Alert(Severity.WARNING, "the swarm is being stopped"))
@@ -112,7 +112,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(each for each in strategy_faults(snapshot.nodes) if not (mended and each.startswith(NO_SIGNALS)))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
-    found += _accusations(snapshot)  # these stay, and must not hide what is wrong now
+    found += _accusations(snapshot)  # these are permanent, so they come after the current problems
     if snapshot.venue is VenueState.RECONCILING:
         found.append(
             Alert(Severity.WARNING, "venue is back: comparing orders with its book; trading resumes when they agree")
@@ -163,7 +163,7 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
 
 
 def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
-    """A live market as the leader sees it, or who is there; None for a recorded one."""
+    """Return the live market's status as seen by the leader, or else by another node; None on a recording."""
     told = [node for node in snapshot.nodes if node.market is not None]
     told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
     return told[0].market if told else None
@@ -225,7 +225,7 @@ def _about_the_others(snapshot: SwarmSnapshot, market: MarketStatus) -> str:
 
 
 def _refusals(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Return one alert for all nodes if the exchange refuses requests for market data. A ban comes first."""
+    """Return one alert for all nodes if the exchange refuses requests for market data. A ban takes precedence."""
     markets = [node.market for node in snapshot.nodes if node.reachable and node.market is not None]
     refusals = [(each.refusal_status, each.refusal_pause_s) for each in markets if each.refusal_pause_s]
     if not refusals:
@@ -241,7 +241,7 @@ def _refusals(snapshot: SwarmSnapshot) -> list[Alert]:
 
 
 def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
-    """What is wrong with a live market: by instrument, by node, and cycles that outlast their steps."""
+    """Return the alerts about a live market: instruments, nodes' feeds, and cycles that outlast their step."""
     market = market_of(snapshot)
     found = [] if market is None else _instruments(snapshot, market)
     found += _refusals(snapshot)
@@ -264,12 +264,12 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
 
 
 def has_failed(snapshot: SwarmSnapshot) -> bool:
-    """Whether the swarm could not be started or kept up; `phase` says why."""
+    """Return whether the swarm could not be started or kept running. `snapshot.phase` gives the reason."""
     return snapshot.phase.startswith("failed")
 
 
 def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
-    """Nodes that f + 1 others hold signed proof against, each with its accusers: one of them at least is honest."""
+    """Return the accusers of each node against which f + 1 nodes, and so an honest one, hold signed proof."""
     found: dict[int, list[int]] = {}
     for node in snapshot.nodes:
         for accusation in node.accusations:
@@ -280,7 +280,7 @@ def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
 
 
 def _accusations(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Evidence does not go away: these stay as long as a node that keeps it is known."""
+    """Return the alerts about misbehaving nodes. They last as long as a node that holds the evidence is known."""
     proven = accused(snapshot)
     found = []
     for culprit, accusers in sorted(proven.items()):
@@ -304,7 +304,7 @@ def _accusations(snapshot: SwarmSnapshot) -> list[Alert]:
 
 
 def _disagreements(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Two nodes that applied the same entries and hold different states: this must never be."""
+    """Return an alert for nodes that applied the same entries but hold different states, which must never happen."""
     pairs = {
         (min(node.node, peer), max(node.node, peer)): index
         for node in snapshot.nodes

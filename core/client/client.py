@@ -1,4 +1,4 @@
-"""A monitor's connection to a running swarm: what it sees (`core.client.link`), and what its operator may command."""
+"""A monitor's connection to a running swarm: the read-only link (`core.client.link`) plus the operator's commands."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ GATEWAY_LINK_S = 1.0
 """How long to wait for a gateway's link if the swarm responds sooner."""
 
 RESOLVE_TIMEOUT_S = 45.0
-"""A lookup may wait about 25 s for trades that the venue lists late."""
+"""Timeout for resolving an order. The gateway may wait about 25 s for trades that the venue lists late."""
 
 COMMIT_S = 20.0
 """How long to wait for a change of the trading state to be committed; a leader without a quorum never responds."""
@@ -73,26 +73,26 @@ CLAIM_TIMEOUT_S = 5.0
 DATES_TIMEOUT_S = 1.0
 
 PRESS_AGAIN_S = 10.0
-"""A key is answered at the next cycle boundary, and a cycle of plain Python DTW takes seconds."""
+"""How long a command is retried. Toggles apply at a cycle boundary, and a cycle with plain Python DTW takes seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class TradingAnswer:
-    """What became of a change of the trading state, in sentences."""
+    """The outcome of a change of the trading state, as one sentence each for the gateway and the swarm."""
 
     gateway: str
     swarm: str
     orders_sent: int | None
-    """Orders that the gateway had sent when it answered; None where it did not."""
+    """Number of orders that the gateways had sent when they responded; None if none responded."""
     unconfirmed: tuple[str, ...] | None = None
     """Names of the gateways that did not confirm the change; None if the session has only one gateway."""
 
 
 class SwarmClient(SwarmLink):
-    """One attached monitor."""
+    """A connection to a swarm that can also send an operator's commands."""
 
     def __init__(self, session: Session | RemotePlace, **link: Unpack[LinkOptions]) -> None:
-        """Raises as `SwarmLink`, whose keywords these are."""
+        """Take the same arguments as `SwarmLink`, and raise the same errors."""
         super().__init__(session, **link)
         self._changing = asyncio.Lock()
         self._claim: Claim | None = None
@@ -109,7 +109,7 @@ class SwarmClient(SwarmLink):
     # Control
 
     async def take_control(self) -> str:
-        """Claim control on every node, whoever has it; returns what happened. Raises SessionError where refused."""
+        """Take control on every node, even from another operator, and describe the result. Raises SessionError."""
         if self.read_only:
             raise SessionError(READ_ONLY)
         await self._hear_dates()
@@ -117,20 +117,20 @@ class SwarmClient(SwarmLink):
         return await self._tell_claim(self._claim)
 
     async def give_up_control(self) -> str:
-        """Leave control to whoever acts next. Raises SessionError where nobody hears it."""
+        """Give up control, so that any operator may act. Raises SessionError if no node accepts the request."""
         self._claim = None
         return await self._tell_claim(Claim(self._news.dates.for_claim(self.identity.id), False, _label()))
 
     async def take_control_if_free(self) -> None:
-        """Once the swarm has been heard: claim control, unless somebody has it."""
+        """Wait for the first status from a node, and then take control unless another operator has it."""
         while not self._news.epochs():
             await asyncio.sleep(FOLLOW_INTERVAL_S)
         if self.holder() is None:
-            with contextlib.suppress(SessionError):  # nobody hears it: then nobody is in control, and all may act
+            with contextlib.suppress(SessionError):  # if no node gets the claim, every operator may still act
                 await self.take_control()
 
     async def _tell_claim(self, claim: Claim) -> str:
-        """To every node that is there; a node that comes back is told when it is linked."""
+        """Send a claim to all connected nodes. The others receive it when they connect (`_greet`)."""
         nodes = sorted(peer for peer in self._news.connected if peer < GATEWAY_ID)
         asked = (self._ask(node, Control.CLAIM, claim.to_dict(), CLAIM_TIMEOUT_S) for node in nodes)
         replies = await asyncio.gather(*asked)
@@ -148,7 +148,7 @@ class SwarmClient(SwarmLink):
     # Toggles
 
     async def press(self, key: str) -> str:
-        """Change the toggles as the key says; returns what happened, in a sentence."""
+        """Change the toggle or preset of `key`, and return the outcome in a sentence."""
         if self.read_only:
             return f"{key} was not sent: {READ_ONLY}"
         if key not in TOGGLE_KEYS:
@@ -159,9 +159,9 @@ class SwarmClient(SwarmLink):
             return f"{key}: {error}"
 
     async def set_toggles(self, toggles: Toggles) -> str:
-        """Have the swarm run under exactly these toggles; returns what happened, in a sentence.
+        """Set exactly these toggles, and return the outcome in a sentence.
 
-        Raises SessionError when this monitor is read-only or not in control, or the swarm cannot run under them.
+        Raises SessionError if this monitor is read-only or not in control, or if the swarm cannot run with them.
         """
         if self.read_only:
             raise SessionError(READ_ONLY)
@@ -177,14 +177,14 @@ class SwarmClient(SwarmLink):
         return sign_toggles(toggles, epoch, signed_ns, self.identity.id, self.identity.sign)
 
     async def _hear_dates(self) -> None:
-        """Give everybody who is linked a moment to tell which dates it has obeyed (`core.client.dates`)."""
+        """Wait briefly for the connected members to report their latest applied timestamps (`core.client.dates`)."""
         deadline = time.monotonic() + DATES_TIMEOUT_S
         news = self._news
         while not (news.dates.are_known() and news.has_heard(news.connected)) and time.monotonic() < deadline:
             await asyncio.sleep(0.02)
 
     async def _ask_leader_until_taken(self, kind: Control, values: dict[str, Any]) -> Any:
-        """The answer, a dict, or a sentence where there is none."""
+        """Send a request to the leader, retrying while that is safe. Return its response, or a text if none came."""
         reply = await self.ask_leader(kind, values)
         deadline = time.monotonic() + PRESS_AGAIN_S
         while is_to_be_repeated(kind, reply) and time.monotonic() < deadline:
@@ -193,10 +193,10 @@ class SwarmClient(SwarmLink):
         return reply
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        """Sample the leader's event loop for `seconds` and write the whole snapshot folder below `directory`.
+        """Sample the leader's event loop for `seconds`, and write a snapshot folder below `directory`.
 
-        A read-only monitor writes all but the profile: sampling slows the leader. Raises SessionError when no leader
-        answers, or another monitor is in control.
+        A read-only monitor omits the profile, because sampling slows the leader. Raises SessionError if no leader
+        responds, or if another monitor is in control.
         """
         before = self.snapshot()
         files = {"trace.json": (await asyncio.to_thread(chrome_trace, await self.trace())).encode()}
@@ -213,12 +213,10 @@ class SwarmClient(SwarmLink):
         second: Toggles,
         tell: Callable[[str], None],
     ) -> tuple[Path, PairDiff]:
-        """Export like `export_profile`, adding the leader's profile under both settings and their difference by
-        function.
+        """Export like `export_profile`, with a profile for each of two sets of toggles and their difference.
 
-        `tell` gets a sentence where the swarm does not go back to the toggles that it had.
-
-        Raises SessionError, TimeoutError or ValueError where a profile does not come about.
+        `tell` receives a message if the original toggles cannot be restored. Raises SessionError, TimeoutError or
+        ValueError if a profile cannot be taken.
         """
         before = self.snapshot()
         one, other = await take_pair(self, first, second, seconds, tell)
@@ -228,12 +226,12 @@ class SwarmClient(SwarmLink):
         return folder, diff
 
     async def profile(self, seconds: float) -> dict[str, Any]:
-        """Sample the leader's loop: `files` by name, `decisions` that were committed meanwhile. Raises SessionError."""
+        """Profile the leader; return `files` by name and the number of `decisions` committed. Raises SessionError."""
         from core.client.profile_rendering import render_in_child  # Most commands do not need pyinstrument.
 
         request = {"seconds": seconds, "raw": True}
         reply = obeyed(await self.ask_leader(Control.PROFILE, request, timeout_s=seconds + 60))
-        # A node of an earlier release sends rendered files, which hide our own code. Its session is among them.
+        # A node of an earlier release sends rendered files that hide our own code, so render its raw session again.
         samples: bytes = reply.get("samples", b"")
         samples = samples or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
         try:
@@ -242,7 +240,7 @@ class SwarmClient(SwarmLink):
             raise SessionError(str(error)) from None
 
     async def time_spans(self, on: bool) -> str:
-        """Have the leader time its spans, or only its cycles. Raises SessionError."""
+        """Turn the leader's span timers on or off; whole cycles are always timed. Raises SessionError."""
         return str(obeyed(await self.ask_leader(Control.TIMERS, {"on": on}))["text"])
 
     def _known_settings(self) -> Settings:
@@ -251,10 +249,10 @@ class SwarmClient(SwarmLink):
     async def change_trading(
         self, state: TradingState, reason: str, on_gateway: Callable[[str], None] | None = None
     ) -> TradingAnswer:
-        """Sign a change of the trading state, and send it to every gateway and the leader at once.
+        """Sign a change of the trading state, and send it to every gateway and to the leader concurrently.
 
-        `on_gateway` gets each gateway's answer as it comes: the swarm's may take longer. Raises SessionError before
-        the monitor has connected, and when it is read-only.
+        `on_gateway` receives each gateway's response immediately, since the leader's may take longer. Raises
+        SessionError if the monitor is read-only or not yet connected.
         """
         if self.read_only:
             raise SessionError(READ_ONLY)
@@ -272,7 +270,7 @@ class SwarmClient(SwarmLink):
             return reply
 
         told: dict[int, Any] = {}
-        while new := [each for each in self._news.gateways.known if each not in told]:  # the roster may catch up
+        while new := [each for each in self._news.gateways.known if each not in told]:  # the roster may add gateways
             told |= zip(new, await asyncio.gather(*map(tell, new)), strict=True)
             await asyncio.wait([committing])
         replies = {gateway: told[gateway] for gateway in self._news.gateways.known}
@@ -293,8 +291,10 @@ class SwarmClient(SwarmLink):
         return {"change": encode_trading(sign_trading(state, pressed_ns, identity.id, reason, identity.sign))}
 
     async def _commit_trading(self, state: TradingState, reason: str) -> Any:
-        """The leader's answer. Where a change of a later date keeps trading looser, this one is signed again: the
-        gateway has obeyed it, and nobody may read that the swarm trades.
+        """Have the leader commit a change of the trading state, and return its response.
+
+        If a change with a later timestamp keeps trading less restricted, this one is signed again. The gateway has
+        already applied it, so the swarm must not appear to be trading.
         """
         await self._hear_dates()
         deadline = time.monotonic() + PRESS_AGAIN_S
@@ -309,14 +309,14 @@ class SwarmClient(SwarmLink):
         return reply
 
     async def trade_on(self, cycles: int) -> None:
-        """Have a swarm that rests after so many cycles rest only after `cycles`; it may be said again and again."""
+        """Raise the swarm's cycle limit to `cycles`, if it has a limit. Safe to repeat."""
         nodes = [node for node in self._news.connected if node < GATEWAY_ID]
         await asyncio.gather(*(self._ask(n, Control.CYCLES, {"cycles": cycles}, CLAIM_TIMEOUT_S) for n in nodes))
 
     async def change_limits(self, limits: Limits) -> str:
-        """Sign new limits and have the swarm commit them; what became of it, in a sentence.
+        """Sign new limits, have the swarm commit them, and return the outcome in a sentence.
 
-        Raises SessionError before the monitor has connected, when it is read-only, and where the swarm refuses them.
+        Raises SessionError if the monitor is read-only or not yet connected, or if the swarm refuses them.
         """
         if self.read_only:
             raise SessionError(READ_ONLY)
@@ -356,9 +356,9 @@ class SwarmClient(SwarmLink):
     # Faults
 
     async def kill_node(self, node: int) -> str:
-        """SIGKILL a node or gateway; the supervisor will restart it. Returns what happened, in a sentence.
+        """Kill a node or gateway with SIGKILL, and return the outcome in a sentence. The supervisor restarts it.
 
-        Raises SessionError when no such process runs on this machine.
+        Raises SessionError if no such process runs on this machine.
         """
         self._signal(node, signal.SIGKILL)
         self._place.add_event(Severity.WARNING, f"injected fault: {peer_name(node)} was killed")
@@ -367,9 +367,9 @@ class SwarmClient(SwarmLink):
         return f"{peer_name(node)} was killed; the supervisor will restart it"
 
     async def set_fault(self, node: int, fault: Fault) -> str:
-        """Have a node do wrong on purpose, or right again; every caption says so meanwhile. Returns what happened.
+        """Inject a fault into a node, or clear it with `Fault.NONE`, and return the outcome in a sentence.
 
-        Raises SessionError when the node does not take it.
+        The captions name the fault while it lasts. Raises SessionError if the node does not accept the request.
         """
         if self.read_only:
             raise SessionError(READ_ONLY)
@@ -385,7 +385,7 @@ class SwarmClient(SwarmLink):
         deadline = time.monotonic() + PRESS_AGAIN_S
         reply = await self._ask(node, Control.FAULT, {"fault": fault.value})
         while not isinstance(reply, dict) and time.monotonic() < deadline:
-            # A process that just went on has its links to make again.
+            # A process that has just been resumed must reconnect first.
             await asyncio.sleep(0.2)
             reply = await self._ask(node, Control.FAULT, {"fault": fault.value})
         text = str(obeyed(reply)["text"])
@@ -442,7 +442,7 @@ async def attached(session: Session, timeout_s: float, *, read_only: bool = Fals
 
 
 def _label() -> str:
-    """Who sits at this monitor: `ann@desk`."""
+    """Return this monitor's `user@host`, such as `ann@desk`."""
     try:
         user = getpass.getuser()
     except (KeyError, OSError):
@@ -452,7 +452,7 @@ def _label() -> str:
 
 
 SIGN_AGAIN_S = 10.0
-"""Another epoch may begin while what was signed for this one waits for a cycle boundary."""
+"""How long to keep re-signing a toggle change that a new epoch invalidated."""
 
 
 async def change_toggles(
@@ -460,11 +460,11 @@ async def change_toggles(
     sign: Callable[[Toggles, Epoch], ToggleChange],
     change: Callable[[Toggles], Toggles],
 ) -> str:
-    """Have the swarm run under what `change` makes of its toggles; returns what happened, in a sentence.
+    """Apply `change` to the swarm's current toggles, and return the outcome in a sentence.
 
-    What another epoch overtakes is made and signed anew over that one, for `SIGN_AGAIN_S`. `ask_leader` answers with a
-    dict, or with a sentence where there is no answer. Raises SessionError where the swarm refuses, or cannot run so;
-    what `change` raises.
+    If a new epoch invalidates the change, it is computed and signed again, for up to `SIGN_AGAIN_S`. `ask_leader`
+    returns a dict, or a sentence if there is no response. Raises SessionError if the swarm refuses the change or cannot
+    run with it; errors of `change` propagate.
     """
     deadline = time.monotonic() + SIGN_AGAIN_S
     while True:
@@ -472,8 +472,8 @@ async def change_toggles(
         if not isinstance(running, dict):
             return str(running)
         epoch = epoch_from_dict(obeyed(running))
-        # A node that lies about the mode gets an order that counts nowhere, since it covers the lie. So what is wanted
-        # is made for this very epoch, and not kept for another one.
+        # The signature covers the reported mode, so if a node lies about it, the signed change is valid nowhere. For
+        # the same reason the wanted toggles are computed for this epoch only, and not reused for another.
         wanted = change(replace(from_dict(running["toggles"]), consensus=CONSENSUS_OF[epoch.mode]))
         try:
             signed = encode_toggles(sign(wanted, epoch))
@@ -488,11 +488,11 @@ async def change_toggles(
 
 CHANGE_ATTEMPTS = 5
 REFUSED_AGAIN_S = 1.0
-"""How long to wait before a refused change is submitted again: nodes gossip twice a second which rules they know."""
+"""Delay before a refused membership change is resubmitted. Nodes gossip their log versions twice per second."""
 
 
 async def running_epoch(client: SwarmClient) -> Epoch:
-    """The epoch that the leader is in. Raises SessionError when no leader answers."""
+    """Return the leader's current epoch. Raises SessionError if no leader responds."""
     deadline = time.monotonic() + REPLY_TIMEOUT_S
     while client.snapshot().leader is None and time.monotonic() < deadline:
         await asyncio.sleep(0.05)
@@ -503,7 +503,7 @@ async def running_epoch(client: SwarmClient) -> Epoch:
 
 
 def _next_leader(snapshot: SwarmSnapshot, members: Membership) -> int | None:
-    """Return who should lead after a change of the members. Without a name, trading waits for an election."""
+    """Return the node that should lead after a membership change. With None, trading waits for an election."""
     if snapshot.leader in members.voters:
         return snapshot.leader
     reached = {each.node: each.replica.commit_index for each in snapshot.nodes if each.reachable and each.replica}
@@ -513,11 +513,11 @@ def _next_leader(snapshot: SwarmSnapshot, members: Membership) -> int | None:
 async def change_members(
     client: SwarmClient, change: Callable[[Membership], Membership], rules: int | None = None
 ) -> None:
-    """Sign a change of the membership, submit it, and wait until an epoch of those members runs. `rules` begin with
-    that epoch; None keeps the rules of the running one.
+    """Sign and submit a membership change, and wait until an epoch with the new members has begun.
 
-    If another epoch begins first, the change is made again for that one. Raises SessionError if the change does not
-    succeed, MembershipError for a change that the mode or the rules do not allow.
+    `rules` is that epoch's log version; None keeps the current one. If another epoch begins first, the change is made
+    again for it. Raises SessionError if the change fails, and MembershipError if the consensus mode or the log version
+    does not allow it.
     """
     identity, reason = client.identity, "see the event log"
     for _ in range(CHANGE_ATTEMPTS):
@@ -530,7 +530,7 @@ async def change_members(
         payload = sign_change(epoch, after, hint, identity.id, identity.sign, later_rules)
         reply = await client.ask_leader(Control.CHANGE_MEMBERS, {"change": payload})
         if isinstance(reply, dict) and reply.get("refused"):
-            reason = str(reply["text"])  # another epoch began first, or a node has not reported its rules yet
+            reason = str(reply["text"])  # another epoch began first, or a node has not reported its log version yet
             await asyncio.sleep(REFUSED_AGAIN_S)
             continue
         deadline = time.monotonic() + REPLY_TIMEOUT_S

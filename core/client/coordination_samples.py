@@ -15,20 +15,20 @@ from core.tracing.cycle_trace import SwarmTrace
 
 INTERVAL_S: Final = 5.0
 CYCLES_BACK: Final = 3
-"""A sample reaches back to the start of this many cycles before the last snapshot."""
+"""Number of cycles before the latest snapshot that a sample covers."""
 CYCLES_PER_SAMPLE: Final = 8
 SETTINGS_KEPT: Final = 16
 
 
 class CoordinationSampler:
-    """Keeps running totals for each combination of toggles."""
+    """Samples the parts of coordination time, and keeps running totals for each combination of toggles."""
 
     def __init__(self, recent_trace: Callable[[int], Awaitable[SwarmTrace]]) -> None:
         """`recent_trace(ns)` fetches what the nodes did in the last `ns` nanoseconds."""
         self._recent_trace = recent_trace
         self._totals: dict[Toggles, CoordinationSample] = {}
         self._waiting: dict[int, list[float]] = {}
-        """The parts of each traced cycle, in ms, until its record says which toggles it ran with."""
+        """The parts of each traced cycle, in ms, kept until the cycle's record arrives with its toggles."""
         self._last_cycle = 0
         self._due_s = 0.0
         self._task: asyncio.Task[None] | None = None

@@ -1,7 +1,7 @@
 """Converts cycle records to the columns of a recording's `cycles` table, and back.
 
-The swarm's spans have columns under their own names. A program's span names are outside text, so its columns are
-numbered (`span_3_inclusive_ms`), and the table `spans` says which span has which number.
+The columns of the swarm's spans are named after them. A program's span names are untrusted text, so its columns are
+numbered (`span_3_inclusive_ms`), and the table `spans` maps the numbers to names.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ SCALARS = (
 _PROGRAM_SCALARS: Final = ("cycle", "started_ns", "wall_ms", "untimed_ms")
 
 NULLABLE: Final = ("cpu_ms", "run_queue_ms")
-"""Columns of a cycle that are NULL where the figure was not measured."""
+"""Columns that are NULL for a cycle in which the value was not measured."""
 
 ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
 
 SPANS_TABLE: Final = "spans"
-"""Only a program's recording has this table."""
+"""Name of the table of spans, which only a program's recording has."""
 
 
 def _prefixes(tree: SpanTree) -> Sequence[str]:
@@ -70,7 +70,7 @@ def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
 
 
 def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
-    """Build records from whole columns; a dictionary per row took 150 ms for a screen's 2,000."""
+    """Build cycle records from whole columns. Going through a dictionary per row takes 150 ms for 2,000 cycles."""
     count = len(columns["cycle"])
     lacking = np.zeros(count)  # recordings of older releases lack the newest columns
     scalars = [columns.get(name, lacking.astype(np.int64)).tolist() for name in SCALARS]
@@ -102,7 +102,7 @@ def _own_spans(text: str | None) -> tuple[OwnSpan, ...]:
 
 
 def write_tree(database: duckdb.DuckDBPyConnection, tree: SpanTree) -> None:
-    """Store a program's spans in place of those stored before."""
+    """Replace the stored spans of a program."""
     database.execute(
         f"CREATE OR REPLACE TABLE {SPANS_TABLE} (span BIGINT, name VARCHAR, parent VARCHAR, meaning VARCHAR,"
         ' file VARCHAR, line BIGINT, "overlaps" BOOLEAN)'

@@ -3,7 +3,7 @@
 The swarm applies a signed change only if its timestamp is newer than the previous one, which prevents replay. Using
 only the local clock would lock an operator out if that clock were set back, or if another operator's ran fast. So the
 nodes and the gateway report the last timestamps they applied, and their current time. A lying node cannot push
-timestamps ahead: a timestamp counts only if so many report it, or a later one, that at least one of them is honest.
+timestamps ahead: a timestamp counts only if f + 1 nodes report it or a later one.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ VOTERS_MIN: Final = 4
 
 
 class SwarmDates:
-    """What one monitor has heard of the swarm's dates, and the last that it gave."""
+    """Tracks the timestamps that the swarm has applied, and issues increasing ones for a monitor to sign."""
 
     def __init__(
         self, clock: Callable[[], float] = time.monotonic, wall_clock_ns: Callable[[], int] = time.time_ns
@@ -29,25 +29,25 @@ class SwarmDates:
         self._wall_clock_ns = wall_clock_ns
         self._told: dict[int, tuple[NodeReport, float]] = {}
         self.gateway_ns = 0
-        """The date of the change of the trading state that the gateway obeyed last; it may be in no log yet."""
+        """Timestamp of the last trading state change that a gateway applied. It may not be in the log yet."""
         self._last_ns = 0
 
     def hear(self, node: int, report: NodeReport) -> None:
-        """`node` is who sent it: whom the report names is its own word."""
+        """Store a node's report. `node` is the authenticated sender, since the id inside the report could be false."""
         self._told[node] = report, self._clock()
 
     def are_known(self) -> bool:
-        """Whether enough nodes have told theirs."""
+        """Return whether at least f + 1 nodes have reported their timestamps."""
         return len(self._told) > self._faults()
 
     def for_change(self, signer: int) -> int:
-        """The date of a signed change. Operators who sign at the same moment get different ones."""
+        """Return the timestamp for a signed change. Operators who sign at the same moment get different ones."""
         return self._after(
             max(self._vouched(report.signed_ns for report, _ in self._told.values()), self.gateway_ns), signer
         )
 
     def for_claim(self, signer: int) -> int:
-        """The date of a claim to control."""
+        """Return the timestamp for a claim to control."""
         return self._after(self._vouched(report.claimed_ns for report, _ in self._told.values()), signer)
 
     def _after(self, latest_ns: int, signer: int) -> int:
@@ -55,13 +55,13 @@ class SwarmDates:
         return self._last_ns
 
     def _now_ns(self) -> int:
-        """The time by the nodes' clocks, the one in the middle."""
+        """Return the median time of the nodes' clocks, or the local time until enough nodes have reported."""
         now = self._clock()
         times = sorted(r.told_ns + int((now - heard) * 1e9) for r, heard in self._told.values() if r.told_ns)
         return times[(len(times) - 1) // 2] if times and self.are_known() else self._wall_clock_ns()
 
     def _vouched(self, dates: Iterable[int]) -> int:
-        """The latest that an honest node has named, or a later one."""
+        """Return the (f + 1)-th latest timestamp, which cannot exceed every honest node's; 0 if there are too few."""
         latest_first = sorted(dates, reverse=True)
         faults = self._faults()
         return latest_first[faults] if len(latest_first) > faults else 0

@@ -1,4 +1,4 @@
-"""What a monitor knows about the gateways: which one is active, and how each answered the kill switch."""
+"""A monitor's view of the gateways: which one is active, and how each responded to the kill switch."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class GatewayNews:
         """The latest report of the newest generation; its totals stay valid while no gateway is active."""
 
     def hear(self, gateway: int, report: GatewayReport) -> bool:
-        """Store a report. Return whether its orders count, which those of a replaced generation do not."""
+        """Store a report. Return whether its orders count: not if it is from a standby or a replaced generation."""
         self._reports[gateway] = report
         if report.standby or (self.trading is not None and report.generation < self.trading.generation):
             return False

@@ -1,7 +1,7 @@
 """The read-only part of a connection to a running swarm.
 
-It connects to every node and the gateway, keeps what they push (`core.client.pushes`), and returns it as one immutable
-snapshot. It also follows the session's files, or whatever else its place offers (`core.client.place`). Disconnecting
+It connects to every node and gateway, keeps what they push (`core.client.pushes`), and returns it as one immutable
+snapshot. It also follows the session's files, if there are any on this machine (`core.client.place`). Disconnecting
 changes nothing in the swarm.
 """
 
@@ -39,13 +39,13 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 REPLY_TIMEOUT_S = 60.0
 
 REACH_S = 4.0
-"""How long a command waits for a member's link before it gives that member up."""
+"""How long a command waits for a member's link before it considers that member unreachable."""
 
 STOPPING_S = 60.0
-"""How long a recorder that was told to stop waits for the other members to end."""
+"""How long a recorder that received a stop request waits for the other members to end."""
 
 REPEATABLE: Final = frozenset({Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS})
-"""Repeating these changes nothing more, so they are repeated if an answer was lost."""
+"""Idempotent requests, which are repeated if the response was lost."""
 
 
 class UnreachableError(SessionError):
@@ -53,15 +53,15 @@ class UnreachableError(SessionError):
 
 
 class NotTaken(str):
-    """Returned in place of an answer: nobody got the question, so it may be asked again."""
+    """An error text returned in place of a response: the request was not delivered, so it can safely be repeated."""
 
 
 class LinkLost(str):
-    """Returned in place of an answer: it is unknown whether the question arrived."""
+    """An error text returned in place of a response: the link was lost, and the request may or may not have arrived."""
 
 
 class Questions:
-    """Questions to nodes and gateway: matches each answer to its question by a number."""
+    """Sends requests to nodes and gateways, and matches the responses to them by request id."""
 
     def __init__(self) -> None:
         self.endpoint: Endpoint | None = None
@@ -69,19 +69,19 @@ class Questions:
         self._numbers = itertools.count(1)
 
     def answered(self, message: Application) -> None:
-        """A `Control.REPLY` has arrived."""
+        """Resolve the request that a `Control.REPLY` belongs to."""
         _, future = self._replies.get(message.request_id, (0, None))
         if future is not None and not future.done():
             future.set_result(unpack(message.body))
 
     def link_lost(self, peer: int) -> None:
-        """Question or answer may have gone with the link: whoever asked `peer` need not wait any longer."""
+        """Resolve all pending requests to `peer` with `LinkLost`."""
         for asked, future in self._replies.values():
             if asked == peer and not future.done():
                 future.set_result(LinkLost(f"the link to {peer_name(peer)} was lost before it answered"))
 
     async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
-        """The answer of a node or the gateway, a dict, or a sentence that says why there is none."""
+        """Send a request and return the response, a dict, or else a sentence that explains why there is none."""
         if self.endpoint is None:
             return "not connected yet"
         name = peer_name(peer)
@@ -100,7 +100,7 @@ class Questions:
 
 
 def obeyed(reply: Any) -> dict[str, Any]:
-    """The answer of a node that did what it was asked. Raises SessionError with its reason where it did not."""
+    """Return `reply` if it is a successful response. Otherwise raise SessionError with the reason."""
     if not isinstance(reply, dict):
         raise SessionError(str(reply))
     if reply.get("refused"):
@@ -109,7 +109,7 @@ def obeyed(reply: Any) -> dict[str, Any]:
 
 
 def is_to_be_repeated(kind: Control, reply: Any) -> bool:
-    """Whether the same question may still be answered: nobody took it, or the answer was lost and twice is once."""
+    """Return whether to retry a request: it was not accepted, or it is idempotent and its response was lost."""
     if isinstance(reply, LinkLost):
         return kind in REPEATABLE
     return isinstance(reply, NotTaken) or (isinstance(reply, dict) and bool(reply.get("again")))
@@ -132,7 +132,7 @@ PROCESS_TIMEOUT_S = 5.0
 
 
 class LinkOptions(TypedDict, total=False):
-    """Keywords of a `SwarmLink`, as it tells of them."""
+    """The keyword arguments of `SwarmLink`; see its constructor."""
 
     owns_swarm: Required[bool]
     keep_cycles: int
@@ -143,7 +143,7 @@ class LinkOptions(TypedDict, total=False):
 
 
 class SwarmLink:
-    """Hears everybody, asks, and changes nothing."""
+    """A read-only connection to a swarm, which receives the members' pushes and sends them queries."""
 
     seekable = False
 
@@ -158,10 +158,13 @@ class SwarmLink:
         order_changes: OrderChanges | None = None,
         past_cycles: bool = True,
     ) -> None:
-        """`owns_swarm`: this command started the swarm, so leaving asks whether it goes on. Nodes push news each
-        `push_interval_s`. `read_only` refuses whatever would change the swarm; with an observer's key the nodes do.
-        `order_changes` gets every order that is heard of, also those that a snapshot has no room for. Without
-        `past_cycles`, nodes send no cycle records at all, which a short command would only wait for.
+        """Prepare a link to a swarm; `connect` starts it.
+
+        - `owns_swarm`: this command started the swarm, so on exit the user is asked whether to keep it running.
+        - `push_interval_s`: how often the nodes push updates.
+        - `read_only`: refuse every command that would change the swarm. The nodes enforce this for an observer's key.
+        - `order_changes`: receives every reported order, including those that do not fit into a snapshot.
+        - `past_cycles`: if False, the nodes send no cycle records, which would only delay a short command.
         """
         self._place: SwarmPlace = (
             session if isinstance(session, RemotePlace) else LocalPlace(session, read_only=read_only)
@@ -193,10 +196,7 @@ class SwarmLink:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def connect(self) -> None:
-        """Start dialling; returns at once, links come up as processes do.
-
-        Raises SessionError when as many monitors are attached as there are identities for them.
-        """
+        """Start dialling the members, without waiting. Raises SessionError if all monitor identities are in use."""
         seat, roster = self._place.open()
         self._identity = Identity(member_id(seat.id), seat.signing_key)
         peers = self._place.first_peers()
@@ -270,7 +270,7 @@ class SwarmLink:
         return peer in self._left and not self.is_linked(peer)
 
     def serve_as_recorder(self) -> None:
-        """Take the requests of commands on other hosts. Call it right after `connect`."""
+        """Start serving requests from commands on other hosts, as a recorder. Call it right after `connect`."""
         assert self.session is not None
         assert self._endpoint is not None
         self._service = MemberService(self.session.directory, self._endpoint, lambda: self._spawn(self._stop_last()))
@@ -296,7 +296,7 @@ class SwarmLink:
 
     @property
     def is_remote(self) -> bool:
-        """Whether only the members can tell if the swarm runs."""
+        """Whether the swarm's state is known only from its members (`Session.is_remote`)."""
         return self._place.is_remote
 
     @property
@@ -320,7 +320,7 @@ class SwarmLink:
         listed = {entry.id: entry.address for entry in roster}
         hosts = [each[0] for peer, address in peers.items() if (each := address or listed.get(peer))]
         local = any_address_for(hosts)
-        # The one node that a monitor was given may be at the end of a tunnel, and the others not.
+        # The given node may be reached through a local tunnel and the others not, so bind to all interfaces.
         return local if self.session is not None else "::" if ":" in local else "0.0.0.0"
 
     def _spawn(self, work: Any) -> None:
@@ -337,7 +337,7 @@ class SwarmLink:
                 self._endpoint.dial(peer, peers[peer])
 
     async def close(self) -> None:
-        """Leave; the swarm goes on."""
+        """Disconnect; the swarm keeps running."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -349,18 +349,18 @@ class SwarmLink:
 
     @property
     def operator(self) -> int | None:
-        """This monitor's id on its links: that of its key in the roster, or of another seat of that key."""
+        """This monitor's id on its links: its key's roster id, or the id of another seat of that key."""
         identity = self._identity if self._endpoint is None else self._endpoint.identity
         return identity.id if identity is not None else None
 
     @property
     def in_control(self) -> bool:
-        """Whether the nodes say that this monitor is."""
+        """Whether the nodes report that this monitor is in control."""
         holder = self.holder()
         return holder is not None and holder.operator == self.operator
 
     def holder(self) -> InControl | None:
-        """Who is in control, as far as the nodes tell."""
+        """Return the operator that the nodes report to be in control, or None."""
         return self._news.in_control()
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
@@ -368,15 +368,15 @@ class SwarmLink:
         self._place.keep_experiment(values)
 
     def kept_experiments(self) -> list[dict[str, Any]]:
-        """What was measured here before, oldest first. Raises OSError."""
+        """Return the saved experiments, oldest first. Raises OSError."""
         return self._place.kept_experiments()
 
     async def trace(self) -> SwarmTrace:
-        """What the reachable nodes, the gateway and the session's own venue did when, over the last cycles."""
+        """Fetch the trace of the latest cycles from the reachable nodes, the gateway and the embedded venue."""
         return merged(await self._ask_traces({}))
 
     async def trace_after(self, marks: dict[int, int]) -> SwarmTrace:
-        """The same, but only what ended since the last call with these `marks` (peer to its clock), which move on."""
+        """Fetch the intervals that ended after `marks`, a clock reading per peer, and advance `marks` in place."""
         answers = await self._ask_traces(marks)
         marks.update((answer["node"], answer["until_ns"]) for answer in answers)
         return gathered(answers)
@@ -403,14 +403,14 @@ class SwarmLink:
         return [answer for answer in answers if isinstance(answer, dict) and not answer.get("refused")]
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
-        """The venue's book, own orders marked. Raises SessionError where it cannot be had."""
+        """Fetch the venue's order book, with our own orders marked. Raises SessionError if it is unavailable."""
         body = {"instrument": instrument, "levels": levels}
         return BookLadder.from_dict(
             obeyed(await self._ask(self._news.gateway_id, Control.LADDER, body, LADDER_TIMEOUT_S))
         )
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
-        """Its last prices with equity and our fills. Raises SessionError where they cannot be had."""
+        """Fetch an instrument's latest prices, with the equity and our fills. Raises SessionError if unavailable."""
         body = {"instrument": instrument, "steps": steps}
         reply = obeyed(await self.ask_leader(Control.CHART, body, CHART_TIMEOUT_S))
         if "closes" not in reply:  # a node of an earlier release
@@ -418,7 +418,7 @@ class SwarmLink:
         return PriceChart.from_dict(reply, self._news.fills(instrument))
 
     async def order_history(self, order: str) -> OrderHistory:
-        """What became of an order, by its client order id. Raises SessionError where the gateway cannot tell."""
+        """Fetch an order's history by its client order id. Raises SessionError if the gateway cannot supply it."""
         told = obeyed(await self._ask(self._news.gateway_id, Control.ORDER, {"order": order}, ORDER_TIMEOUT_S))
         place = {name: told[name] for name in ("epoch", "index", "position")}
         reply = await self.ask_leader(Control.ORDER, {"order": order, **place}, ORDER_TIMEOUT_S)
@@ -428,14 +428,14 @@ class SwarmLink:
         return OrderHistory.from_dict(told | {"decision_note": note})
 
     async def denied_decisions(self) -> list[DeniedDecision]:
-        """The latest, the newest first. Raises SessionError where they cannot be had."""
+        """Fetch the latest denied decisions, newest first. Raises SessionError if they are unavailable."""
         reply = obeyed(await self.ask_leader(Control.DENIED, {}, ORDER_TIMEOUT_S))
         if "decisions" not in reply:  # a node of an earlier release
             raise SessionError(str(reply.get("text")))
         return denied_decisions(reply["decisions"])
 
     async def process_use(self, node: int) -> ProcessUse:
-        """Memory and processor time of a node's process. Raises SessionError where it cannot tell."""
+        """Fetch the memory use and CPU time of a node's process. Raises SessionError if they are unavailable."""
         reply = obeyed(await self._ask(node, Control.PROCESS, {}, PROCESS_TIMEOUT_S))
         if "processor_s" not in reply:  # a node of an earlier release
             raise SessionError(str(reply.get("text")))
@@ -443,13 +443,13 @@ class SwarmLink:
 
     @property
     def identity(self) -> Identity:
-        """Who signs here. Raises SessionError before `connect`."""
+        """The identity with which this monitor signs. Raises SessionError before `connect`."""
         if self._identity is None:
             raise SessionError("not connected yet")
         return self._identity
 
     def epochs(self) -> list[int]:
-        """The epoch that each node was last in."""
+        """Return the latest epoch that each node has reported."""
         return self._news.epochs()
 
     async def ask_leader(self, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
@@ -475,7 +475,7 @@ class SwarmLink:
             self._refusals[event.peer] = event.reason
 
     def slow_pushes(self, is_slow: bool) -> None:
-        """Have the nodes push as rarely as they can without seeming lost, or as usual. No cycle or event is lost."""
+        """Ask the nodes to push at the longest safe interval, or at the usual one. No cycle or event is lost."""
         self._interval_min_s = LARGEST_INTERVAL_S if is_slow else 0.0
         for peer in self._news.connected:
             if peer < GATEWAY_ID:  # a gateway would send all its orders again
@@ -534,7 +534,7 @@ class SwarmLink:
             toggles.apply(self._endpoint)
 
     async def _follow(self) -> None:
-        """Follow what the place tells beside the nodes."""
+        """Poll the session's files for the supervisor's phase, injected faults and events, until cancelled."""
         failure, was_starting = "", False
         while True:
             try:
@@ -560,28 +560,28 @@ class SwarmLink:
 
     @property
     def ready(self) -> bool:
-        """The supervisor said that every process runs."""
+        """Whether the supervisor has reported that every process is running."""
         return self._ready
 
     @property
     def has_heard_all(self) -> bool:
-        """Everybody who was dialled at the start has told something: what they tell from then on arrives here."""
+        """Whether every member dialled at the start has pushed an update, so that no later update is missed."""
         return self._news.has_heard(self._first_peers)
 
     @property
     def has_heard_linked(self) -> bool:
-        """Every member that is connected has reported its state."""
+        """Whether every connected member has pushed an update."""
         return self._news.has_heard(self._news.connected)
 
     @property
     def cycles(self) -> deque[CycleRecord]:
-        """The records kept, oldest first."""
+        """The buffered cycle records, oldest first."""
         return self._news.cycles
 
     def snapshot(self) -> SwarmSnapshot:
-        """Everything a screen needs, as of now."""
+        """Return the swarm's current state, with everything that a screen needs."""
         return self._news.snapshot()
 
     def add_event(self, severity: Severity, text: str) -> None:
-        """A line of the monitor's own in the event log."""
+        """Add an event to this monitor's own event log."""
         self._news.add_events([EventRow(time.time_ns(), severity, "monitor", text)])

@@ -24,11 +24,11 @@ from core.runtime.session_market import live_market
 
 WRITE_EVERY_S = 1.0
 REPORT_AGAIN_STEPS = 600
-"""Unknown bars of one symbol that are closer together than this are reported once."""
+"""Missing bars of one symbol are reported once if they are fewer than this many steps apart."""
 
 
 class StepWriter:
-    """Writes each step once all its bars are known, or those that are missing are not worth waiting for."""
+    """Writes each step to the market file once all its bars have arrived or been given up as lost."""
 
     def __init__(
         self, market: LiveMarket, bars: LiveBars, feed: BarFeed, file: MarketFile, warn: Callable[[str], None]
@@ -45,7 +45,7 @@ class StepWriter:
                     warn(f"{symbol}: {count:,} bars from before the start are unknown, and have no prices in {NAME}")
 
     def write(self, *, is_last: bool = False) -> None:
-        """Write the steps that are ready. The last call waits for no stalled instrument. Raises OSError."""
+        """Write the steps that are ready. If `is_last`, do not wait for stalled instruments. Raises OSError."""
         bars, feed, file = self._bars, self._feed, self._file
         while True:
             step, row = file.next_step, bars.first + file.next_step
@@ -66,7 +66,7 @@ class StepWriter:
 
 
 async def keep_market(session: Session) -> None:
-    """Write every step, those before this process came included, until cancelled."""
+    """Write every step of the live market, including those from before this process started, until cancelled."""
     market, pause = live_market(session), Pause(session.pause_file)
     source = source_for(market, pause)
     async with keeping_time(source):

@@ -42,18 +42,19 @@ TOLD_EVERY_S = 10.0
 HEADERS_VARIABLE = "OTEL_EXPORTER_OTLP_HEADERS"
 
 AGAIN = frozenset({429, 502, 503, 504})
-"""What OTLP lets a client send again. Whoever refuses a request in another way would refuse it each time."""
+"""The HTTP statuses after which OTLP allows a retry. Any other refusal is permanent."""
 AGAIN_AFTER_S, AGAIN_AFTER_MAX_S = 1.0, 60.0
-"""Doubled at each failure, unless the collector says when."""
+"""First and longest retry delay. It doubles after each failure, unless the collector sends Retry-After."""
 
 
 async def export(session: Session, endpoint: str, seconds: float, console: Console) -> int:
-    """Send until `seconds` are over (0: for ever); returns the cycles that a collector took. Raises SessionError
-    where the swarm does not run, or ends before.
+    """Export traces and metrics for `seconds` (0: indefinitely), and return the number of cycles accepted.
 
-    Nodes keep the traces of their last 20 cycles and are asked twice a second: of a faster swarm some are left out. All
-    are asked for what they have not told yet; what becomes of orders after their cycle is sent when it is known.
-    Durations are of cycles that began after this did: whoever was started again counts none a second time.
+    Nodes keep the traces of their last 20 cycles and are polled twice per second, so some cycles of a faster swarm are
+    missed. Order spans that end after their cycle are sent when they are known. The duration histogram counts only
+    cycles that began after this call, so a restarted export counts none twice.
+
+    Raises SessionError if the swarm is not running, or stops early.
     """
     from core.analysis.statistics import newer_than
     from core.client.client import SwarmClient
@@ -86,14 +87,14 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
             backlog.hear(trace, snapshot.cycles)
             fresh = newer_than(snapshot.cycles, counted)
             if not durations.total_s:
-                # Nodes tell of the time before, some hundred cycles at a look. Behind the first that counts all are
-                # newer, even where the clock is set back.
+                # Nodes also send past cycles, a few hundred per push. Once one cycle counts, so do all later ones, even
+                # if the clock is set back.
                 fresh = list(dropwhile(lambda record: record.started_ns < began_ns, fresh))
             if fresh:
                 durations.add(fresh)
                 counted, is_told = fresh[-1].cycle, False
             try:
-                # each by itself: a collector may take the one and not the other
+                # Retried separately, because a collector may accept traces but not metrics, or vice versa.
                 if traces.is_due() and (cycles := backlog.ready()):
                     outcome = await traces.send(trace_request(name, cycles))
                     if outcome is not Outcome.AGAIN:
@@ -116,17 +117,17 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
 
 
 class Outcome(Enum):
-    """What became of a request."""
+    """The result of sending a request to the collector."""
 
     TAKEN = 1
     REFUSED = 2
-    """For good: it is lost."""
+    """Rejected permanently; the data is lost."""
     AGAIN = 3
-    """Nobody took it yet."""
+    """Not accepted yet; send it again later."""
 
 
 class Collector:
-    """Where one kind of request goes: when the next may, and what went wrong last."""
+    """One OTLP endpoint, for traces or for metrics, with its retry backoff and its last failure."""
 
     def __init__(self, url: str, clock: Callable[[], float] = time.monotonic) -> None:
         self._url = url
@@ -167,13 +168,13 @@ class Collector:
         self.failure = shorten(mask_text(text, self._url), FAILURE_CHARACTERS_MAX)
 
     def _wait(self, asked_s: float | None) -> None:
-        """Others wait for the same collector: not all of them come back at the same moment."""
+        """Delay the next request by `asked_s`, or else by a jittered backoff, so that clients do not retry at once."""
         self._not_before = self._clock() + (random.uniform(0.5, 1.0) * self._after_s if asked_s is None else asked_s)
         self._after_s = min(2 * self._after_s, AGAIN_AFTER_MAX_S)
 
 
 def retry_after_s(value: str | None) -> float | None:
-    """The header Retry-After, which gives seconds or a date, in seconds from now; None where it says nothing."""
+    """Convert a Retry-After header (seconds or a date) to seconds from now; None if it is missing or invalid."""
     if value is None:
         return None
     if value.strip().isdecimal():
@@ -199,7 +200,7 @@ def _explained(error: urllib.error.HTTPError) -> str:
     if 300 <= error.code < 400:
         return f"{error}; redirects are not followed: give the collector's final URL, and its key if it needs one"
     reason = ""
-    with contextlib.suppress(OSError, HTTPException):  # the status alone must do
+    with contextlib.suppress(OSError, HTTPException):  # if the body cannot be read, report only the status
         body, kind = error.read(REASON_BYTES_MAX), error.headers.get("Content-Type", "")
         reason = status_message(body) if "protobuf" in kind else "" if "html" in kind else body.decode(errors="replace")
     reason = " ".join("".join(each if each.isprintable() else " " for each in reason).split())
@@ -208,7 +209,7 @@ def _explained(error: urllib.error.HTTPError) -> str:
 
 
 def configured_headers(kind: str) -> dict[str, str]:
-    """Return the headers that OpenTelemetry's variables name for `traces` or `metrics`. Raises ValueError."""
+    """Return the headers set in OpenTelemetry's environment variables for `traces` or `metrics`. Raises ValueError."""
     specific = f"OTEL_EXPORTER_OTLP_{kind.upper()}_HEADERS"
     variable = specific if os.environ.get(specific) else HEADERS_VARIABLE
     headers = {}

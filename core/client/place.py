@@ -32,12 +32,12 @@ from net.transport.loopback import host_port, is_loopback
 Address = tuple[str, int]
 
 SUPERVISOR_START_S = 10.0
-"""So long what the files say of a run before this one does not count: its successor has just been started."""
+"""How long an earlier run's status file is ignored, while the new supervisor is starting."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlaceNews:
-    """What the place itself tells, beside the nodes."""
+    """The information that a monitor reads from the session's files rather than from the nodes."""
 
     phase: str = ""
     ready: bool = False
@@ -46,45 +46,45 @@ class PlaceNews:
 
 
 class SwarmPlace(Protocol):
-    """What differs between this machine's sessions and others'."""
+    """A monitor's access to a swarm, through either a local session directory or a remote node's address."""
 
     name: str
     read_only: bool
-    """Whether the identity here is an observer's."""
+    """Whether the monitor's identity is an observer's."""
     settings: Settings | None
-    """None: the nodes tell."""
+    """The session's settings; None if they must be requested from the nodes."""
     is_remote: bool
-    """Whether only the members can tell if the swarm runs (`Session.is_remote`)."""
+    """Whether the swarm's state is known only from its members (`Session.is_remote`)."""
 
     def open(self) -> tuple[Identity, Roster]:
-        """Who this monitor is, and everybody else. Raises SessionError."""
+        """Return this monitor's identity and the roster. Raises SessionError."""
 
     def first_peers(self) -> dict[int, Address | None]:
-        """Whom to dial, at another address than the roster's where one is given."""
+        """Return the members to dial first, each with an address that overrides the roster's, or None."""
 
     def read_news(self) -> PlaceNews:
-        """What is new."""
+        """Return the current phase and faults, and the events since the last call."""
 
     def add_event(self, severity: Severity, text: str) -> None:
-        """A line in the event log that every monitor of the place follows."""
+        """Add an event to the log that all monitors of this session directory follow."""
 
     def note_fault(self, node: int, fault: Fault) -> None:
-        """Have every monitor of the place name a fault."""
+        """Record an injected fault, so that all monitors of this session directory show it."""
 
     def read_faults(self) -> dict[int, Fault]:
-        """The faults that were noted here."""
+        """Return the faults recorded with `note_fault`, by node."""
 
     def signal(self, node: int, number: int) -> None:
-        """Send a signal to a node's process. Raises SessionError where it does not run here."""
+        """Send a signal to a node's process. Raises SessionError if it does not run on this machine."""
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
-        """Keep a finished experiment."""
+        """Save a finished experiment."""
 
     def kept_experiments(self) -> list[dict[str, Any]]:
         """Return the saved experiments, oldest first. Raises OSError."""
 
     def close(self) -> None:
-        """Give back what `open` took."""
+        """Release the identity that `open` reserved."""
 
 
 class LocalPlace:
@@ -103,7 +103,7 @@ class LocalPlace:
         self._full_disk = ""
 
     def open(self) -> tuple[Identity, Roster]:
-        """Raises SessionError when every identity is taken by another monitor, or the session has no key for one."""
+        """Reserve an identity and return it with the roster. Raises SessionError if no key is present and free."""
         identity, self._lock = take_seat(self.session, read_only=self.read_only, is_remote=self.is_remote)
         return identity, self.session.roster()
 
@@ -120,11 +120,11 @@ class LocalPlace:
             runs = is_alive(state.supervisor_pid, str(self.session.directory))
             self._has_run = self._has_run or runs
             if not self._has_run and time.monotonic() < self._opened_s + SUPERVISOR_START_S:
-                phase, ready = "starting", False  # what is written there is of the run before
+                phase, ready = "starting", False  # the status file is still that of the previous run
             elif not runs and not phase.startswith(("failed", "stopped")):
                 phase = "failed: the supervisor is gone"
         events, self._events_offset = self.session.read_events(self._events_offset)
-        # Told by the monitor itself: on a full disk nobody can leave it word.
+        # The monitor checks this itself, because on a full disk no other process can write an event.
         full, before = full_disk(self.session.directory), self._full_disk
         if full and not before:
             events.append(EventRow(time.time_ns(), Severity.ERROR, "monitor", full))
@@ -162,10 +162,10 @@ class LocalPlace:
 
 
 class RemotePlace:
-    """A swarm that one of its nodes' addresses leads to; known by its roster, and knowing this monitor's key."""
+    """A swarm that is reached through one node's address, with a roster file and a key that this roster lists."""
 
     def __init__(self, address: str, roster_file: Path, key_file: Path, node: int | None = None) -> None:
-        """`node` says who listens at `address` where the roster does not. Raises SessionError."""
+        """`node` is the id of the node at `address`, needed if the roster lists another. Raises SessionError."""
         self.settings: Settings | None = None
         self.is_remote = True
         try:
@@ -176,7 +176,7 @@ class RemotePlace:
             raise SessionError(str(error)) from error
         self._node = self._listener(roster_file, node)
         self._gateway_key = next((each.public_key.hex() for each in self._roster.of_role("gateway")), "")
-        """Another session has another one, though it listens at the same address."""
+        """Identifies the session, because another one at the same address has a different gateway key."""
         self.name = address
         entry = self._roster.get(self._identity.id)
         self.read_only = entry is not None and entry.role == "observer"
@@ -222,10 +222,10 @@ class RemotePlace:
         return PlaceNews()
 
     def add_event(self, severity: Severity, text: str) -> None:
-        """Only the nodes keep events here."""
+        """Do nothing: a remote swarm has no shared event file."""
 
     def note_fault(self, node: int, fault: Fault) -> None:
-        """Nodes tell of their own faults."""
+        """Do nothing: remote nodes report their own faults."""
 
     def read_faults(self) -> dict[int, Fault]:
         return {}
@@ -242,21 +242,21 @@ class RemotePlace:
         return [each for each in read_experiments(_attached_experiments())[0] if self._is_of_this_swarm(each)]
 
     def _is_of_this_swarm(self, experiment: dict[str, Any]) -> bool:
-        key = experiment.get("gateway_key")  # older ones have none
+        key = experiment.get("gateway_key")  # missing in older experiments
         return bool(key == self._gateway_key if key else experiment.get("swarm") == self.name)
 
     def close(self) -> None:
-        """Nothing was taken."""
+        """Do nothing: `open` reserves nothing."""
 
 
 def spread_members(roster: Roster) -> list[RosterEntry]:
-    """Return the nodes and gateways, without the spare ones that a session spread by hand lists on loopback."""
+    """Return the nodes and gateways, without the spare ones that a manually distributed session lists on loopback."""
     members = [each for each in roster if each.role not in MONITOR_ROLES and each.address]
     return [each for each in members if each.address and not is_loopback(each.address[0])] or members
 
 
 def _attached_experiments() -> Path:
-    """Where the results of swarms go whose sessions are not on this machine."""
+    """Return the file for experiments on swarms whose session directory is not on this machine."""
     return platformdirs.user_state_path("tradetui") / "attached" / "experiments.jsonl"
 
 

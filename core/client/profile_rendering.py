@@ -18,7 +18,7 @@ from core.runtime.module_command import environment_of, module_command
 from core.tracing.sampling import render
 
 SESSION_BYTES_MAX: Final = 512 << 20
-"""A minute of samples unpacks to about 70 MB."""
+"""Limit on the unpacked size of a sampled session. A minute of samples takes about 70 MB."""
 
 
 def pack_session(session: ProfileSession) -> bytes:

@@ -1,6 +1,6 @@
-"""The folder that the key `e` writes: the leader's profile, the spans, the toggles and the screen.
+"""Writes the export folder of the key `e`: the leader's profile, the spans, the toggles and a screenshot.
 
-After an experiment it holds a pair: the leader's profile under both settings, with the cost of each function per
+After an experiment it holds a pair: the leader's profile under both sets of toggles, with the cost of each function per
 decision. pyinstrument slows both alike, so compare these costs with each other, not with the cycle time.
 """
 
@@ -33,7 +33,7 @@ SETTLE_TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class FunctionCost:
-    """Self time of one function, µs a committed decision."""
+    """Self time of one function in each of two profiles, in µs per committed decision."""
 
     function: str
     first_us: float
@@ -46,7 +46,7 @@ class FunctionCost:
 
 @dataclass(frozen=True, slots=True)
 class LeaderProfile:
-    """One profile: the files that the leader sent, and the decisions that were committed while it was taken."""
+    """A profile of the leader: its files, and the number of decisions committed while it was taken."""
 
     toggles: Toggles
     files: dict[str, bytes]
@@ -55,7 +55,7 @@ class LeaderProfile:
 
 @dataclass(frozen=True, slots=True)
 class PairDiff:
-    """Functions by how much they changed, the largest first."""
+    """The difference between two profiles. `functions` is sorted by the size of the change, largest first."""
 
     first: Toggles
     second: Toggles
@@ -65,12 +65,12 @@ class PairDiff:
 
     @property
     def total_us(self) -> tuple[float, float]:
-        """Return the total time of the event loop thread in each profile, including waits, in µs per decision."""
+        """The total time of the event loop's thread in each profile, including waits, in µs per decision."""
         return sum(f.first_us for f in self.functions), sum(f.second_us for f in self.functions)
 
 
 class ProfiledSwarm(ToggledSwarm, Protocol):
-    """What a pair needs of the link to a swarm."""
+    """The part of a swarm client that `take_pair` needs."""
 
     @property
     def cycles(self) -> Sequence[CycleRecord]: ...
@@ -79,7 +79,7 @@ class ProfiledSwarm(ToggledSwarm, Protocol):
 
 
 def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
-    """Raises ValueError where a side committed nothing while it was sampled, or sent no stacks."""
+    """Compare two profiles by function. Raises ValueError if either has no decisions or no stacks."""
     costs = []
     for letter, side in (("A", first), ("B", second)):
         if side.decisions < 1:
@@ -99,10 +99,10 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
 async def take_pair(
     swarm: ProfiledSwarm, first: Toggles, second: Toggles, seconds: float, tell: Callable[[str], None]
 ) -> tuple[LeaderProfile, LeaderProfile]:
-    """Profile the leader for `seconds` under `first`, then under `second`; the toggles are put back, however it ends.
+    """Profile the leader for `seconds` under `first` and then under `second`, and always restore the toggles.
 
-    Where the swarm does not go back, `tell` gets a sentence. Raises TimeoutError where the swarm does not come to run
-    under a setting, and what `swarm` raises.
+    `tell` receives a message if they cannot be restored. Raises TimeoutError if the swarm does not settle under either
+    set of toggles; errors of `swarm` propagate.
     """
     before = swarm.snapshot().toggles
     try:
@@ -132,7 +132,7 @@ def _settled(cycles: Sequence[CycleRecord], toggles: Toggles) -> bool:
 
 
 def write_pair(folder: Path, first: LeaderProfile, second: LeaderProfile, diff: PairDiff) -> None:
-    """Folders `a` and `b` with each side's profile, and `diff.csv`. Raises ValueError for a bad file name, OSError."""
+    """Write the profiles to the folders `a` and `b`, and `diff.csv`. Raises OSError, or ValueError for a bad name."""
     for name, side in (("a", first), ("b", second)):
         (folder / name).mkdir(parents=True)
         for file, data in side.files.items():
@@ -165,11 +165,11 @@ _OPENED_BY = {
     "toggles.json": ("which optimisations were on", "any editor"),
     "details.json": ("the session, its settings and the machine", "any editor"),
 }
-"""What a file of a snapshot holds, and what opens it, in the order in which a person wants to read them."""
+"""For each file of a snapshot, its contents and the program that opens it, in recommended reading order."""
 
 
 def write_index(folder: Path, about: str) -> None:
-    """A page that says what opens each file of `folder`; files without an entry are left out."""
+    """Write a README that lists the known files in `folder`, with the program that opens each."""
     files = sorted(path.relative_to(folder) for path in folder.rglob("*") if path.name in _OPENED_BY)
     files.sort(key=lambda path: list(_OPENED_BY).index(path.name))
     rows = [f"| `{path.as_posix()}` | {' | '.join(_OPENED_BY[path.name])} |" for path in files]
@@ -181,7 +181,7 @@ FILE_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
 
 
 def new_export_folder(directory: Path, suffix: str) -> Path:
-    """Create a folder below `directory` that is named after the present time and ignored by git. Raises OSError."""
+    """Create a folder below `directory` that is named after the current time and ignored by git. Raises OSError."""
     folder = directory / f"{time.strftime('%Y%m%d-%H%M%S')}-{suffix}"
     folder.mkdir(parents=True)
     (folder / ".gitignore").write_text("# Written by tradetui. Delete this file to commit the folder.\n*\n", "utf-8")
@@ -191,7 +191,7 @@ def new_export_folder(directory: Path, suffix: str) -> Path:
 def write_export(
     directory: Path, snapshot: SwarmSnapshot, settings: Settings | None, svg: str, files: dict[str, bytes]
 ) -> Path:
-    """Write one snapshot below `directory`; returns its folder.
+    """Write a snapshot to a new folder below `directory`, and return that folder.
 
     A profiled program has no `settings`. `files` came from another process and must have plain names. Raises ValueError
     for any other name, OSError if the folder cannot be written.
@@ -223,7 +223,7 @@ def write_export(
 
 
 def write_spans_parquet(csv_file: Path, path: Path) -> None:
-    """The same table as Parquet. Raises duckdb.Error where it cannot be written."""
+    """Convert the CSV table of spans to Parquet. Raises duckdb.Error if it cannot be written."""
     from core.market import sql  # Imports DuckDB, which commands that write no snapshot do not need.
 
     source, target = sql.input_file(csv_file), sql.output_file(path)
@@ -232,9 +232,9 @@ def write_spans_parquet(csv_file: Path, path: Path) -> None:
 
 
 def write_spans(path: Path, snapshot: SwarmSnapshot) -> None:
-    """Span statistics over the cycles that ran under the present toggles, one row a span, `untimed` last.
+    """Write a CSV of span statistics over the cycles with the current toggles: one row per span, `untimed` last.
 
-    Cycles in numpy beside the compiler are left out, unless there are no others (`core.analysis.statistics.under`).
+    Cycles that ran on the numpy fallback are omitted, unless there are no others (`core.analysis.statistics.under`).
     """
     cycles = under(snapshot.cycles, snapshot.toggles, len(snapshot.cycles))
     with path.open("w", encoding="utf-8", newline="") as file:

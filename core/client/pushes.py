@@ -49,17 +49,17 @@ EVENTS_KEPT = 500
 ORDERS_KEPT = 200
 """Maximum number of orders in a snapshot."""
 ORDERS_KNOWN = 4_000
-"""Orders remembered for the charts; as many as the gateway resends to a new monitor."""
+"""Number of orders remembered for the charts; as many as the gateway resends to a new monitor."""
 
 LAG_ENTRIES_MAX = 256
-"""A node that is further behind the leader has outdated results."""
+"""A node that lags the leader by more than this many log entries has outdated results."""
 
 STALE_AFTER_S = 1.5
 """Age after which pushed data is stale; pushes arrive two to ten times per second."""
 
 
 class OrderChanges:
-    """The orders that changed since they were last taken, each as it was last; so many at most."""
+    """A bounded buffer with the latest state of each order that has changed since the last `take`."""
 
     def __init__(self, kept_max: int) -> None:
         self._kept_max = kept_max
@@ -67,7 +67,7 @@ class OrderChanges:
         self._dropped = 0
 
     def add(self, order: OrderRow) -> None:
-        """Takes the place of what was kept of the same order; with too many the oldest goes, and is counted."""
+        """Store an order's latest state. If the buffer is full, the oldest order is dropped and counted."""
         self._orders[order.client_order_id] = order
         self._orders.move_to_end(order.client_order_id)
         if len(self._orders) > self._kept_max:
@@ -83,7 +83,7 @@ class OrderChanges:
 
 
 class SwarmNews:
-    """Takes what is pushed; gives snapshots."""
+    """Stores what the members push, and builds snapshots from it."""
 
     def __init__(
         self,
@@ -92,9 +92,8 @@ class SwarmNews:
         order_changes: OrderChanges | None = None,
         stale_after_s: float = STALE_AFTER_S,
     ) -> None:
-        """A snapshot has the latest orders only; `order_changes` gets every one. A node that pushed nothing for
-        `stale_after_s` is shown as unreachable.
-        """
+        """`order_changes` receives every order, whereas a snapshot holds only the latest ones. A node that has pushed
+        nothing for `stale_after_s` is shown as unreachable."""
         self._clock = clock
         self._stale_after_s = stale_after_s
         self._order_changes = order_changes
@@ -110,14 +109,14 @@ class SwarmNews:
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
         self._events_by_time: tuple[EventRow, ...] = ()
         self.connected: set[int] = set()
-        """Who is linked now."""
+        """Ids of the members whose links are up."""
         self.cycles: deque[CycleRecord] = deque(maxlen=keep_cycles)
-        """Oldest first."""
+        """The buffered cycle records, oldest first."""
         self._heard_cycle: dict[int, int] = {}
         self._heard_event_ns: dict[int, int] = {}
         self.session = ""
         self.settings: Settings | None = None
-        """The session's; None until they are known."""
+        """The session's settings; None until they are known."""
         self._dump: tuple[Settings, dict[str, Any]] | None = None
         self.faults: dict[int, Fault] = {}
         """Injected faults listed in the session's files; nodes report their own separately."""
@@ -125,13 +124,13 @@ class SwarmNews:
         self.hosts: dict[str, str] = {}
 
     def add_events(self, events: Iterable[EventRow]) -> None:
-        """Each process tells its whole past at once. Sorted here, as events are rare and snapshots are not."""
+        """Add events, which may arrive out of order. They are sorted here, because snapshots are far more frequent."""
         if fresh := tuple(replace(event, text=mask_text(event.text)) for event in events):
             self._events.extend(fresh)
             self._events_by_time = tuple(sorted(self._events, key=attrgetter("time_ns")))
 
     def hear(self, sender: int, kind: int, body: bytes) -> NodeReport | None:
-        """Take a push of `sender`; returns the report where it was a node's status. Raises ValueError for garbage."""
+        """Process a push from `sender`; return the report if it is a node's status. Raises ValueError if malformed."""
         self._heard[sender] = self._clock()
         self._heard_ns = time.time_ns()
         if kind == Telemetry.CYCLES:
@@ -151,7 +150,7 @@ class SwarmNews:
         return None
 
     def _add_cycle(self, sender: int, record: CycleRecord) -> None:
-        """Each node tells of the cycles that it led: those of a former leader may come behind its successor's."""
+        """Insert a cycle record in order, because a former leader's records may arrive after its successor's."""
         self._heard_cycle[sender] = max(record.cycle, self._heard_cycle.get(sender, 0))
         if not self.cycles or record.cycle > self.cycles[-1].cycle:
             if self.cycles and record.leader != self.cycles[-1].leader:
@@ -168,7 +167,7 @@ class SwarmNews:
         self.cycles.insert(place, record)
 
     def _tell_takeover(self, last: CycleRecord, first: CycleRecord) -> None:
-        """Not of the past: there the cycles of a leader that has died are missing, which would look like a pause."""
+        """Log a change of leader, but not one from before attaching: a dead leader's cycles would look like a pause."""
         if last.started_ns >= self._since_ns:
             pause_s = max(0.0, (first.started_ns - last.started_ns) / 1e9 - last.wall_ms / 1e3)
             text = f"node {first.leader} took over {pause_s:.2f} s after the last cycle reported by node {last.leader}"
@@ -176,21 +175,21 @@ class SwarmNews:
 
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
         if events:
-            known = set(self._events)  # a new subscription repeats the events that were on their way
+            known = set(self._events)  # a new subscription repeats the events that were in flight
             self.add_events(event for event in events if event not in known)
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:
-        """What `peer` need not tell again: the first cycle that is new here, and the time of its last event known."""
+        """Return where a subscription to `peer` should resume: the next cycle, and the time of the last known event."""
         return {"from_cycle": self._heard_cycle.get(peer, 0) + 1, "events_after_ns": self._heard_event_ns.get(peer, 0)}
 
     def has_heard(self, peers: Iterable[int]) -> bool:
-        """Whether each of them has told something."""
+        """Return whether each of `peers` has pushed at least one update."""
         return self._heard.keys() >= set(peers)
 
     @property
     def gateway_id(self) -> int:
-        """Return the roster id of the active gateway."""
+        """The roster id of the active gateway."""
         return self.gateways.active(self.connected)
 
     def _hear_gateway(self, sender: int, gateway: GatewayReport) -> None:
@@ -204,7 +203,7 @@ class SwarmNews:
             self._orders.popitem(last=False)
 
     def fills(self, instrument: str) -> list[ChartFill]:
-        """What the orders known here have traded of it."""
+        """Return the fills of the known orders for `instrument`."""
         return [
             ChartFill(order.step, order.side == "buy", order.filled_quantity, order.average_price)
             for order in self._orders.values()
@@ -212,7 +211,7 @@ class SwarmNews:
         ]
 
     def epochs(self) -> list[int]:
-        """The epoch that each node was last in."""
+        """Return the latest epoch that each node has reported."""
         return [report.status.replica.epoch for report in self._nodes.values() if report.status.replica is not None]
 
     def members(self) -> frozenset[int]:
@@ -220,12 +219,12 @@ class SwarmNews:
         return _members(max(self._nodes.values(), key=_progress, default=None))
 
     def in_control(self) -> InControl | None:
-        """The latest claim that a reachable node holds to."""
+        """Return the newest claim to control that a reachable node reports, or None."""
         now = self._clock()
         return _in_control([r for node, r in self._nodes.items() if self._with_reach(node, r, now).status.reachable])
 
     def snapshot(self) -> SwarmSnapshot:
-        """Everything a screen needs, as of now."""
+        """Return the swarm's current state, with everything that a screen needs."""
         now = self._clock()
         reports = [self._with_reach(node, report, now) for node, report in sorted(self._nodes.items())]
         reachable = [report for report in reports if report.status.reachable]
@@ -274,7 +273,7 @@ class SwarmNews:
         )
 
     def _dumped(self, settings: Settings) -> dict[str, Any]:
-        """One object for all snapshots: they are taken ten times a second, and hundreds are kept to scrub through."""
+        """Return the settings as a dict that all snapshots share, because hundreds of snapshots are kept in memory."""
         if self._dump is None or self._dump[0] is not settings:
             self._dump = settings, settings.model_dump()
         return self._dump[1]
@@ -285,9 +284,9 @@ class SwarmNews:
         return tuple(f"fault: node {node} {CAPTIONS[fault]}" for node, fault in sorted(faults.items()))
 
     def _unheard(self, members: frozenset[int], now: float) -> tuple[NodeStatus, ...]:
-        """Members that others have told of for a while, and that never said a word themselves."""
+        """Return placeholder statuses for members that others have listed for a while but that have never reported."""
         silent = sorted(members - self._nodes.keys())
-        # A member that is gone or was heard is forgotten: should it come again, it is awaited anew.
+        # Forget members that have left or have reported, so that the wait restarts if they reappear.
         self._awaited = {node: self._awaited.get(node, now) for node in silent}
         return tuple(
             NodeStatus(node, 0, False, 0, 0, "no contact", None, (), "")
@@ -303,8 +302,9 @@ class SwarmNews:
 
 
 def _members(newest: NodeReport | None) -> frozenset[int]:
-    """Who is in the swarm by the word of who is farthest; empty while nobody says. A node that is away and not among
-    them is removed, not lost; one that is to join is there before that.
+    """Return the voters and learners in the report of the node that is furthest ahead; empty without a report.
+
+    An unreachable node outside this set was removed, not lost. A joining node is reachable before it enters the set.
     """
     replica = newest.status.replica if newest is not None else None
     return frozenset((*replica.voters, *replica.learners)) if replica is not None and replica.voters else frozenset()
@@ -313,7 +313,7 @@ def _members(newest: NodeReport | None) -> frozenset[int]:
 def _results(
     newest: NodeReport | None, reports: list[NodeReport], statuses: list[NodeStatus], gateway: GatewayReport | None
 ) -> ResultsRow | None:
-    """Return the results of the newest node, with the gateway's counts added.
+    """Return the results of the node that is furthest ahead, with the gateway's counts added.
 
     If that node missed a part of the log, another one is used that missed nothing and keeps up with the leader.
     """
@@ -343,7 +343,7 @@ def _progress(report: NodeReport) -> tuple[int, int]:
 
 
 def _leader(reports: list[NodeReport]) -> int | None:
-    """The node that says it leads, in the highest epoch and term."""
+    """Return the node that claims to lead in the highest epoch and term, or None."""
     found: tuple[int, int, int] | None = None
     for report in reports:
         replica = report.status.replica
@@ -353,20 +353,20 @@ def _leader(reports: list[NodeReport]) -> int | None:
 
 
 def _in_control(reports: list[NodeReport]) -> InControl | None:
-    """The latest claim that a node holds to."""
+    """Return the newest claim to control in `reports`, or None."""
     holders = [report.in_control for report in reports if report.in_control is not None]
     return max(holders, key=lambda holder: holder.claimed_ns, default=None)
 
 
 PUSHES_KEPT = 20
-"""For each node. A node that is silent for longer than these cover is unreachable."""
+"""Number of log positions kept per node. A node that is silent for longer than they cover is unreachable."""
 
 
 class LogEnds:
-    """Where each node's log ended, in steps of a tenth of a second.
+    """Keeps the recent log positions of each node, to compute the followers' lag.
 
-    The leader reports more often than the others. To compare its log of now with theirs of a moment ago would show a
-    lag that does not exist, so nodes are compared as of the same moment.
+    The leader reports more often than the others. Comparing its current log with their older reports would show a lag
+    that does not exist, so nodes are compared as of the same moment.
     """
 
     def __init__(self) -> None:
@@ -379,8 +379,10 @@ class LogEnds:
             self._told.setdefault(report.status.node, deque(maxlen=PUSHES_KEPT)).append((report.told_ns, end))
 
     def beside_leader(self, report: NodeReport, leader: int | None) -> NodeStatus:
-        """The status told, with the log that the leader told of at the time nearest to it; of a node that is
-        unreachable with the leader's latest, or it would seem to keep up."""
+        """Return the node's status with `leader_log` set to the leader's position at the nearest time.
+
+        An unreachable node gets the leader's latest position instead, so that it does not appear to keep up.
+        """
         told = self._told.get(leader, ()) if leader is not None else ()
         if told and not report.status.reachable:
             return replace(report.status, leader_log=told[-1][1])

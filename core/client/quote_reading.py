@@ -11,12 +11,16 @@ from core.model.book_ladder import BookLadder
 from kernels.quotes import FlowImbalance, microprice
 
 LOOKS: Final = 60
-"""Changes from one look to the next that the flow is summed over."""
+"""Number of successive quote changes over which the order flow is summed."""
 
 
 @dataclass(frozen=True, slots=True)
 class QuoteReading:
-    """`microprice` in quote currency; `flow` in units that came to the bid or left the ask over `looks` changes."""
+    """Microprice and order flow of one instrument.
+
+    `microprice` is in the quote currency. `flow` is the net quantity that joined the bid or left the ask over the last
+    `looks` quote changes.
+    """
 
     microprice: float
     flow: float
@@ -24,14 +28,15 @@ class QuoteReading:
 
 
 class QuoteReader:
-    """Reads one instrument's ladders as they come."""
+    """Computes a `QuoteReading` from each successive order book of one instrument."""
 
     def __init__(self) -> None:
         self._flow = FlowImbalance(1, LOOKS)
 
     def read(self, ladder: BookLadder) -> QuoteReading | None:
-        """None where a side is empty, as nothing is quoted then, or where the sides cross: an own order on its way into
-        the venue's book is laid over levels that it is about to take.
+        """Return the reading after `ladder`, or None if one side is empty or the book is crossed.
+
+        It can be crossed because our own orders in flight are overlaid on the levels that they are about to take.
         """
         if not ladder.bids or not ladder.asks:
             return None

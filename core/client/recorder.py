@@ -1,8 +1,8 @@
-"""The recorder process: attaches like a monitor, receives updates once per second, and writes several seconds at a
-time. It also sends alerts (`core.client.alerting`).
+"""The recorder process, which writes the session's recording and sends alerts (`core.client.alerting`).
 
-A write costs nearly the same for one row as for many, and it syncs the disk on which the nodes wait: see
-`MOMENTS_A_WRITE`.
+It attaches like a monitor and receives updates once per second. It writes several seconds at a time
+(`MOMENTS_A_WRITE`), because a write costs nearly the same for one row as for many, and syncs the disk that the nodes
+also wait for.
 """
 
 from __future__ import annotations
@@ -38,36 +38,38 @@ from core.runtime.service.systemd import journal
 from core.runtime.session import Session, SessionError
 
 PUSH_INTERVAL_S = 1.0
-"""So often it is told, and keeps the state of the swarm."""
+"""Interval at which the recorder receives updates and records the swarm's state."""
 MOMENTS_A_WRITE = 5
-"""A recorder that is killed loses as many seconds; nodes and gateway tell its successor what they still keep."""
+"""Snapshots per write. A killed recorder loses that many seconds, except what the members can resend."""
 CYCLES_KEPT = 4_096
-"""Cycles remembered; as many as a node resends to a new subscriber."""
+"""Number of cycles remembered; as many as a node resends to a new subscriber."""
 ORDERS_KNOWN = 6_000
-"""Orders remembered; more than the gateway resends to a new subscriber."""
+"""Number of orders remembered; more than the gateway resends to a new subscriber."""
 HEARD_ALL_S = 5.0
-"""A recorder is ready once every process has told it something, or after this time: one may be away for long. The
-supervisor ends no node before that, so that the last cycles are told to somebody."""
+"""Longest wait for a first update from every member before the recorder reports ready; a member may be down.
+
+The supervisor stops no node before then, so that the last cycles are recorded.
+"""
 HEARD_ALL_POLL_S = 0.05
 ORDERS_WAITING_MAX = 50_000
-"""Changed orders in a second; what is beyond is not recorded, and an event says how many."""
+"""Maximum number of changed orders per second. The excess is not recorded, and an event reports its size."""
 RETRY_S = 5.0
 """How long to wait before a recording that could not be written is opened again."""
 NOTE_TIMEOUT_S = 3.0
 LOCK_S = 10.0
 FAILURE_REPORT_S = 60.0
-"""How long a recorder that cannot run tries to say so before it exits."""
+"""How long a recorder that cannot run tries to send an alert about that before it exits."""
 _REMEDY = "recording resumes once the disk has room, or a damaged file is moved away"
 _LOST_ORDERS = "{:,} orders changed faster than they could be recorded and are missing from the recording"
 
 
 def recording_file(session: Session) -> Path:
-    """Where the recording of a session is."""
+    """Return the path of a session's recording."""
     return session.directory / "recording.duckdb"
 
 
 class Recorder:
-    """Finds out what is new since the last write."""
+    """Extracts what is new from each snapshot, and appends it to the recording in batches."""
 
     def __init__(self, recording: SessionRecording, bytes_max: int) -> None:
         self._recording = recording
@@ -83,17 +85,17 @@ class Recorder:
 
     @property
     def waiting(self) -> int:
-        """Moments taken and not written yet."""
+        """Number of snapshots taken but not yet written."""
         return len(self._moments)
 
     def lacks(self, snapshot: SwarmSnapshot) -> bool:
-        """Whether it has cycles that were neither written nor taken."""
+        """Return whether `snapshot` has cycles that are neither written nor buffered."""
         return bool(self._new_cycles(snapshot.cycles))
 
     def take(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow] | None = None) -> None:
-        """Keep what is new for the next write.
+        """Buffer the new parts of `snapshot` for the next write.
 
-        `changed` are the orders that may have changed, in the order in which they did; without it, the snapshot's.
+        `changed` lists the orders that may have changed, oldest change first; by default, the snapshot's orders.
         """
         cycles = self._new_cycles(snapshot.cycles)
         events = self._new_events(snapshot.events)
@@ -116,7 +118,7 @@ class Recorder:
             del self._orders[next(iter(self._orders))]
 
     def write(self) -> int:
-        """Append what was taken; returns how many old cycles had to go for it. Blocks for some tens of ms."""
+        """Write the buffer, and return how many old cycles were deleted to make room. Blocks for tens of ms."""
         if not self._moments:
             return 0
         self._recording.append(self._moments)
@@ -142,8 +144,9 @@ class Recorder:
 
 
 def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -> None:
-    """Record the cycles of `snapshot` that a stopped session's recording lacks: a recorder may have been killed, or a
-    busy machine may have kept it from its work. Raises RecordingError where the file cannot be written.
+    """Add the cycles of `snapshot` that a stopped session's recording lacks.
+
+    The recorder may have been killed, or starved of CPU time. Raises RecordingError if the file cannot be written.
     """
     recording = SessionRecording(recording_file(session))
     try:
@@ -160,7 +163,7 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
 
 
 class RecordingKeeper:
-    """Writes the recording in a thread. If the file is damaged or the disk is full, it keeps trying, and says why."""
+    """Writes the recording in a thread. If the file is damaged or the disk is full, it reports that and retries."""
 
     def __init__(self, session: Session, mb_max: int, complain: Callable[[str], None]) -> None:
         self._session = session
@@ -177,7 +180,7 @@ class RecordingKeeper:
         self._task = essential(self._write_forever())
 
     def offer(self, snapshot: SwarmSnapshot, changed: Iterable[OrderRow]) -> None:
-        """Have a snapshot recorded. It replaces an earlier one that is still waiting."""
+        """Queue a snapshot for recording. It replaces an earlier one that is still waiting."""
         self._snapshot = snapshot
         for order in changed:
             self._changes.add(order)
@@ -242,7 +245,7 @@ class RecordingKeeper:
 
 
 class _Watching:
-    """A recorder's look at the swarm, once a second."""
+    """The recorder's once-per-second check for alerts, including its exchange of notes with other recorders."""
 
     def __init__(self, client: SwarmClient, alerts: SessionAlerter) -> None:
         self._client = client
@@ -253,7 +256,7 @@ class _Watching:
         alerts.alerter.peers = self._peers
 
     async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], problems: Iterable[str]) -> None:
-        """`problems` are sentences about this recorder's own files."""
+        """Check a snapshot for alerts. `problems` describes failures of this recorder's own files."""
         alerter, own = self._alerts.alerter, self._client.roster.get(self._client.identity.id)
         name = own.name if own is not None and self._peers is not None else "recorder"
         more = [Alert(Severity.WARNING, f"{name}: {text}", f"{name}: {text.partition(':')[0]}") for text in problems]
@@ -261,7 +264,8 @@ class _Watching:
         more += self._peers.tick(is_linked=bool(nodes)) if self._peers is not None else []
         await self._alerts.look(snapshot, changed, more)
         changes = self._members.look(self._client.roster, snapshot)
-        if self._peers is None or not self._peers.is_listening:  # A recorder that starts catches up on old changes.
+        # A starting recorder receives old changes, and skips them.
+        if self._peers is None or not self._peers.is_listening:
             alerter.tell(changes)
         if self._peers is not None:
             note = self._peers.note(alerter.ledger, sends=alerter.sends)

@@ -1,7 +1,7 @@
 """The recording of a session: cycles, states, events and orders in one DuckDB file of bounded size.
 
 Cycles are plain columns, one for each span and kind of time, so any SQL or Parquet reader can use them
-(`core.client.cycle_table`). The state of the swarm or program is kept once a second as MessagePack, for replay.
+(`core.client.cycle_table`). The state of the swarm or program is stored once per second as MessagePack, for replay.
 """
 
 from __future__ import annotations
@@ -43,24 +43,24 @@ _ENDED_NS = "started_ns + CAST(floor(wall_ms * 1e6) AS BIGINT)"
 STORED_FOR_ALL: Final[dict[str, str | bool | int | float | list[str]]] = {"storage_compatibility_version": "v1.4.0"}
 """DuckDB connection options that keep files readable by every version that pyproject.toml allows."""
 TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "orders": "seen_ns"}
-"""Each table with its column of Unix time, ns."""
+"""The timestamp column (Unix ns) of each table."""
 
 WRITER_MEMORY_MB = 128
 _DAMAGED: Final = "it is damaged or incomplete; if it is a copy, copy it again"
 
 WAL, HALF = ".wal", ".half"
-"""Beside the file: DuckDB's log of what is not in it yet, and the newer half while it is copied."""
+"""Suffixes of DuckDB's write-ahead log, and of the temporary copy of the recording's newer half."""
 _HALF_FILES: Final = (HALF, HALF + WAL, f"{HALF}{WAL}.checkpoint", f"{HALF}{WAL}.recovery")
 """Every file that DuckDB may create while it writes the newer half."""
 
 
 class RecordingError(RuntimeError):
-    """The file is not a recording, or cannot be opened; the text says why."""
+    """The file is not a recording, or cannot be opened. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Shown:
-    """The cycles of the last snapshot that was read, with what it was asked for."""
+    """A cache of the cycles in the last snapshot that was read, with the arguments of that query."""
 
     at_ns: int
     keep: int
@@ -69,7 +69,7 @@ class _Shown:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """A state of the swarm, and what is new with it; the state's own cycles, events and orders are left out."""
+    """One snapshot to record, with its new cycles, events and orders. Those inside `state` are not stored."""
 
     state: SwarmSnapshot
     cycles: tuple[CycleRecord, ...] = ()
@@ -78,10 +78,10 @@ class Moment:
 
 
 class SessionRecording:
-    """One open file. Not thread-safe: one thread at a time."""
+    """An open recording file. Not thread-safe."""
 
     def __init__(self, path: Path, *, read_only: bool = False) -> None:
-        """Opens or (unless `read_only`) makes the file. Raises RecordingError."""
+        """Open the file, creating it unless `read_only`. Raises RecordingError."""
         if read_only and not path.is_file():
             raise RecordingError(f"{path} does not exist")
         self.path = path
@@ -114,7 +114,7 @@ class SessionRecording:
             raise RecordingError(f"{path} is not a recording: {error}") from None
 
     def _connect(self, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
-        """Open the file so that the connection reaches no other files than its own and `writes`."""
+        """Open the file with a connection that can access no other files except `writes`."""
         if self._read_only:
             return connect_to_read(self.path, self._beside(WAL), writes)
         # Without a limit, DuckDB keeps everything that it wrote in memory.
@@ -122,7 +122,7 @@ class SessionRecording:
         return sql.connect(self.path, writes=[*map(self._beside, _HALF_FILES), *writes], config=config)
 
     def _refuse_views(self) -> None:
-        """A view is a stored query, which could run without end. The recorder writes only tables."""
+        """Raise RecordingError if a table is really a view, whose stored query could run forever."""
         views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
         if any(name in (*TABLES, "dropped", SPANS_TABLE) for (name,) in views):
             self._db.close()
@@ -177,24 +177,23 @@ class SessionRecording:
         self._db.close()
 
     def newest_cycles(self, count: int) -> set[int]:
-        """The numbers of the newest `count` cycles that it holds."""
+        """Return the numbers of the newest `count` recorded cycles."""
         found = self._db.execute("SELECT cycle FROM cycles ORDER BY cycle DESC LIMIT ?", (count,)).fetchall()
         return {int(cycle) for (cycle,) in found}
 
     def newest_dropped_cycle(self) -> int:
-        """The newest that had to go for want of room; 0 where none had to."""
+        """Return the newest cycle that was deleted to limit the file's size; 0 if none was."""
         return int(self._one("SELECT coalesce(max(cycle), 0) FROM dropped"))
 
     def cycle_count(self) -> int:
-        """Cycles that it holds."""
         return int(self._one("SELECT count(*) FROM cycles"))
 
     def last_step(self) -> int:
-        """The market step of its newest cycle; -1 where it holds none."""
+        """Return the market step of the newest recorded cycle; -1 if there is none."""
         return int(self._one("SELECT coalesce(max(step), -1) FROM cycles"))
 
     def events_between(self, first_ns: int, last_ns: int) -> frozenset[EventRow]:
-        """The events of this time (Unix, both ends included) that it holds."""
+        """Return the recorded events between two Unix times, inclusive."""
         found = self._rows("SELECT * FROM events WHERE time_ns BETWEEN ? AND ?", first_ns, last_ns)
         return frozenset(event_from_dict(row) for row in found)
 
@@ -204,7 +203,7 @@ class SessionRecording:
         return row[0]
 
     def append(self, moments: Sequence[Moment]) -> None:
-        """Write all of them or, where it raises, none."""
+        """Write `moments` in one transaction."""
         self._shown = None
         cycles = [record for moment in moments for record in moment.cycles]
         orders = [order for moment in moments for order in moment.orders]
@@ -233,7 +232,7 @@ class SessionRecording:
         return self._beside(WAL).stat().st_size if self._beside(WAL).exists() else 0
 
     def _insert(self, table: str, columns: dict[str, Any]) -> None:
-        """All columns at once: row by row DuckDB takes ten times as long."""
+        """Insert whole columns at once, which DuckDB does ten times as fast as row by row."""
         self._db.register("fresh", columns)
         self._db.execute(f"INSERT INTO {table} BY NAME SELECT * FROM fresh")
         self._db.unregister("fresh")
@@ -246,12 +245,12 @@ class SessionRecording:
         return self.path.with_name(self.path.name + ending)
 
     def drop_older_half(self) -> int:
-        """Forget the older half, cycles and states counted alike; returns how many cycles went.
+        """Delete the older half of the recording, and return the number of cycles deleted.
 
-        By cycles alone, the states that a halted swarm's recorder wrote since the last one would never go.
+        States count as well as cycles; otherwise the states recorded during a long halt would never be deleted.
 
-        The newer half goes to a file of its own, which then takes the place of the old one: a file of DuckDB's does not
-        shrink when rows are deleted. While it is copied both are on disk, half as much again as before.
+        A DuckDB file does not shrink when rows are deleted, so the newer half is copied to a new file that replaces the
+        old one. This temporarily needs 50 % more disk space.
         """
         self._shown = None
         before = self.cycle_count()
@@ -259,7 +258,7 @@ class SessionRecording:
         middle_ns = int(self._one(f"SELECT coalesce(CAST(median(at_ns) AS BIGINT), 0) FROM ({times})"))
         is_newer = {table: f"{time} >= {middle_ns}" for table, time in TABLES.items()}
         if self._one("SELECT arg_max(taken_ns, rowid) < max(taken_ns) FROM states"):
-            # The clock was set back, and by its time the newest would go.
+            # The clock was set back, so splitting by time would delete the newest rows.
             is_newer = {table: f"rowid >= (SELECT count(*) // 2 FROM {table})" for table in TABLES}
         self._remove_half()
         self._db.execute("CHECKPOINT")
@@ -278,7 +277,7 @@ class SessionRecording:
         return before - self.cycle_count()
 
     def _remove_half(self) -> None:
-        """What a recorder that was killed while it copied has left."""
+        """Delete the files left by a recorder that was killed during `drop_older_half`."""
         for ending in _HALF_FILES:
             self._beside(ending).unlink(missing_ok=True)
 
@@ -302,9 +301,9 @@ class SessionRecording:
     # Reading back.
 
     def span_ns(self) -> tuple[int, int]:
-        """Unix time of the end of the first cycle, or of the first state before it, and of the last state.
+        """Return the recording's time range in Unix ns: from the first state or cycle end, to the last state.
 
-        A recorder that was killed before its first write takes in cycles older than the first state. Raises
+        Cycles can precede the first state if an earlier recorder was killed before its first write. Raises
         RecordingError for an empty recording.
         """
         first, last, cycle = self._db.execute(
@@ -332,7 +331,7 @@ class SessionRecording:
         return [(int(at_ns), from_dict(json.loads(old)), from_dict(json.loads(new))) for at_ns, old, new in found]
 
     def fault_times_ns(self) -> list[int]:
-        """Return the Unix times of injected faults and of errors. Only its text marks an event as the former."""
+        """Return the Unix times of errors and of injected faults, which are recognised by their event's text."""
         found = self._db.execute(
             "SELECT time_ns FROM events WHERE severity = 'error' OR starts_with(text, 'injected fault') ORDER BY 1"
         ).fetchall()
@@ -351,16 +350,16 @@ class SessionRecording:
         ).fetchall()
 
     def end_of_cycle_ns(self, cycle: int) -> int:
-        """When the cycle ended. Raises RecordingError where it was not recorded."""
+        """Return the Unix time at which `cycle` ended. Raises RecordingError if it was not recorded."""
         found = self._one(f"SELECT max({_ENDED_NS}) FROM cycles WHERE cycle = ?", cycle)
         if found is None:
             raise RecordingError(f"the recording {self.path} does not hold cycle {cycle}")
         return int(found)
 
     def snapshot(self, at_ns: int, keep_cycles: int, keep_events: int, keep_orders: int) -> SwarmSnapshot:
-        """The swarm as it was known at `at_ns` (Unix time); the first state for a time before it.
+        """Return the swarm's snapshot as of Unix time `at_ns`, or the first state if `at_ns` precedes it.
 
-        Raises RecordingError where it ran under toggles that are not known here.
+        Raises RecordingError if the recording uses toggles that this release does not know.
         """
         try:
             return self._snapshot(at_ns, keep_cycles, keep_events, keep_orders)
@@ -407,7 +406,7 @@ class SessionRecording:
         )
 
     def chart(self, instrument: str, at_ns: int, keep: int) -> PriceChart:
-        """A point a second up to `at_ns`, the last `keep` at most. Raises RecordingError where it was not traded."""
+        """Return a chart of up to `keep` points, one per second, until `at_ns`. Raises RecordingError if empty."""
         found = self._db.execute(
             "SELECT state FROM states WHERE taken_ns <= ? ORDER BY taken_ns DESC LIMIT ?", (at_ns, keep)
         ).fetchall()
@@ -429,8 +428,10 @@ class SessionRecording:
         return PriceChart(instrument, steps, times_ns, closes, equity, tuple(ChartFill(*fill) for fill in fills))
 
     def _cycles(self, at_ns: int, keep: int) -> tuple[CycleRecord, ...]:
-        """The last `keep` that had ended at `at_ns`. Those of the call before are kept: a replay asks ten times a
-        second, and mostly for a few cycles more."""
+        """Return the last `keep` cycles that had ended by `at_ns`.
+
+        The previous result is reused, because a replay calls this ten times per second, usually for a few more cycles.
+        """
         shown = self._shown
         if shown is None or shown.keep != keep:
             found = self._read_cycles("ended_ns <= ?", at_ns, keep=keep)
@@ -446,7 +447,7 @@ class SessionRecording:
         return self._shown.cycles
 
     def _read_cycles(self, condition: str, *values: int, keep: int) -> list[CycleRecord]:
-        """The last `keep` cycles of which `condition` holds, in order."""
+        """Return the last `keep` cycles that satisfy the SQL `condition`, oldest first."""
         columns = self._db.execute(
             f"SELECT * EXCLUDE ended_ns FROM (SELECT *, {_ENDED_NS} AS ended_ns FROM cycles) WHERE {condition}"
             " ORDER BY cycle DESC LIMIT ?",
@@ -461,7 +462,7 @@ class SessionRecording:
 
 
 _STORED_APART: Final = SpanTree((Span("cycle"),))
-"""Stands for a program's spans in each state: they are stored once, in their own table."""
+"""Placeholder for a program's spans in each stored state. The real spans are stored once, in their own table."""
 
 
 def _with_tree(state: SwarmSnapshot, tree: SpanTree) -> SwarmSnapshot:
@@ -492,12 +493,12 @@ _SNAPSHOTS = msgspec.msgpack.Encoder(enc_hook=plain_number)
 
 
 def pack_snapshot(snapshot: SwarmSnapshot) -> bytes:
-    """Everything but the cycles, as MessagePack of a map."""
+    """Encode a snapshot, without its cycles, as a MessagePack map."""
     return _SNAPSHOTS.encode(replace(snapshot, cycles=()))
 
 
 def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
-    """Undo `pack_snapshot`. Raises ValueError for other values."""
+    """Build a snapshot from the unpacked map of `pack_snapshot`. Raises ValueError if it is invalid."""
     try:
         return msgspec.convert({**values, "cycles": ()}, SwarmSnapshot)
     except msgspec.ValidationError as error:
@@ -505,11 +506,11 @@ def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
 
 
 def order_from_dict(row: dict[str, Any]) -> OrderRow:
-    """One order as `asdict` wrote it."""
+    """Build an order from a dictionary of its fields."""
     return msgspec.convert(row, OrderRow)
 
 
 def event_from_dict(row: dict[str, Any]) -> EventRow:
-    """One event as `asdict` wrote it, with its URLs masked."""
+    """Build an event from a dictionary of its fields, and mask its URLs."""
     event = msgspec.convert(row, EventRow)
     return replace(event, text=mask_text(event.text))

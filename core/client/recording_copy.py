@@ -1,4 +1,4 @@
-"""Reads a recording that is still written: DuckDB lets no second process open the file itself."""
+"""Reads a recording that is still being written, by copying it: DuckDB locks the file against other processes."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ COPIES_MAX = 3
 
 
 def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
-    """Connect to the file or, while it is locked, to a copy of it and its `log`. The connection can write only the
-    files `writes`. Raises duckdb.Error and OSError.
+    """Open the file read-only or, if it is locked, a copy of it and of its write-ahead `log`.
+
+    The connection can write only the files in `writes`. Raises duckdb.Error or OSError.
     """
     try:
         return sql.connect(path, read_only=True, writes=writes)
@@ -31,7 +32,7 @@ def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckd
                 copy = shutil.copy(path, folder)
                 with contextlib.suppress(FileNotFoundError):
                     shutil.copy(log, folder)
-                # A log that is cut short is read as after a crash; a file that changed meanwhile may be torn.
+                # DuckDB recovers from a truncated log, but a file that changed during the copy may be torn.
                 if path.stat().st_mtime_ns == written_ns:
                     return sql.connect(Path(copy), read_only=True, writes=writes)
         raise

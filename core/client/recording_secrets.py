@@ -24,7 +24,7 @@ def mask_state(packed: bytes) -> bytes:
 
 @functools.lru_cache(maxsize=32)
 def _mask_field(packed: bytes) -> bytes:
-    """Cached, because settings and captions are the same in nearly every state."""
+    """Mask the URLs in one MessagePack field. Cached, because most fields repeat in nearly every state."""
     return bytes(msgpack.packb(mask_values(msgpack.unpackb(packed)))) if b"://" in packed else packed
 
 

@@ -1,4 +1,4 @@
-"""Replays a recording: gives the same snapshots at the same moments, from any point and at any speed."""
+"""Replays a recording as a series of snapshots, from any point and at any speed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from core.tracing.cycle_trace import SwarmTrace
 
 READ_AGAIN_S = 0.1
 CHART_POINTS_MAX = 400
-"""Each is a state of the whole swarm to unpack."""
+"""Maximum number of points in a chart. Each one requires unpacking a state of the whole swarm."""
 NOTHING_CHANGES = "this is a recording: nothing can be changed"
 
 
@@ -33,7 +33,7 @@ class Replay:
     read_only = True
 
     def __init__(self, recording: SessionRecording, speed: float, clock: Callable[[], float] = time.monotonic) -> None:
-        """`speed` 2 plays twice as fast, 0 stands still. Raises RecordingError for an empty recording."""
+        """A `speed` of 2 plays twice as fast, and 0 pauses. Raises RecordingError for an empty recording."""
         self._recording = recording
         self._clock = clock
         self.first_ns, self.last_ns = recording.span_ns()
@@ -45,17 +45,17 @@ class Replay:
 
     @property
     def now_ns(self) -> int:
-        """The moment that is shown, Unix time; it stops at the end of the recording."""
+        """The current position of the replay in Unix time. It stops at the end of the recording."""
         return min(self.last_ns, self._from_ns + int((self._clock() - self._since_s) * self.speed * 1e9))
 
     def seek(self, at_ns: int) -> None:
-        """Go on from `at_ns`, kept within the recording."""
+        """Continue playing from `at_ns`, clamped to the recording."""
         self._from_ns = min(self.last_ns, max(self.first_ns, at_ns))
         self._since_s = self._clock()
         self._read_ns = -1
 
     def seek_to_cycle(self, cycle: int) -> None:
-        """Go on from the end of `cycle`. Raises RecordingError where it was not recorded."""
+        """Continue playing from the end of `cycle`. Raises RecordingError if it was not recorded."""
         self.seek(self._recording.end_of_cycle_ns(cycle))
 
     def toggle_marks(self) -> list[tuple[int, str]]:
@@ -71,7 +71,7 @@ class Replay:
         return self._recording.fault_times_ns()
 
     def snapshot(self) -> SwarmSnapshot:
-        """What the swarm's monitors knew at `now_ns`."""
+        """Return the recorded snapshot at `now_ns`."""
         now_ns = self.now_ns
         due = self._snapshot is None or abs(now_ns - self._read_ns) >= READ_AGAIN_S * 1e9 or now_ns == self.last_ns
         if due and now_ns != self._read_ns:
@@ -105,7 +105,7 @@ class Replay:
         raise ValueError("cannot show the book in a replay: a recording does not keep order books")
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
-        """A point a second, and `steps` of them at most."""
+        """Return a chart of up to `steps` points, one per second."""
         return self._recording.chart(instrument, self.now_ns, min(steps, CHART_POINTS_MAX))
 
     async def order_history(self, order: str) -> OrderHistory:
@@ -122,10 +122,10 @@ class Replay:
         raise ValueError("cannot show process details in a replay: a recording has no processes")
 
     def keep_experiment(self, values: dict[str, object]) -> None:
-        """A recording keeps nothing new."""
+        """Do nothing: a recording is read-only."""
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        """The folder of figures as they stand; there is no process to profile."""
+        """Export the current snapshot without a profile, because there is no process to sample."""
         snapshot = self.snapshot()
         settings = Settings.model_construct(None, **snapshot.settings) if snapshot.program is None else None
         return write_export(directory, snapshot, settings, svg, {})
@@ -154,7 +154,7 @@ def _key_of(old: Toggles, new: Toggles) -> str:
 
 
 def write_csv(replay: Replay, cycle: int | None, path: Path) -> None:
-    """The table of spans as of the end of `cycle` (default: of the recording), as `e` writes it while trading."""
+    """Write the table of spans, like the key `e`, as of the end of `cycle` (None: the end of the recording)."""
     if cycle is None:
         replay.seek(replay.last_ns)
     else:

@@ -1,4 +1,7 @@
-"""Chooses the key with which a monitor or command links to its swarm, and one of that key's seats."""
+"""Chooses the key with which a monitor or command connects to its swarm, and a free seat for that key.
+
+Each seat gives the key a distinct link id, so that several processes can use it at once.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,9 @@ class MissingKeyError(SessionError):
 
 
 def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bool = False) -> tuple[Identity, IO[str]]:
-    """Return an identity that no other process here uses, and the lock that reserves it until it is closed.
+    """Return an identity that no other local process uses, and the lock that reserves it until it is closed.
 
-    The last seat is kept for `to_halt`. Raises MissingKeyError, and SessionError if all are in use.
+    The last seat is used only if `to_halt`. Raises MissingKeyError, or SessionError if all identities are in use.
     """
     keys, seats = _keys(session, read_only, is_remote), 1 if not is_remote else SEATS if to_halt else SEATS - 1
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
@@ -40,7 +43,7 @@ def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bo
 
 
 def _keys(session: Session, read_only: bool, is_remote: bool) -> list[tuple[Identity, RosterEntry]]:
-    # A host of a spread swarm has one key, and every key of these roles may read.
+    # A host of a multi-host swarm has only one key, and each of these roles may read.
     readers = ("recorder", "observer", "operator") if is_remote else ("observer",)
     if any(joining_key_file(session, role).exists() for role in MONITOR_ROLES):
         with ThreadPoolExecutor(1) as thread:  # This thread may already run an event loop.

@@ -32,7 +32,7 @@ class CycleSource(Protocol):
         """True if `stop_swarm` can end the swarm or program."""
 
     def snapshot(self) -> SwarmSnapshot:
-        """Return the latest state without blocking, also while nothing is connected."""
+        """Return the latest state without blocking, even while nothing is connected."""
 
     @property
     def cycles(self) -> Sequence[CycleRecord]:

@@ -1,4 +1,4 @@
-"""The recorder's folder `alerts/`: the queue, the last valid settings, and the lock that admits one recorder."""
+"""The recorder's folder `alerts/`: the queue, the last valid settings, and the lock against a second recorder."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def _settings_copy(session: Session) -> Path:
 
 
 def current_settings(session: Session) -> Settings:
-    """Read `session.toml`, and keep a copy of it while it names somebody to notify. Raises ConfigError."""
+    """Read `session.toml`, and keep a copy of it if it sets `on_alert` or `heartbeat_url`. Raises ConfigError."""
     settings, copy = read_settings(session.settings_file, to_run=False), _settings_copy(session)
     if copy.exists() and "on_alert" not in read_toml(session.settings_file):
         raise ConfigError(f'{session.settings_file} no longer has on_alert; to turn alerts off, write on_alert = ""')

@@ -1,4 +1,7 @@
-"""Turns the states of a live market's instruments into one alert per episode. No I/O; a look is about a second."""
+"""Turns the states of a live market's instruments into one alert per episode. No I/O.
+
+Durations are counted in "looks": calls of `InstrumentWatch.look`, about one per second.
+"""
 
 from __future__ import annotations
 
@@ -11,27 +14,30 @@ from core.model.records import MarketStatus, Severity
 from core.runtime.plain_text import plain
 
 LATE_LOOKS: Final = 600
-"""A symbol that is late again within this time, plus ten steps, raises no new alert."""
+"""A symbol that is late again within this many seconds, plus ten steps, raises no new alert."""
 OUTAGE_LOOKS: Final = 30
-"""An outage's episode lasts this much longer, plus ten steps: the nodes reconnect one by one, and a session's only
-symbol may be quiet again and again."""
+"""Seconds, plus ten steps, for which an outage's alert stays active after it ends. The nodes reconnect one by one, and
+a session's only symbol may fall silent repeatedly."""
 REFUSAL_LOOKS: Final = 120
-"""Refusals with one status that are less than this far apart are one episode. Routine requests are a minute apart."""
+"""Refusals with the same status within this many seconds are one episode. Routine requests are a minute apart."""
 
 
 class InstrumentWatch:
-    """Keeps alerts standing while their episode lasts, and reports the end of a halt."""
+    """Keeps instrument alerts active while their episode lasts, and reports the end of a halt."""
 
     def __init__(self) -> None:
         self._held: dict[str, tuple[Alert, int]] = {}
-        """Alerts about late prices and refused requests by kind, with the looks for which they still stand."""
+        """Active alerts about late prices and refused requests, by kind, each with its remaining seconds."""
         self._halted: dict[str, dict[str, Alert]] = {}
-        """For each symbol that has not traded since, the kinds that were reported, with the alert that did so."""
+        """For each symbol that is still halted, the alert kinds already reported and the alert that covered each."""
 
     def look(
         self, market: MarketStatus | None, found: dict[str, Alert], raised: Collection[str]
     ) -> tuple[dict[str, Alert], list[Alert]]:
-        """Return the conditions that stand, given those `found` now and the kinds already `raised`, and the ends."""
+        """Return the active conditions by kind, and alerts about instruments that have resumed trading.
+
+        `found` holds the conditions in the current snapshot, and `raised` the kinds that were already reported.
+        """
         found = dict(found)
         self._hold_late(market, found, raised)
         ended = [] if market is None else self._follow_halts(market, found, raised)
@@ -39,7 +45,7 @@ class InstrumentWatch:
             for kind, alert in reported.items():
                 if alert.kind != ALL_HALTED:
                     found[kind] = alert
-                else:  # it need not stand: if the others resume and halt again, that is a new episode
+                else:  # not kept active: if the others resume and halt again, that is a new episode
                     found.pop(kind, None)
         if NO_PRICES in found:
             found = {kind: each for kind, each in found.items() if not kind.startswith(NODE_PRICES)}

@@ -24,7 +24,7 @@ from net.bounded import shorten
 KINDS_MAX: Final = 64
 TEXT_CHARACTERS_MAX: Final = 600
 RECENT_LOOKS: Final = 5
-"""How much later than another recorder this one may notice the same occurrence."""
+"""How many checks (about one per second) later than another recorder this one may notice the same occurrence."""
 SAME_OCCURRENCE_S: Final = 60
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
@@ -36,11 +36,11 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
     number: _Number
     severity: Severity
     text: str
-    """Empty once the alert is delivered."""
+    """The alert's text; empty once it has been delivered."""
     raised_s: Annotated[int, msgspec.Meta(ge=0, le=2**36)]
-    """Unix time."""
+    """When the alert was raised, in Unix time."""
     left_out: _Number = 0
-    """Earlier alerts of this kind that were still waiting, and that this one replaced."""
+    """Number of undelivered alerts of this kind that this one replaced."""
 
 
 class LedgerState(msgspec.Struct, frozen=True):
@@ -49,7 +49,7 @@ class LedgerState(msgspec.Struct, frozen=True):
     first_number: _Number
     entries: Annotated[dict[str, Entry], msgspec.Meta(max_length=KINDS_MAX)]
     standing: list[str]
-    """Kinds whose cause persists, or ended only just now."""
+    """Kinds whose cause persists, or ended within the last `RECENT_LOOKS` checks."""
 
 
 def alert_id(kind: str, entry: Entry) -> str:
@@ -67,7 +67,7 @@ class AlertLedger:
         """The number of the last occurrence of each kind that this process saw itself."""
         self._standing: dict[str, int] = {}
         self._elsewhere: dict[str, int] = {}
-        """Kinds that are standing here, or at another recorder, with the looks for which that still counts."""
+        """Kinds that are active at another recorder, each with the number of checks until that expires."""
         self.dropped: list[str] = []
         """Texts of waiting alerts that did not fit. The caller reports and clears them."""
 
@@ -75,7 +75,7 @@ class AlertLedger:
         return LedgerState(self._first_number, dict(self._entries), sorted(self._standing))
 
     def tick(self, standing: Collection[str]) -> None:
-        """Count one look. `standing` are the kinds whose cause persists."""
+        """Advance the expiry counters by one check. `standing` holds the kinds whose cause persists."""
         self._elsewhere = {kind: looks - 1 for kind, looks in self._elsewhere.items() if looks > 1}
         self._standing = {kind: looks - 1 for kind, looks in self._standing.items() if looks > 1}
         self._standing |= {kind: RECENT_LOOKS for kind in standing if kind in self._seen}
@@ -94,7 +94,7 @@ class AlertLedger:
         self._trim()
 
     def merge(self, other: LedgerState, recent_looks: int = 0) -> None:
-        """Adopt what another recorder knows. Its standing alerts count for `recent_looks`; 0 if they are outdated."""
+        """Merge another recorder's queue. Its active kinds stay so for `recent_looks` checks; 0 if it is outdated."""
         self._first_number = max(self._first_number, other.first_number)
         if recent_looks:
             self._elsewhere |= {kind: recent_looks for kind in other.standing if kind in other.entries}
@@ -110,12 +110,12 @@ class AlertLedger:
         self._trim()
 
     def _is_later(self, kind: str, ours: Entry, theirs: Entry) -> bool:
-        """Return whether our waiting alert is a later occurrence, which was numbered without knowing of theirs."""
+        """Return whether our waiting alert is a later occurrence than theirs, numbered without knowing of it."""
         is_own = bool(ours.text) and self._seen.get(kind) == ours.number and kind not in self._elsewhere
         return is_own and ours.raised_s > theirs.raised_s + SAME_OCCURRENCE_S
 
     def waiting(self) -> list[tuple[str, Entry]]:
-        """Return the undelivered alerts by kind: halts and failures, then errors, then the rest; oldest first."""
+        """Return (kind, entry) of each undelivered alert: halts and failures, errors, then the rest; oldest first."""
         return sorted(((kind, entry) for kind, entry in self._entries.items() if entry.text), key=_urgency)
 
     def delivered(self, kind: str, sent: Entry) -> None:

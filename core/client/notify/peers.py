@@ -1,6 +1,6 @@
-"""How the recorders of a swarm share their queue, and agree on which of them sends.
+"""Lets the recorders of a swarm share their alert queue, and agree on which of them sends.
 
-Once a second, each recorder leaves a signed note with every node that it reaches, and gets the others' notes in
+Once per second, each recorder leaves a signed note with every node that it reaches, and gets the others' notes in
 return (`core.runtime.service.note_board`). One node is enough, and no quorum is needed. A recorder counts as alive
 while its notes keep changing, so a node cannot keep a dead one alive by repeating a note.
 """
@@ -21,11 +21,11 @@ from core.runtime.plain_text import plain
 from net.identity import MONITOR_ROLES, SIGNATURE_BYTES, Identity, Roster, RosterEntry, verify_signature
 
 ALIVE_LOOKS: Final = 6
-"""A recorder that wrote no new note for this long is replaced as the sender."""
+"""A recorder that has written no new note for this many seconds is replaced as the sender."""
 LISTEN_LOOKS: Final = 3
-"""After reaching a node for the first time, a recorder only listens for this long, to learn what was already sent."""
+"""Seconds for which a recorder only listens after it first reaches a node, to learn what was already sent."""
 FIRST_NOTE_LOOKS: Final = 60
-"""How long a recorder in the roster may take to start."""
+"""Seconds that a recorder in the roster may take to write its first note."""
 _DOMAIN: Final = b"tradetui recorder note\0"
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
@@ -34,7 +34,7 @@ class Note(msgspec.Struct, frozen=True):
     recorder: int
     sequence: _Count
     turn: _Count | None
-    """The living recorder with the lowest turn, then the lowest id, sends. None: this one has no `on_alert`."""
+    """The live recorder with the lowest turn, then the lowest id, sends the alerts. None if it has no `on_alert`."""
     ledger: LedgerState
 
 
@@ -76,7 +76,7 @@ class RecorderPeers:
         self._turn = 1 + max([self._turn, *(peer.turn or 0 for peer in self._peers.values())])
 
     def tick(self, *, is_linked: bool) -> list[Alert]:
-        """Count one look, and return the recorders that are lost. `is_linked`: whether any node is reachable."""
+        """Advance by one second, and return an alert for each lost recorder. `is_linked`: some node is reachable."""
         self._is_linked = is_linked
         self._linked_looks += is_linked
         allowed = self._allowed()
@@ -127,7 +127,7 @@ class RecorderPeers:
         ledger.merge(note.ledger, RECENT_LOOKS if is_fresh else 0)
 
     def _allowed(self) -> dict[int, RosterEntry]:
-        """Return who may act as a recorder. A session that was spread by hand has no keys for that purpose alone."""
+        """Return the members that may act as recorders: all monitors if the roster names no dedicated recorder."""
         monitors = [entry for entry in self._roster() if entry.role in MONITOR_ROLES]
         return {entry.id: entry for entry in [each for each in monitors if _is_recorder(each)] or monitors}
 

@@ -36,23 +36,23 @@ from net.identity import RosterEntry
 from net.transport.loopback import host_port
 
 STANDS_LOOKS: Final = 3
-"""A condition must last this long, because a node that is killed is back within a second or two."""
+"""Seconds that a condition must last before it raises an alert. A killed node is back within a second or two."""
 AT_ONCE: Final = frozenset({FAILED, HALTED})
 REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
 AS_ORDERED: Final = ("trading is halted", "trading is reducing")
-"""Reasons that have an alert of their own, and are not reported again for each order."""
+"""Refusal reasons that have their own alert, and so are not reported again for each order."""
 ORDERS_KNOWN: Final = 8_192
-"""Twice as many as a gateway resends when its link is back."""
+"""Number of refused orders remembered: twice as many as a gateway resends after a reconnect."""
 IDLE_LOOKS: Final = 30
-"""A swarm that completes no cycle for this long, plus two market steps, is not trading."""
+"""A swarm that completes no cycle for this many seconds, plus two market steps, is not trading."""
 REFUSED_LOOKS: Final = 10
-"""If orders are refused in this many looks and none reaches the venue in between, no order can leave."""
+"""Number of snapshots with refused orders, and no placed order in between, that raises the alert "not trading"."""
 RULES_LOOKS: Final = 15
-"""A refusal that outdated rules could explain waits this long for the gateway to read the rules again."""
+"""Seconds to delay an alert about a refusal that outdated order rules could explain, while the gateway rereads them."""
 MISSED_LOOKS: Final = 60
-"""Missed steps that are less than this far apart, or less than ten steps, raise one alert."""
+"""Missed steps raise one alert if they are less than this many seconds, or ten steps, apart."""
 REPEAT_LOOKS: Final = 60
-"""An instrument's refusals for one reason raise one alert while they are less than this, plus ten steps, apart."""
+"""An instrument's refusals for one reason raise one alert if less than this many seconds, plus ten steps, apart."""
 
 _PLACED: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.FILLED, OrderState.EXPIRED})
 _PAUSES: Final = frozenset({HALTED, "silence", "venue", "gateway", "no leader"})
@@ -61,20 +61,20 @@ _NO_SPARE: Final = "the swarm can lose no further voter"
 
 
 class AlertWatch:
-    """Finds what is new since the last look."""
+    """Compares successive snapshots to find the alerts that are new."""
 
     def __init__(self) -> None:
         self._drift = DriftTracker()
         self._instruments = InstrumentWatch()
         self._stood: Counter[str] = Counter()
-        """Consecutive looks in which each kind of alert was present."""
+        """Number of consecutive snapshots in which each kind of alert was present."""
         self._refused: dict[str, None] | None = None
         self._refused_looks = 0
         self._looks = 0
         self._unexplained: deque[tuple[int, OrderRow]] = deque(maxlen=ORDERS_KNOWN)
-        """Refusals that wait for a change of the rules, each with the number of the look that found it."""
+        """Refusals that a change of order rules may yet explain, each with the number of its snapshot."""
         self._causes: dict[tuple[str, str], int] = {}
-        """For an instrument and a reason without its numbers, the look of the latest such refusal."""
+        """The snapshot number of the latest refusal, keyed by instrument and by the reason without its digits."""
         self._cycles: int | None = None
         self._idle_looks = 0
         self._has_advanced = False
@@ -93,7 +93,7 @@ class AlertWatch:
     ) -> list[Alert]:
         """Return the alerts to send now.
 
-        `changed` are the orders that changed since the last look; at the first look, all known orders. `more` are
+        `changed` holds the orders that changed since the last call, or all known orders on the first call. `more` holds
         conditions that the snapshot does not show.
         """
         refused = self._look_at_orders(snapshot, changed) if snapshot.gateway_connected or changed else []
@@ -147,8 +147,10 @@ class AlertWatch:
         return [order for order, cause in zip(fresh, causes, strict=True) if cause not in known]
 
     def _without_rule_changes(self, snapshot: SwarmSnapshot, fresh: list[OrderRow]) -> list[OrderRow]:
-        """Return the refusals to report now. A change of the venue's rules or of an instrument's state has its own
-        alert, which covers the refusals that it caused.
+        """Return the refusals to report now.
+
+        A change of the venue's order rules or of an instrument's state has its own alert, which covers the refusals
+        that it caused.
         """
         self._looks += 1
         notices, market = rule_notices_of(snapshot), market_of(snapshot)
@@ -182,7 +184,7 @@ class AlertWatch:
         self._has_advanced = (self._has_advanced or has_advanced) and not is_paused
         is_halted, raised = HALTED in found, []
         if market is not None and (is_all_out or NO_PRICES in found):
-            # Once the outage is reported, it explains the missed steps. After a shorter one they are still news.
+            # A reported outage explains the missed steps. Those of a shorter, unreported one still raise an alert.
             kinds = {NO_PRICES, ALL_HALTED, *(instrument_kind(each.symbol, each.state) for each in market.instruments)}
             is_halted = is_halted or bool(kinds & found.keys() & self.standing)
         if is_halted or not (is_all_out or NO_PRICES in found):
@@ -255,7 +257,7 @@ def _step_s(snapshot: SwarmSnapshot) -> float:
 
 
 def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str, Alert]:
-    """Return an alert, by kind, if exactly as many voters work as a quorum needs."""
+    """Return an alert, keyed by its kind, if the working voters are exactly a quorum, with none to spare."""
     leader, voting = _leader(snapshot), voters(snapshot)
     if leader is None or not snapshot.cycles_total:
         return {}

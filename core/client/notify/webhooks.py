@@ -24,7 +24,7 @@ TIMEOUT_S: Final = 10.0
 RETRY_AFTER_S_MAX: Final = 600.0
 _RESPONSE_BYTES_MAX: Final = 4_096
 _USER_AGENT: Final = "tradetui"
-"""Discord blocks urllib's default."""
+"""The User-Agent header, because Discord blocks urllib's default."""
 _HOSTS: Final = {
     "discord": r"(.*\.)?discord(app)?\.com",
     "telegram": r"api\.telegram\.org",
@@ -38,10 +38,10 @@ class Outcome:
     """The result of one attempt to deliver."""
 
     failure: str = ""
-    """Empty on success."""
+    """Why the delivery failed; empty on success."""
     retry_after_s: float = 0.0
     is_refusal: bool = False
-    """Whether the receiver may object to this one message, and accept others."""
+    """Whether the receiver may have rejected only this message, and would accept others."""
 
 
 def chat_text(text: str) -> str:
@@ -63,7 +63,7 @@ def format_of(url: str, chosen: str = "auto") -> str:
     if chosen != "auto":
         return chosen
     if parts.path.rstrip("/").endswith("/slack") or {"tpl", "template"} & parse_qs(parts.query).keys():
-        return "json"  # These addresses of Discord and ntfy expect it.
+        return "json"  # These addresses of Discord and ntfy expect plain JSON.
     return next((name for name, hosts in _HOSTS.items() if re.fullmatch(hosts, parts.hostname or "")), "json")
 
 

@@ -1,1 +1,1 @@
-"""What commands ask of the members of a swarm, wherever those run: their state, their records, and to stop."""
+"""Requests that commands send to a swarm's members on any host: for their state, for their records, and to stop."""

@@ -30,7 +30,7 @@ class _Greeting(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class Contact:
-    """A node, gateway or recorder, and the way to it."""
+    """A node, gateway or recorder, and the route by which requests reach it."""
 
     link: SwarmLink
     entry: RosterEntry
@@ -40,13 +40,13 @@ class Contact:
     version: str = ""
     nonce: bytes = b""
     recorders: tuple[int, ...] = ()
-    """The links of recorders to this node."""
+    """Ids of the recorders that are connected to this node."""
     problem: str = ""
-    """Why the member takes no requests; empty if it does."""
+    """Why the member cannot be sent requests; empty if it can."""
 
     @classmethod
     def of(cls, link: SwarmLink, entry: RosterEntry, *, responds: bool) -> Contact:
-        """Return the contact for a member that has not been asked anything yet."""
+        """Return the contact for a member to which no request has been sent yet."""
         host = host_port(*entry.address) if entry.address else ""
         return cls(link, entry, host, problem="" if responds else "it did not respond")
 
@@ -77,7 +77,7 @@ async def contact_members(link: SwarmLink) -> list[Contact]:
         if each.name.startswith("recorder")
     }
     leader = link.snapshot().leader
-    for node in sorted(contacts, key=lambda each: each.entry.id != leader):  # a follower replaces the busy leader
+    for node in sorted(contacts, key=lambda each: each.entry.id != leader):  # prefer a follower to the busy leader
         for entry in filter(None, map(link.roster.get, node.recorders)):
             recorders[entry.name] = Contact(link, entry, via=node.entry.id)
     return [*contacts, *await asyncio.gather(*(_greet(recorders[name]) for name in sorted(recorders)))]

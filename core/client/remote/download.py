@@ -36,9 +36,9 @@ class Download:
     contact: Contact
     folder: Path
     sizes: dict[str, int] = field(default_factory=dict)
-    """Bytes by path within `folder`."""
+    """Size in bytes of each file, keyed by its path within `folder`."""
     problem: str = ""
-    """Why the files are missing or incomplete; empty if they are whole."""
+    """Why the files are missing or incomplete; empty if they are complete."""
 
 
 class _Listing(msgspec.Struct):
@@ -53,9 +53,10 @@ class _Page(msgspec.Struct):
 async def download(
     contacts: Sequence[Contact], parts: Collection[Part], cache: Path, on_size: Callable[[int], None]
 ) -> list[Download]:
-    """Copy these parts from the members that hold them to `cache`. `on_size` gets the total bytes before that begins.
+    """Copy these parts from the members that hold them to `cache`.
 
-    Raises OSError if the cache cannot be written.
+    `on_size` receives the total number of bytes before the transfer starts. Raises OSError if the cache cannot be
+    written.
     """
     roles = {ROLE_OF[part] for part in parts}
     # Named by key: a replaced member shares nothing with its successor.
@@ -68,7 +69,7 @@ async def download(
             await asyncio.gather(*(_list(each, part) for each in found if each.contact.role == ROLE_OF[part]))
     recorders = [each for each in found if each.contact.role == "recorder" and not each.problem]
     longest = max(recorders, key=lambda each: sum(each.sizes.values()), default=None)
-    if longest is not None:  # recorders hold the same data, as far back as each goes
+    if longest is not None:  # recorders hold the same data, so take the longest recording
         found = [each for each in found if each.contact.role != "recorder" or each is longest]
     on_size(sum(sum(each.sizes.values()) for each in found))
     await asyncio.gather(*map(_copy, found))

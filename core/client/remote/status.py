@@ -14,19 +14,19 @@ from net.messages import Mode
 
 UNKNOWN = "unknown"
 _AT_WORK = ("leading", "reconciling", "switching")
-"""How the activities of a leader that trades begin."""
+"""Prefixes of the leader's `activity` that mean that it is trading."""
 
 
 class SwarmState(StrEnum):
     TRADING = "trading"
     NOT_TRADING = "not trading"
     UNKNOWN = "unknown"
-    """Too little can be seen from this machine; the swarm may be trading."""
+    """This machine reaches too few members to tell; the swarm may be trading."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One member's line."""
+    """One member's row in the output of `tradetui status`."""
 
     id: int
     name: str

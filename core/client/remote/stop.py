@@ -18,11 +18,11 @@ STOP_S: Final = 60.0
 
 
 async def stop_members(link: SwarmLink, say: Callable[[str], None]) -> list[str]:
-    """Stop every member, report each to `say`, and return the names of those that may still run.
+    """Stop every member, report each to `say`, and return the names of those that may still be running.
 
-    Recorders get the order first, so that they raise no alerts, and end by themselves once the others have. Nodes end
-    before gateways, so that no decision is left without a gateway. The first gateway to end stops an embedded venue, so
-    that is the active one.
+    Recorders get the request first, so that they raise no alerts, and exit by themselves after the other members. Nodes
+    stop before gateways, so that no decision is left without a gateway. The active gateway stops before the standby,
+    because the first gateway to exit stops an embedded venue.
     """
     contacts = await contact_members(link)
     standby = {each.id for each in link.snapshot().gateways if each.state == "standby"}
@@ -44,7 +44,7 @@ async def _stop(contact: Contact) -> str:
     try:
         await contact.ask(Control.STOP, {"signature": link.identity.sign(stop_order(entry.public_key, contact.nonce))})
     except SessionError as error:
-        # A supervisor ends all members of its host when one of them gets the order.
+        # A supervisor stops all members on its host when one of them gets the request.
         return "" if link.has_left(entry.id) else str(error)
     deadline = time.monotonic() + STOP_S
     while contact.via is None and link.is_linked(entry.id):
