@@ -51,8 +51,7 @@ class Accusations:
         return tuple(self._found[culprit] for culprit in sorted(self._found))
 
     def _count(self, culprit: int, reason: str, proof: bytes) -> Accusation:
-        """Update the culprit's accusation. It keeps its first reason, unless this evidence is the first with a
-        proof."""
+        """Update the culprit's accusation. It keeps its first reason, unless this evidence is the first proof."""
         before = self._found.get(culprit)
         proven = bool(proof)
         if before is None:

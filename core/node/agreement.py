@@ -180,10 +180,7 @@ def recover_replica(
     roster: Roster,
     faults: FaultyWire,
 ) -> Replica:
-    """Rebuild this node's replica from its log.
-
-    The replica validates entries against `state`, unless `Fault.OVERLIMIT` is injected.
-    """
+    """Rebuild this node's replica from its log. It validates entries against `state`, unless a fault disables that."""
     keys = state.membership.voter_keys
     timeout_s = settings.election_timeout_ms / 1e3
 

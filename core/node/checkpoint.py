@@ -37,10 +37,7 @@ class NodeCheckpoint:
         """Number of entries with open decisions whose proof has been missing since the last restore."""
 
     def take(self, index: int) -> bytes:
-        """Return the serialised state after entry `index`.
-
-        Raises RuntimeError if the state is at another index, and OSError if the disk is full.
-        """
+        """Serialise the state after entry `index`. Raises RuntimeError if that is not the last applied, or OSError."""
         if self._state.applied_index != index:
             raise RuntimeError(
                 f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
@@ -50,10 +47,7 @@ class NodeCheckpoint:
         return take_snapshot(self._state)
 
     def restore(self, index: int, data: bytes) -> None:
-        """Restore the state from `data`, and the proofs from the file.
-
-        Raises ValueError if `data` is not a snapshot at `index`.
-        """
+        """Restore the state from `data` and the proofs from the file. Raises ValueError unless `data` is at `index`."""
         restore_snapshot(self._state, data)
         if self._state.applied_index != index:
             raise ValueError(f"the snapshot is at entry {self._state.applied_index}, expected {index}")
@@ -69,8 +63,7 @@ class NodeCheckpoint:
         self.entries_unproven = adopt_proofs(self._state, proofs)
 
     def answer(self, message: Application) -> Application | None:
-        """Return the response to a peer's request for proofs. If the message brings proofs, adopt those still
-        missing."""
+        """Return the response to a peer's request for proofs. If the message brings proofs, adopt the missing ones."""
         if message.kind == Control.PROOFS_WANTED:
             return Application(Channel.CONTROL, Control.PROOFS, 0, 0, 0, b"", proofs_of(self._state))
         if message.kind == Control.PROOFS and self.entries_unproven:

@@ -199,8 +199,7 @@ class OrderFlow:
         return self._unjournalled is not None and not self._unjournalled.done()
 
     async def journalled(self) -> None:
-        """Wait until the gateway has journalled the latest orders. Raises GatewayAwayError if it did not accept
-        them."""
+        """Wait until the gateway has journalled the latest orders. Raises GatewayAwayError if it did not take them."""
         unjournalled, self._unjournalled = self._unjournalled, None
         if unjournalled is not None:
             await unjournalled

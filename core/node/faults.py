@@ -128,10 +128,7 @@ class EquivocatingWire:
 
 
 def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:
-    """Return the opposite opinions with full confidence, OPINION_DTYPE[k].
-
-    This lie cannot be proved, because a node is free to hold any opinion.
-    """
+    """Return the opposite opinions with full confidence, OPINION_DTYPE[k]: a lie that no peer can prove."""
     changed = opinions.copy()
     changed["side"] = -opinions["side"]
     changed["confidence"] = 1.0

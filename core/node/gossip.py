@@ -38,8 +38,7 @@ class Topic(IntEnum):
     """Keys under which a node publishes its gossip."""
 
     LIVENESS = 0
-    """The node's step, applied index, state hashes at recent multiples of `HASH_EVERY_ENTRIES`, and newest supported
-    log version."""
+    """Step, applied index, state hashes at recent multiples of `HASH_EVERY_ENTRIES`, and newest known log version."""
     HOLDINGS = 1
     """Hash of positions and cash, and gross exposure in quanta, at the last multiple of `HASH_EVERY_ENTRIES`."""
     MEMORY = 2

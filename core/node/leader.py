@@ -317,8 +317,7 @@ class Leader:
         return True
 
     async def _carry_out(self, change: ToggleChange) -> ToggleAnswer:
-        """Commit `change` unless another leader already has, and switch the consensus mode if the change requires
-        it."""
+        """Commit `change` unless another leader already has, and switch the consensus mode if it requires that."""
         state, before = self._state, self._state.toggles
         if state.toggles_signed_ns != change.signed_ns:
             try:

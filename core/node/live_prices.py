@@ -136,8 +136,7 @@ class LivePrices:
     # This node's view of each instrument
 
     def listed_cause(self, instrument: int) -> Cause:
-        """Return the cause for which the exchange's listing blocks trading, or the log's cause if no reading is
-        newer."""
+        """Return why the exchange's listing blocks trading, or the log's cause if there is no newer listing."""
         listings, logged = self._feed.listings, self._agreed.causes[instrument]
         if listings is not None and listings.knows(instrument):
             return Cause.of_status(listings.obstacles[instrument])
@@ -209,8 +208,7 @@ class LivePrices:
                 return step
 
     async def _without_own_bars(self, step: int) -> bool:
-        """Request the step's bars from the peers, adopt those that f + 1 share, and return whether to decide the
-        step."""
+        """Request the step's bars from the peers, adopt those that f + 1 share, and return whether the step is due."""
         first = max(0, step + 1 - BARS_KEPT, int(self._state.decided_step.max()) + 1)
         self._told, self._asked_about = {}, step
         message = Application(Channel.OPINION, OpinionKind.BARS_WANTED, 0, step, 0, b"", _WANTED.pack(min(first, step)))
@@ -309,8 +307,7 @@ class LivePrices:
     # The peers' side
 
     async def arrivals(self) -> AsyncIterator[int]:
-        """Yield each step as soon as this node has its bars. Skip a step whose bars arrive after the next one
-        closes."""
+        """Yield each step once this node has its bars. Skip a step whose bars arrive after the next one closes."""
         step = -1
         while True:
             step = max(0 if self._feed.is_far_ahead(step) else step + 1, self._feed.newest_closed())
@@ -347,8 +344,7 @@ class LivePrices:
         return own
 
     def _same_places(self, asked: NDArray[np.void], step: int) -> NDArray[np.void]:
-        """Return this node's version of each bar in `asked`. Bars of earlier steps that it lacks are copied
-        unchanged."""
+        """Return this node's version of each bar in `asked`. Bars of earlier steps that it lacks are copied."""
         row, first = self._bars.first, int(asked["step"].min())
         self._feed.carry(step)
         places = asked["step"] - first, asked["instrument"]

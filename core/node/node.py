@@ -516,8 +516,7 @@ class Node(FormerNodeMethods):
             self._event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
     async def _learn_forever(self) -> None:
-        """Once per second, learn from closed trades, request missing proofs, and check whether this node is
-        isolated."""
+        """Every second, learn from closed trades, request missing proofs, and check whether this node is isolated."""
         alone = 0
         while True:
             await asyncio.sleep(LEARN_INTERVAL_S)
@@ -596,8 +595,7 @@ class Node(FormerNodeMethods):
 
 
 def _first_fault(node: int, settings: Settings, session: Session) -> Fault:
-    """Return the fault to start with: the one in the settings, or else one that an operator injected before a
-    restart."""
+    """Return the fault to start with: the one in the settings, or else one injected before the process restarted."""
     if settings.fault_equivocate_node == node:
         return Fault.EQUIVOCATING
     if settings.fault_overlimit_node == node:

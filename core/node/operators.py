@@ -206,8 +206,7 @@ class OperatorCommands:
         self.endpoint.send(sender, application(Channel.CONTROL, Control.REPLY, reply, request_id=message.request_id))
 
     async def _obey(self, sender: int, kind: int, values: dict[str, Any]) -> dict[str, object]:
-        """Execute a request and return the response. Raises ValueError, KeyError or TypeError if denied or
-        malformed."""
+        """Execute a request and return the response. Raises ValueError, KeyError or TypeError if it is refused."""
         refusal = self.claims.refusal(sender, kind)
         if refusal is not None:
             raise ValueError(refusal)
@@ -274,8 +273,7 @@ class OperatorCommands:
         return f"node {self.node} behaves normally again"
 
     async def _change_toggles(self, data: bytes) -> dict[str, object]:
-        """Apply an operator's signed toggle change. The response is `stale` if the epoch it was signed for has
-        ended."""
+        """Apply an operator's signed toggle change. The response is `stale` if the signed epoch has ended."""
         change = decode_toggles(data)
         if not self.state.may_change(change):
             raise ValueError("the toggle change is not signed by an operator")
@@ -333,8 +331,7 @@ class OperatorCommands:
         return {"text": f"committed: {parameters_text(self.state)}"}
 
     async def _commit(self, payload: bytes, advice: str) -> dict[str, object] | None:
-        """Commit `payload`. Return None on success, or an error response if this node is not leading or it is
-        refused."""
+        """Commit `payload`. Return None, or an error response if this node is not leading or the voters refuse."""
         if not self.leader.leads:
             return {"text": f"node {self.node} is not the leader; {advice}", "again": True}
         try:

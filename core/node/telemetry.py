@@ -62,8 +62,7 @@ class NodeTelemetry:
         report: Callable[[tuple[EventRow, ...]], NodeReport],
         leads: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`report(events)` builds a status report that includes `events`. `leads()` returns whether this node is the
-        leader, for `PushSchedule`."""
+        """`report(events)` builds a status report with `events`. `leads()` returns whether this node is the leader."""
         self._source = source
         self._wire = wire
         self._report = report

@@ -255,8 +255,7 @@ class Session:
                 set_trust_marker(self.directory, self._birthmark())
 
     def started_file(self, name: str) -> Path:
-        """Return the marker file that shows that process `name` has run. It is next to the key, to survive a lost
-        log."""
+        """Return the marker file that shows that process `name` has run. It is kept with the key, not with the log."""
         return self.directory / "keys" / f"{name}.started"
 
     def folder(self, name: str) -> Path:
@@ -353,8 +352,7 @@ class Session:
         replace_file(self.faults_file, json.dumps(kept).encode())
 
     def forget_pauses(self) -> None:
-        """Clear all `PAUSED` faults, since new processes start unpaused. A supervisor calls this before it starts
-        any."""
+        """Clear all `PAUSED` faults, since new processes start unpaused. A supervisor calls this when it starts."""
         for node, fault in self.read_faults().items():
             if fault is Fault.PAUSED:
                 self.set_fault(node, Fault.NONE)

@@ -19,8 +19,7 @@ class OrderWatch(Protocol):
 
 
 class Settlement:
-    """Waits until all earlier fills are booked, with a timeout, because an order in doubt can stay open
-    indefinitely."""
+    """Waits until all earlier fills are booked, with a timeout, because an order in doubt may never close."""
 
     def __init__(
         self,

@@ -76,8 +76,7 @@ class SingleRound:
         return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
 
     async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
-        """Commit `payloads`, the last of which encodes `batch`, while the peers judge it. Raises as `Log.agree`
-        does."""
+        """Commit `payloads`, the last of which encodes `batch`, while the peers judge it. Raises like `Log.agree`."""
         if not self._is_pipelined:
             self._is_pipelined = True
             self._log.set_pipelined(True)
