@@ -1,7 +1,7 @@
-"""Collecting messages into batches: up to a number of them or for a time, and at once when the pipe is idle.
+"""Collects messages into batches, which are sent when full, after a timeout, or as soon as the link is idle.
 
-Sans-I/O: items and times in, batches out. A timer alone costs its whole length at low load, because every message waits
-for company that does not come; the adaptive policy waits only while something is in flight anyway.
+Sans-I/O: items and times in, batches out. At low load a plain timer delays every message by the whole timeout, because
+no other message arrives to fill the batch. The adaptive policy waits only while something is in flight anyway.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ T = TypeVar("T")
 
 class BatchPolicy(StrEnum):
     OFF = "off"
-    """Every item is a batch of its own."""
+    """Every item is sent at once as its own batch."""
     TIMER = "timer"
-    """A batch goes when it is full or its first item has waited long enough."""
+    """A batch is sent when it is full or its first item has waited `max_wait_s`."""
     ADAPTIVE = "adaptive"
     """Like TIMER, but sends immediately when nothing is in flight."""
 
 
 class Cause(StrEnum):
-    """What sent a batch off."""
+    """The reason why a batch was sent."""
 
     SINGLE = "single"
     FULL = "full"
@@ -34,7 +34,7 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Batch(Generic[T]):
-    """Items in the order in which they came."""
+    """The items of one batch, in order of arrival, and the reason why it was sent."""
 
     items: tuple[T, ...]
     cause: Cause
@@ -42,7 +42,7 @@ class Batch(Generic[T]):
 
 @dataclass(slots=True)
 class BatchStatistics:
-    """Exact counts since the batcher was made."""
+    """Exact counts of items and batches since the batcher was created."""
 
     items: int = 0
     batches: int = 0
@@ -54,10 +54,10 @@ class BatchStatistics:
 
 
 class Batcher(Generic[T]):
-    """Collects one stream of items."""
+    """Groups one stream of items into batches according to a `BatchPolicy`."""
 
     def __init__(self, policy: BatchPolicy, max_items: int = 20, max_wait_s: float = 0.005) -> None:
-        """Raises ValueError for a size below 1 or a negative time."""
+        """Raise ValueError if `max_items` is below 1 or `max_wait_s` is negative."""
         if max_items < 1 or max_wait_s < 0:
             raise ValueError(
                 f"batcher: max_items = {max_items} must be at least 1, and max_wait_s = {max_wait_s} at least 0"
@@ -70,11 +70,10 @@ class Batcher(Generic[T]):
         self._first_at = 0.0
 
     def __len__(self) -> int:
-        """Items that wait."""
         return len(self._items)
 
     def add(self, item: T, now: float) -> list[Batch[T]]:
-        """Take one item at time `now` (seconds, any monotonic clock); returns the batches that go now."""
+        """Add an item at time `now` (seconds, any monotonic clock) and return the batches that are ready to send."""
         ready = self.poll(now)
         if not self._items:
             self._first_at = now
@@ -86,18 +85,18 @@ class Batcher(Generic[T]):
         return ready
 
     def poll(self, now: float) -> list[Batch[T]]:
-        """The batch whose time is up, if any."""
+        """Return the waiting batch if its timeout has expired."""
         deadline = self.next_deadline()
         return [self._take(Cause.TIMER)] if deadline is not None and now >= deadline else []
 
     def pipe_idle(self, now: float) -> list[Batch[T]]:
-        """Nothing is in flight: under the adaptive policy what was collected goes at once."""
+        """Return the batches to send now that nothing is in flight. The adaptive policy flushes all waiting items."""
         if self.policy is BatchPolicy.ADAPTIVE and self._items:
             return [self._take(Cause.IDLE)]
         return self.poll(now)
 
     def next_deadline(self) -> float | None:
-        """When `poll` is wanted next; None while nothing waits."""
+        """Return the time at which `poll` must be called next, or None if no item is waiting."""
         return self._first_at + self._max_wait_s if self._items else None
 
     def _take(self, cause: Cause) -> Batch[T]:

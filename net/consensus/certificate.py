@@ -1,7 +1,7 @@
-"""What a certificate says, the bytes that its signers sign, and how anybody checks it against the roster.
+"""Commit certificates: the bytes that their signers sign, and their verification against the roster.
 
 Every entry's digest covers its parent's digest, so the digest of an entry is the hash chain of the whole log up to it.
-Signed bytes carry the epoch's context, so a signature never counts in another epoch, mode, phase, view or height.
+Signed bytes include the epoch's context, so a signature is never valid in another epoch, mode, phase, view or height.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from net.messages import DECIDING, Certificate, Committed, Entry, EntryKind, Mod
 from net.storage.records import decode_witness, encode_witness
 
 GENESIS_DIGEST: Final = bytes(32)
-"""The parent of the first entry of a log."""
+"""The parent digest of a log's first entry."""
 FIRST_RULES: Final = 1
-"""The rules of release 0.1, which never names them: whatever names no rules has these."""
+"""The log version of release 0.1, which does not record it. Data without a log version has this one."""
 
 _ENTRY_HEADER: Final = struct.Struct("<QQB")
 _CONTEXT: Final = struct.Struct("<QBBQ")
@@ -32,11 +32,11 @@ _WORD_LABEL: Final = b"tradetui.word.1"
 
 
 class CertificateError(ValueError):
-    """The certificate proves nothing; the message says why."""
+    """The certificate is invalid; the message says why."""
 
 
 class TooFewSigners(CertificateError):
-    """Fewer signers than the mode's quorum."""
+    """The certificate has fewer signers than the mode's quorum."""
 
 
 class UnknownSigner(CertificateError):
@@ -44,34 +44,34 @@ class UnknownSigner(CertificateError):
 
 
 class DuplicateSigner(CertificateError):
-    """One node is counted twice."""
+    """A node appears twice among the signers."""
 
 
 class WrongSignature(CertificateError):
-    """A signature does not fit its signer's key and the certificate's statement."""
+    """A signature is not valid for its signer's key and the certificate's statement."""
 
 
 class WrongDigest(CertificateError):
-    """The certificate is about another entry."""
+    """The certificate is for a different entry."""
 
 
 class WrongMode(CertificateError):
-    """The certificate is of another mode, phase, epoch or context than asked for."""
+    """The certificate has a different mode, phase, epoch or context than expected."""
 
 
 def entry_digest(parent: bytes, entry: Entry) -> bytes:
-    """SHA-256 over the parent's digest and the entry (32 bytes): the hash chain of the log up to `entry`."""
+    """Return the SHA-256 of the parent's digest and the entry: the hash chain of the log up to `entry`."""
     return sha256(parent + _ENTRY_HEADER.pack(entry.index, entry.term, entry.kind) + entry.payload).digest()
 
 
 def epoch_context(
     epoch: int, mode: Mode, base_index: int, base_digest: bytes, witness: bool = False, rules: int = FIRST_RULES
 ) -> bytes:
-    """The digest that every signature of an epoch covers (32 bytes).
+    """Return the 32-byte digest that every signature in an epoch covers.
 
-    `base_digest` is the hash chain of the sealed prefix, so the first quorum of a Byzantine epoch also vouches for all
-    that came before it. `witness` sets the Byzantine log beside an AUTO epoch apart from the epoch's own log. `rules`
-    are covered as well, so that a signature counts under no others.
+    `base_digest` is the hash chain of the log before the epoch, so the first quorum of a Byzantine epoch also certifies
+    all earlier entries. `witness` distinguishes an AUTO epoch's Byzantine witness log from its main log. The log
+    version (`rules`) is covered too, so a signature is not valid under any other version.
     """
     later_rules = b"" if rules == FIRST_RULES else struct.pack("<H", rules)
     packed = _CONTEXT.pack(epoch, mode, witness, base_index)
@@ -79,19 +79,20 @@ def epoch_context(
 
 
 def signed_bytes(context: bytes, phase: Phase, view: int, height: int, digest: bytes) -> bytes:
-    """What a Byzantine vote signs. The digest covers the parent and the content of the block."""
+    """Return the bytes that a Byzantine vote signs. `digest` covers the block's parent and content."""
     return _SIGNED_LABEL + context + _SIGNED.pack(phase, view, height) + digest
 
 
 def leader_word_bytes(context: bytes, term: int, index: int, parent: bytes, digest: bytes) -> bytes:
-    """What a Raft leader signs when it has seen an entry committed in `term`."""
+    """Return the bytes that a Raft leader signs to state that an entry was committed in `term`."""
     return _WORD_LABEL + context + _SIGNED.pack(0, term, index) + parent + digest
 
 
 def with_word(committed: Committed, node: int, sign: Callable[[bytes], bytes]) -> Committed:
-    """`committed` with the word of `node` as its proof, where it has no signer yet.
+    """Return `committed` with its Raft certificate signed by `node`, unless the certificate is already signed.
 
-    Raft cores give none: whoever led, or leads later, gives its word for what it saw committed.
+    The Raft core produces unsigned certificates. The current leader, or a later one, signs for entries that it has seen
+    committed.
     """
     certificate = committed.certificate
     if certificate.mode is Mode.BFT or certificate.signers:
@@ -103,7 +104,7 @@ def with_word(committed: Committed, node: int, sign: Callable[[bytes], bytes]) -
 
 
 class Verifier:
-    """Ed25519 checks against one roster."""
+    """Verifies Ed25519 signatures against the public keys of one roster."""
 
     __slots__ = ("_keys", "quorum")
 
@@ -120,14 +121,14 @@ class Verifier:
         return node in self._keys
 
     def verifies(self, node: int, message: bytes, signature: bytes) -> bool:
-        """Whether `signature` is `node`'s over `message`."""
+        """Return whether `signature` is a valid signature of `message` by `node`."""
         key = self._keys.get(node)
         return key is not None and verify_signature(key, message, signature)
 
     def check_quorum(self, certificate: Certificate, verified: Mapping[int, bytes] = MappingProxyType({})) -> None:
         """Raise `CertificateError` unless a Byzantine quorum signed the statement of `certificate`.
 
-        `verified` holds signatures of that very statement, by node, that need no second look.
+        `verified` maps nodes to signatures of the same statement that have already been checked; these are skipped.
         """
         signers = certificate.signers
         if len(signers) < self.quorum:
@@ -139,7 +140,7 @@ class Verifier:
         message = signed_bytes(
             certificate.context, certificate.phase, certificate.term, certificate.index, certificate.digest
         )
-        # The quorum is enough: signatures past it stay unverified.
+        # A quorum is enough, so further signatures are not verified.
         for node, signature in zip(signers[: self.quorum], certificate.signatures, strict=False):
             if verified.get(node) != signature and not self.verifies(node, message, signature):
                 raise WrongSignature(f"entry {certificate.index}: the signature of node {node} is invalid")
@@ -177,17 +178,17 @@ class Verifier:
 
 
 def first_quorum(certificate: Certificate, quorum: int) -> Certificate:
-    """`certificate` with the signatures that `Verifier.check_quorum` checks, and none of those behind them."""
+    """Return `certificate` with only its first `quorum` signatures: the ones that `Verifier.check_quorum` checks."""
     if len(certificate.signers) <= quorum:
         return certificate
     return replace(certificate, signers=certificate.signers[:quorum], signatures=certificate.signatures[:quorum])
 
 
 def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifier) -> None:
-    """Check that `certificate` proves `entry` committed; raises a subclass of `CertificateError` that says why not.
+    """Check that `certificate` proves that `entry` is committed; raise a subclass of `CertificateError` if not.
 
-    BFT: a quorum of FINALIZE signatures, or of FAST ones. RAFT and AUTO: the leader's word. The entry is the raw one of
-    the log (a witnessed entry of AUTO still wrapped); `verify_committed` unwraps.
+    BFT mode requires a quorum of FINALIZE or FAST signatures; RAFT and AUTO require the leader's signature. `entry`
+    must be the raw log entry, so a witnessed AUTO entry is still wrapped. For an unwrapped one use `verify_committed`.
     """
     if certificate.index != entry.index or entry_digest(certificate.parent, entry) != certificate.digest:
         raise WrongDigest(f"the certificate of index {certificate.index} does not match entry {entry.index}")
@@ -207,10 +208,10 @@ def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifie
 
 
 def verify_committed(committed: Committed, verifier: Verifier) -> None:
-    """Check the certificate of a decided entry and, where it has one, its Byzantine witness (AUTO).
+    """Check the certificate of a committed entry and, if it has one, its Byzantine witness (AUTO mode).
 
-    Raises a subclass of `CertificateError`. Whether a *critical* entry has a witness at all is for the caller to ask
-    (`committed.witness is None`), since only the layer above knows what is critical.
+    Raises a subclass of `CertificateError`. The caller must check that a *critical* entry has a witness at all
+    (`committed.witness`), because only the application knows which entries are critical.
     """
     certificate = committed.certificate
     if committed.epoch != certificate.epoch:
@@ -245,14 +246,14 @@ def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> No
 
 
 def wrapped(entry: Entry, witness: Certificate | None) -> Entry:
-    """The raw entry of the log of a (critical) entry and its witness."""
+    """Return the raw log entry that holds `entry` and its witness, or `entry` itself if there is no witness."""
     if witness is None:
         return entry
     return Entry(entry.index, entry.term, EntryKind.WITNESSED, encode_witness(witness, entry.kind, entry.payload))
 
 
 def unwrapped(entry: Entry) -> tuple[Entry, Certificate | None]:
-    """The entry as the layer above wants it, and its witness; raises `ValueError` when the wrapping is malformed."""
+    """Split a raw log entry into the application's entry and its witness; raise `ValueError` if it is malformed."""
     if entry.kind is not EntryKind.WITNESSED:
         return entry, None
     witness, kind, payload = decode_witness(entry.payload)

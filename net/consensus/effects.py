@@ -1,10 +1,10 @@
 """The interface of a protocol core: messages and time in, effects out.
 
 A core (`net.consensus.raft.core`, `net.consensus.simplex.core`, `net.consensus.replica.core`) is sans-I/O: it opens no
-socket, reads no clock and draws no random number that was not handed in. The shell that runs it applies the effects
-strictly in the order given, and must finish every `Persist` before a later `Sync` and every `Sync` before a later
-`Send` or `Commit`: that is how a vote reaches the disk before the message that promises it. A `Send` listed before the
-`Sync` may leave at once (a leader's AppendEntries).
+socket, reads no clock and uses only the random generator passed to it. The shell that runs it applies the effects
+strictly in order. It must finish every `Persist` before a later `Sync`, and every `Sync` before a later `Send` or
+`Commit`, so that a vote is on disk before it is sent. A `Send` listed before the `Sync`, such as a leader's
+AppendEntries, may be sent at once.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from net.messages import Committed, ConsensusMessage, EntryKind, Mode
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Give `message` to peer `to`; it may be lost."""
+    """Send `message` to peer `to`. Delivery is not guaranteed."""
 
     to: int
     message: ConsensusMessage
@@ -34,17 +34,18 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """Everything persisted so far must be on disk before what follows."""
+    """Sync all persisted records to disk before applying any later effect."""
 
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """These entries are decided, in index order, each with its proof; they will never change.
+    """Apply these committed entries. They are in index order, and each carries its certificate.
 
-    `denied` holds the indices of entries that must take no effect: those with a wrong witness (AUTO), and those that
-    should end the epoch and are not signed for that by who may. In AUTO, one without a witness may turn out to be
-    critical when it is applied: then it takes none either.
-    `recovered` marks what `start` replays from the node's own log after a restart.
+    `denied` holds the indices of entries that must have no effect: those with an invalid witness (AUTO), and those that
+    would end the epoch but lack an authorised signature. In AUTO, an entry without a witness may turn out to be
+    critical when it is applied; it then has no effect either.
+
+    `recovered` marks entries that `start` replays from the node's own log after a restart.
     """
 
     entries: tuple[Committed, ...]
@@ -62,7 +63,7 @@ class LeaderChanged:
 
 @dataclass(frozen=True, slots=True)
 class EpochStarted:
-    """A switch entry at `base_index` took effect: a new epoch orders the log from `base_index + 1` on."""
+    """The entry at `base_index` ended the previous epoch; the new epoch orders the log from `base_index + 1` on."""
 
     epoch: int
     mode: Mode
@@ -72,9 +73,9 @@ class EpochStarted:
 
 @dataclass(frozen=True, slots=True)
 class TakeCheckpoint:
-    """The state machine stands behind entry `index`: its state is wanted now, by `checkpoint_taken(index, state)`.
+    """Serialise the state machine, which has just applied entry `index`, and call `checkpoint_taken(index, state)`.
 
-    The state's bytes must be the same on every node that applied the same entries.
+    The serialised state must be identical on every node that applied the same entries.
     """
 
     index: int
@@ -82,7 +83,7 @@ class TakeCheckpoint:
 
 @dataclass(frozen=True, slots=True)
 class RestoreState:
-    """The state machine must become `state`, as it was behind entry `index`: what came between is not replayed."""
+    """Replace the state machine's state with `state`, taken after entry `index`. Skipped entries are not replayed."""
 
     index: int
     state: bytes
@@ -90,19 +91,19 @@ class RestoreState:
 
 @dataclass(frozen=True, slots=True)
 class RewriteLog:
-    """The durable log becomes `records`, as a whole or not at all: what a checkpoint makes obsolete is gone.
+    """Atomically replace the durable log with `records`, dropping what a checkpoint made obsolete.
 
-    It stands for all that was persisted before it; what is persisted after it is appended.
+    `records` supersede everything persisted before this effect; records persisted after it are appended.
     """
 
     records: tuple[bytes, ...]
     may_wait: bool = False
-    """Whether the log that there is serves as well, if there is no room for the new one: it is only longer."""
+    """Whether the existing log, which is valid but longer, may be kept if the disk has no room for the new one."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadReady:
-    """A read asked for by `read_index` is linearizable once entries up to `index` are applied; None: ask again."""
+    """The result of `read_index`: the read is linearizable once entry `index` is applied. None means retry."""
 
     request_id: int
     index: int | None
@@ -110,8 +111,10 @@ class ReadReady:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """Misbehaviour of `culprit`, in words; `proof` is what anybody can check (`net.consensus.simplex.votes`), or
-    empty."""
+    """A report that node `culprit` misbehaved.
+
+    `proof` is an encoded proof that anybody can verify (`net.consensus.simplex.votes`), or empty if there is none.
+    """
 
     culprit: int
     reason: str
@@ -120,9 +123,9 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class Stranded:
-    """What this node lacks comes from `peer` with a checkpoint of entry `index`, signed by voters unknown to this node.
+    """This node cannot catch up: `peer` offers a checkpoint at `index` that is signed by voters unknown to this node.
 
-    Either the peer makes them up, or they joined while this node was away: only an operator can tell.
+    Either the peer invented the voters, or they joined while this node was down. Only an operator can decide which.
     """
 
     peer: int
@@ -131,9 +134,9 @@ class Stranded:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """No honest voter of the running epoch votes for what this node submitted: it waits no longer, and is not decided.
+    """A payload that this node submitted was dropped uncommitted, because no honest voter of this epoch accepts it.
 
-    So it goes with what was made for other members, where the epoch ended first.
+    This happens, for example, if the payload was built for the members of an epoch that has since ended.
     """
 
     kind: EntryKind
@@ -158,27 +161,27 @@ Effect = (
 
 
 class ProtocolCore(Protocol):
-    """What Raft, Byzantine and the replica that composes them have in common."""
+    """The interface shared by the Raft core, the Byzantine core and the replica that combines them."""
 
     def start(self, now: float) -> list[Effect]:
-        """First call after construction (and recovery). `now` in seconds of any monotonic clock."""
+        """Start the core; call this first, after construction and recovery. `now` is monotonic time in seconds."""
 
     def step(self, sender: int, message: ConsensusMessage, now: float) -> list[Effect]:
-        """Take a message that the transport authenticated as coming from `sender`."""
+        """Handle a message that the transport authenticated as coming from `sender`."""
 
     def tick(self, now: float) -> list[Effect]:
-        """Let timers that are due fire."""
+        """Fire the timers that are due."""
 
     def propose(self, payloads: Sequence[bytes], now: float) -> list[Effect]:
-        """Order these payloads, one entry each, in this order. Where this node does not lead, they are forwarded."""
+        """Submit the payloads in order, one entry each. A node that is not the leader forwards them."""
 
     def next_deadline(self) -> float | None:
-        """When `tick` is wanted next, on the clock of `now`."""
+        """Return the time at which `tick` must be called next, on the same clock as `now`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaStatus:
-    """What the monitor shows of one node's consensus. Counters are since the process started."""
+    """One node's consensus status, as shown in the monitor. Counters start at zero when the process starts."""
 
     node: int
     mode: Mode
@@ -186,20 +189,20 @@ class ReplicaStatus:
     term: int
     leader: int | None
     role: str
-    """leader, follower, candidate or pre-candidate (Raft); leader or replica (BFT); learner or removed: no vote."""
+    """Raft: leader, follower, candidate or pre-candidate. BFT: leader or replica. Non-voters: learner or removed."""
     commit_index: int
     last_index: int
     peer_match_index: tuple[tuple[int, int], ...]
     rounds: int
-    """Proposal rounds that this node led to commit."""
+    """Number of proposal rounds that were committed while this node was the leader."""
     messages_sent: int
     messages_received: int
     elections: int
-    """Elections or view changes that this node saw."""
+    """Number of elections and view changes that this node has seen."""
     evidence: tuple[str, ...]
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
     checkpoint_index: int = 0
-    """The newest checkpoint that a majority of voters signed; 0: none yet."""
+    """Index of the newest checkpoint signed by a majority of voters; 0 if there is none."""
     first_index: int = 1
-    """The oldest entry that this node can still give to a peer."""
+    """Index of the oldest entry that this node can still send to a peer."""

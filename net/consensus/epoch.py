@@ -1,4 +1,4 @@
-"""An epoch: a stretch of the log that one protocol orders, from a definite index on."""
+"""Epochs: consecutive ranges of the log, each ordered by one protocol with fixed members, and how they end."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ _FAST_PATH_LABEL: Final = b"tradetui.fast-path.1"
 
 @dataclass(frozen=True, slots=True)
 class Epoch:
-    """Epoch `number` orders the log from `base_index + 1` on; `base_digest` is the hash chain of all before.
+    """A range of the log, from `base_index + 1` on, that one protocol orders with a fixed membership.
 
-    `context` is what every signature of the epoch covers, `witness_context` the same for the Byzantine log that runs
-    beside an AUTO epoch. `leader_hint` names the node that led before, so that a switch costs no election timeout.
-    `membership` is who votes and who only learns; it changes from epoch to epoch only.
+    `base_digest` is the hash chain of all earlier entries. `context` is the digest that every signature in the epoch
+    covers; `witness_context` is the same for the Byzantine witness log of an AUTO epoch. `leader_hint` names the
+    previous leader, so that a new epoch need not wait for an election timeout.
     """
 
     number: int
@@ -45,7 +45,7 @@ class Epoch:
     fast_path: bool = False
     """Whether the log was started with the fast path on (`ConsensusSettings.fast_path`)."""
     rules: int = FIRST_RULES
-    """The version of the rules by which the state machine above applies the epoch's entries."""
+    """The log version: the version of the rules by which the state machine applies this epoch's entries."""
 
 
 def make_epoch(
@@ -71,7 +71,7 @@ def make_epoch(
 
 
 def with_fast_path(epoch: Epoch) -> Epoch:
-    """`epoch` of a log that was started with the fast path on: what is signed in one counts nowhere in the other."""
+    """Return `epoch` with the fast path on. Its contexts change, so that signatures do not carry over."""
     if epoch.fast_path:
         return epoch
     return replace(
@@ -83,18 +83,17 @@ def with_fast_path(epoch: Epoch) -> Epoch:
 
 
 def first_epoch(mode: Mode, leader_hint: int | None, membership: Membership, rules: int = FIRST_RULES) -> Epoch:
-    """The epoch that an empty log starts in."""
+    """Return the epoch that an empty log starts in."""
     return make_epoch(1, mode, 0, GENESIS_DIGEST, leader_hint, membership, rules)
 
 
-# Who may change the mode of an epoch: the payload of a SWITCH entry.
-#
-# A switch is signed over the context of the epoch that it ends, so it counts once. Its author is an operator, one of
-# the `authorities` that every node was started with. Who should lead then is not signed: it is the submitter's own
-# word, and a wrong one costs an election or a view.
+# SWITCH entries, which change the consensus mode.
+# A switch is signed over the context of the epoch that it ends, so it cannot be replayed. Its author is an operator,
+# one of the `authorities` that every node was started with. The leader hint is set by the submitter and not signed: a
+# wrong hint only costs an election or a view change.
 
 VERSION: Final = 2
-"""1 carried no signature; no node obeys it."""
+"""Format version of a SWITCH payload. Version 1 had no signature, and no node accepts it."""
 
 _SWITCH_LABEL: Final = b"tradetui.switch.1"
 
@@ -108,12 +107,12 @@ PAYLOAD_BYTES: Final = _PAYLOAD.size
 
 
 class SwitchError(ValueError):
-    """A switch that begins no epoch; the text says why."""
+    """A mode switch is invalid; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class SwitchOrder:
-    """`mode` from the next epoch on, by the word of `author`, for the one epoch that its signature covers."""
+    """A request, signed by operator `author` for one specific epoch, to use `mode` from the next epoch on."""
 
     mode: Mode
     author: int
@@ -125,13 +124,13 @@ def _said_of_switch(context: bytes, mode: Mode) -> bytes:
 
 
 def sign_switch(epoch: Epoch, mode: Mode, author: int, sign: Callable[[bytes], bytes]) -> SwitchOrder:
-    """The order that ends `epoch` and begins one of `mode`. Raises `SwitchError` where the epoch cannot end so."""
+    """Return a signed order to end `epoch` and switch to `mode`; raise `SwitchError` if that switch is invalid."""
     _check_mode(epoch.mode, mode, len(epoch.membership.voters))
     return SwitchOrder(mode, author, sign(_said_of_switch(epoch.context, mode)))
 
 
 def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
-    """The payload of a SWITCH entry. Raises `SwitchError` for an order that has no form there."""
+    """Return the payload of a SWITCH entry; raise `SwitchError` if the author or signature does not fit the format."""
     if not 0 <= order.author < 1 << 16 or len(order.signature) != _SIGNATURE_BYTES:
         raise SwitchError(
             f"invalid switch order (a signed request to change the consensus mode): author id {order.author} is out "
@@ -142,7 +141,7 @@ def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
 
 
 def decode_switch(payload: bytes) -> tuple[SwitchOrder, int | None]:
-    """The order and the leader hint; the signature is not checked. Raises `SwitchError` for other bytes."""
+    """Return the order and the leader hint, without checking the signature; raise `SwitchError` if malformed."""
     if len(payload) != _PAYLOAD.size:
         raise SwitchError(f"invalid signed switch of consensus mode ({len(payload)} bytes)")
     version, hint, mode, author, signature = _PAYLOAD.unpack(payload)
@@ -152,9 +151,9 @@ def decode_switch(payload: bytes) -> tuple[SwitchOrder, int | None]:
 
 
 def check_switch(order: SwitchOrder, context: bytes, mode: Mode, voters: int, authorities: Mapping[int, bytes]) -> None:
-    """Raises `SwitchError` unless `order` ends the epoch of `context`, `mode` and so many voters.
+    """Raise `SwitchError` unless `order` validly ends the epoch with this `context`, `mode` and number of `voters`.
 
-    `authorities` maps an operator's id to its 32-byte public key. Pure: every node judges alike.
+    `authorities` maps an operator's id to its 32-byte public key. The result is the same on every node.
     """
     _check_mode(mode, order.mode, voters)
     key = authorities.get(order.author)
@@ -171,9 +170,9 @@ def _check_mode(before: Mode, after: Mode, voters: int) -> None:
 
 
 def switched_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorities: Mapping[int, bytes]) -> Epoch:
-    """The epoch that a SWITCH entry at `index` begins. Raises `SwitchError` where it begins none.
+    """Return the epoch that a SWITCH entry at `index` starts; raise `SwitchError` if the entry is invalid.
 
-    `digest` is the hash chain up to the entry. Pure: every node that holds the same log judges alike.
+    `digest` is the hash chain up to the entry. The result is the same on every node with the same log.
     """
     order, hint = decode_switch(payload)
     members = epoch.membership
@@ -181,14 +180,13 @@ def switched_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, auth
     return make_epoch(epoch.number + 1, order.mode, index, digest, hint, epoch.membership, epoch.rules)
 
 
-# Who may change the membership of an epoch, and to what: the payload of a MEMBERSHIP entry.
-#
-# A change is signed over the context of the epoch that it ends, so it counts once. Its author is an operator (one of
-# the `authorities` that every node was started with), who may admit, promote, demote and remove; or a voter whose disk
-# was lost, who may name the disk that it votes from now on, and nothing else.
-#
-# An operator begins later rules in the same way, with the same members or others. The payload then has version 2, which
-# release 0.1 cannot read, so every voter must have reported that it knows the rules (`check_rules_known`).
+# MEMBERSHIP entries, which change the members.
+# A change is signed over the context of the epoch that it ends, so it cannot be replayed. Its author is either an
+# operator (one of the `authorities` that every node was started with), who may admit, promote, demote and remove nodes,
+# or a voter that lost its disk, which may only register its replacement disk.
+# An operator upgrades the log version in the same way, with or without changing the members. The payload then has
+# format 2, which release 0.1 cannot read, so every voter must have reported support for the new version
+# (`check_rules_known`).
 
 _MEMBERS_LABEL: Final = b"tradetui.members.1"
 
@@ -197,14 +195,14 @@ _RULES_LABEL: Final = b"tradetui.rules.1"
 _RULES_MAX: Final = (1 << 16) - 1
 
 RULES_OF_ROSTERS: Final = 3
-"""The first version of the rules in which a membership may hold a roster; earlier releases cannot read one."""
+"""The first log version in which a membership may hold a roster; earlier releases cannot read one."""
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipChange:
-    """`membership` from the next epoch on, by the word of `author`. `leader_hint` names who should lead then.
+    """A request, signed by `author`, to use `membership` from the next epoch on.
 
-    `rules` begin with that epoch; None: those of the epoch before it stay.
+    `leader_hint` names the node that should lead that epoch. `rules` is its log version; None keeps the current one.
     """
 
     membership: Membership
@@ -231,10 +229,10 @@ def sign_change(
     sign: Callable[[bytes], bytes],
     rules: int | None = None,
 ) -> bytes:
-    """The payload of a MEMBERSHIP entry that ends `epoch`. `rules` begin with the next one; None: they stay.
+    """Return the signed payload of a MEMBERSHIP entry that ends `epoch`. `rules` is a new log version, if any.
 
-    Raises `MembershipError` for what the mode cannot be, for rules that are not later than those of `epoch`, and where
-    the log might be lost with those who leave (`check_log_stays`).
+    Raises `MembershipError` if there are too few voters for the mode, if `rules` is not newer than the epoch's version,
+    or if the log could be lost with the departing members (`check_log_stays`).
     """
     check_size(epoch.mode, membership)
     check_log_stays(epoch, membership)
@@ -246,14 +244,14 @@ def sign_change(
 
 
 def decode_change(payload: bytes) -> MembershipChange:
-    """Undo `sign_change`; raises `MembershipError` for other bytes."""
+    """Decode a payload made by `sign_change`; raise `MembershipError` if it is malformed."""
     try:
         version, *rest = msgpack.unpackb(payload, use_list=False)
         members, hint, author, signature, rules = rest if version == 2 else (*rest, None)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise MembershipError(f"invalid membership change ({len(payload)} bytes): {error}") from error
     fields = ((version, int), (members, bytes), (author, int), (signature, bytes), (0 if hint is None else hint, int))
-    # Exact types: 1.0 and True equal 1, would pass for a voter's id, and fail where the signed bytes are packed.
+    # Require exact types: 1.0 and True equal 1, so they would pass as a voter's id and fail later, in packing.
     if any(type(value) is not kind for value, kind in fields) or version not in (1, 2):
         raise MembershipError("unsupported version or format of a membership change")
     if version == 2 and (type(rules) is not int or not FIRST_RULES < rules <= _RULES_MAX):
@@ -272,10 +270,10 @@ def _check_later(epoch: Epoch, rules: int | None) -> None:
 
 
 def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, int]) -> None:
-    """Raises `MembershipError` unless every voter of the `following` epoch knows its rules.
+    """Raise `MembershipError` unless every voter of the `following` epoch supports its log version.
 
-    `reported`: by node, the newest rules that it has said it knows; a node that has said nothing knows only the first.
-    A voter that already votes under these rules need not report them: it may be down.
+    `reported` maps each node to the newest version that it has reported; a node without a report supports only the
+    first. A voter that already votes under this version need not report it, because it may be down.
     """
     rules = following.rules
     voting = running.membership.voters if rules == running.rules else ()
@@ -292,16 +290,16 @@ def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, i
 
 
 def check_size(mode: Mode, membership: Membership) -> None:
-    """Raises `MembershipError` where `mode` needs more voters than these."""
+    """Raise `MembershipError` if `membership` has too few voters for `mode`."""
     if mode is not Mode.RAFT and byzantine_faults(len(membership.voters)) < 1:
         raise MembershipError(f"consensus mode {mode.name} needs at least 4 voters, not {len(membership.voters)}")
 
 
 def check_log_stays(running: Epoch, following: Membership) -> None:
-    """Raises `MembershipError` where votes are taken away, and too few of the `following` voters hold the log.
+    """Raise `MembershipError` if voters are removed and too few of the `following` voters hold the log.
 
-    Who is no member yet may hold nothing of it. Were such nodes a quorum, or kept the others from being one, the log
-    would hang on nodes that are about to be switched off. The operator asks for it in steps: admit, then remove.
+    A node that is not yet a member may hold none of the log. Unless the existing members form a quorum of the new
+    voters, the log would depend on nodes that are about to be switched off. The operator must admit first, then remove.
     """
     voters = following.voters
     if set(running.membership.voters) <= set(voters):
@@ -316,9 +314,9 @@ def check_log_stays(running: Epoch, following: Membership) -> None:
 
 
 def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorities: Mapping[int, bytes]) -> Epoch:
-    """The epoch that a MEMBERSHIP entry at `index` begins. Raises `MembershipError` where it begins none.
+    """Return the epoch that a MEMBERSHIP entry at `index` starts; raise `MembershipError` if the entry is invalid.
 
-    `digest` is the hash chain up to the entry. Pure: every node that holds the same log judges alike.
+    `digest` is the hash chain up to the entry. The result is the same on every node with the same log.
     """
     change = decode_change(payload)
     check_size(epoch.mode, change.membership)
@@ -344,7 +342,7 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
 
 
 def _check_roster_follows(before: Membership, after: Membership) -> None:
-    # A warrant is checked without the members of the epoch that it ended.
+    # `before` is empty when a warrant is checked, because the members of the epoch that it ended are unknown.
     if before.members and after.roster != before.roster and after.revision != before.revision + 1:
         raise MembershipError(
             f"membership change refused: revision {after.revision} of the roster cannot follow {before.revision}"
@@ -362,7 +360,7 @@ def _readmits_only(node: int, before: Membership, after: Membership) -> bool:
 
 
 def readmission(membership: Membership, node: int, incarnation: bytes) -> Membership:
-    """`membership` where `node` votes from the disk `incarnation`."""
+    """Return a copy of `membership` in which `node` votes from the disk identified by `incarnation`."""
     return Membership(
         tuple(
             replace(member, incarnation=incarnation) if member.node == node else member for member in membership.members

@@ -1,17 +1,17 @@
 """Gossip between nodes outside the log: versioned, signed values, spread by anti-entropy.
 
-Push-pull anti-entropy (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987, §1.3), with
-digests of versions in place of the values (as van Renesse et al., "Efficient Reconciliation and Flow Control for
-Anti-Entropy Protocols", 2008): once an interval a node sends what versions it holds to one peer drawn at random; the
-peer answers with what is newer there and asks for what it lacks. A lost message costs one interval, nothing else, so
-datagrams carry it well.
+This is push-pull anti-entropy (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987,
+§1.3) with digests of versions in place of the values (as in van Renesse et al., "Efficient Reconciliation and Flow
+Control for Anti-Entropy Protocols", 2008). Once per interval a node sends the versions that it holds to a random peer.
+The peer responds with its newer values and requests those that it lacks. A lost message only costs one interval, so
+datagrams are a suitable transport.
 
-Sans-I/O: time, randomness and the clock that versions start from are handed in. Nothing here decides anything; a value
-is what its origin says of itself, and no more.
+Sans-I/O: the caller supplies the time, the random generator and the initial version. Gossip reaches no agreement: a
+value is only its origin's claim about itself.
 
-Bounds: only members are origins, each with keys 0 to `keys_max` - 1 and `value_bytes_max` bytes a value; a message
-holds at most one version per origin and key, and `delta_bytes_max` bytes of values; a peer is answered
-`answers_per_interval_max` times an interval.
+Limits: only members are origins, each with keys 0 to `keys_max` - 1 and at most `value_bytes_max` bytes per value. A
+message holds at most one version per origin and key, and `delta_bytes_max` bytes of values. At most
+`answers_per_interval_max` messages per peer are handled in each interval.
 """
 
 from __future__ import annotations
@@ -34,37 +34,37 @@ _LABEL: Final = b"tradetui.gossip.1"
 
 @dataclass(frozen=True, slots=True)
 class GossipSettings:
-    """Times in seconds, bounds in bytes or counts."""
+    """The gossip interval and the limits on gossip messages."""
 
     interval_s: float = 0.5
-    """A node begins one exchange with one peer this often."""
+    """How often a node starts an exchange with one random peer."""
     keys_max: int = 16
-    """Keys of one origin: 0 to this, less one."""
+    """Number of keys per origin; valid keys are 0 to `keys_max` - 1."""
     value_bytes_max: int = 1024
     delta_bytes_max: int = 16 * 1024
-    """Values of one message; what does not fit goes with the next exchange."""
+    """Limit on the value bytes in one message; values that do not fit are sent in a later exchange."""
     answers_per_interval_max: int = 8
-    """Exchanges of one peer that are answered in one interval; more are dropped."""
+    """Limit on the messages handled per peer and interval; further ones are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class GossipSend:
-    """Give `message` to peer `to`; it may be lost."""
+    """An instruction to send `message` to peer `to`. Delivery is not guaranteed."""
 
     to: int
     message: GossipMessage
 
 
 def gossip_bytes(origin: int, key: int, version: int, value: bytes) -> bytes:
-    """What an origin signs."""
+    """Return the bytes that an origin signs for one version of a value."""
     return _LABEL + _SIGNED.pack(origin, key, version) + sha256(value).digest()
 
 
 class Gossip:
-    """One node's store of everybody's newest values.
+    """One node's store of the newest gossiped values of all members.
 
-    Invariants: an entry held was signed by its origin, who is a member; its version never falls; what this node
-    publishes is newer than anything it published before, restarts included.
+    Invariants: every stored entry is signed by its origin, which is a member. An entry's version never decreases. Each
+    value that this node publishes has a higher version than all its earlier ones, even across restarts.
     """
 
     def __init__(
@@ -76,8 +76,10 @@ class Gossip:
         started_ns: int,
         settings: GossipSettings | None = None,
     ) -> None:
-        """`members` maps id to 32-byte Ed25519 public key, this node's too. `started_ns`: wall clock, at which
-        versions start, so that those of an earlier life are older. Raises ValueError when `members` lacks this node.
+        """Create an empty store; raise ValueError if `members` does not include this node.
+
+        `members` maps node ids to 32-byte Ed25519 public keys. Versions start at the wall-clock time `started_ns`, so
+        that they exceed those published before a restart.
         """
         if node not in members:
             raise ValueError(f"gossip: node {node} is not among the members {sorted(members)}")
@@ -92,12 +94,12 @@ class Gossip:
         self._answered: Counter[int] = Counter()
         self._due = float("-inf")
         self.refused: Counter[str] = Counter()
-        """Hostile or broken input by reason; a message is refused whole."""
+        """Counts of refused (hostile or malformed) messages by reason. A message is always refused as a whole."""
 
-    # What this node says, and what it knows.
+    # Publishing and reading values.
 
     def publish(self, key: int, value: bytes) -> None:
-        """This node's newest value. The same value again costs nothing. Raises ValueError for one out of bounds."""
+        """Set this node's value for `key`, unless it is unchanged. Raise ValueError if key or size exceeds a limit."""
         if not 0 <= key < self._settings.keys_max or len(value) > self._settings.value_bytes_max:
             raise ValueError(
                 f"gossip: key {key} with {len(value)} bytes is out of bounds: keys must be 0 to "
@@ -113,20 +115,20 @@ class Gossip:
         self._entries[self._node, key] = GossipEntry(self._node, key, self._version, value, signature)
 
     def value(self, origin: int, key: int) -> bytes | None:
-        """The newest value heard of, None where there is none."""
+        """Return the newest known value of `origin` for `key`, or None."""
         entry = self._entries.get((origin, key))
         return entry.value if entry is not None else None
 
     def entries(self) -> tuple[GossipEntry, ...]:
-        """Everything held, by origin and key."""
+        """Return all stored entries, sorted by origin and key."""
         return tuple(self._entries[place] for place in sorted(self._entries))
 
     def heard_at(self, origin: int) -> float | None:
-        """When something new of `origin` arrived, on the clock of `now`; None for never."""
+        """Return when a new value from `origin` last arrived, on the clock of `now`, or None if none has."""
         return self._heard.get(origin)
 
     def set_members(self, members: Mapping[int, bytes]) -> None:
-        """Who takes part from now on; what others said is forgotten. Raises ValueError when this node is missing."""
+        """Replace the members and drop the values of removed or re-keyed ones. Raise ValueError without this node."""
         if self._node not in members:
             raise ValueError(f"gossip: node {self._node} is not among the members {sorted(members)}")
         changed = {origin for origin in self._members if members.get(origin) != self._members[origin]}
@@ -138,11 +140,11 @@ class Gossip:
     # Time and messages in, messages out.
 
     def next_deadline(self) -> float:
-        """When `tick` is wanted next, on the clock of `now`."""
+        """Return the time at which `tick` must be called next."""
         return self._due
 
     def tick(self, now: float) -> list[GossipSend]:
-        """Begin an exchange with a random peer, when one is due."""
+        """Start an exchange with a random peer if one is due."""
         if now < self._due:
             return []
         self._due = now + self._settings.interval_s
@@ -153,11 +155,11 @@ class Gossip:
         return [GossipSend(self._random.choice(peers), self.digest())]
 
     def digest(self) -> GossipDigest:
-        """What this node holds, by version: the question that begins an exchange. Hearing it twice does no harm."""
+        """Return the versions that this node holds, as the idempotent request that starts an exchange."""
         return GossipDigest(self._versions())
 
     def step(self, sender: int, message: GossipMessage, now: float) -> list[GossipSend]:
-        """Take a message that the transport authenticated as coming from `sender`."""
+        """Handle a message that the transport authenticated as coming from `sender`."""
         if sender == self._node or sender not in self._members:
             return self._refuse("from no member")
         self._answered[sender] += 1
@@ -208,7 +210,7 @@ class Gossip:
         entry = self._entries.get(place)
         return entry.version if entry is not None else 0
 
-    # Input that may be hostile.
+    # Validation of untrusted input.
 
     def _refuse(self, reason: str) -> list[GossipSend]:
         self.refused[reason] += 1
@@ -221,8 +223,9 @@ class Gossip:
         return origin >= 0 and 0 <= key < self._settings.keys_max and 0 <= version <= VERSION_MAX
 
     def _read_versions(self, versions: tuple[GossipVersion, ...]) -> dict[tuple[int, int], int] | None:
-        """Versions by place; None for a list that no honest member sends. A member may know a newer membership than
-        this node: origins that are strange here are no fault, but their number is bounded like that of the others.
+        """Return the versions keyed by (origin, key), or None if the list is too long or malformed.
+
+        Unknown origins are allowed, because the sender may know a newer membership, but their number is limited.
         """
         if len(versions) > 2 * self._entries_max():
             self._refuse("too many versions")
@@ -234,7 +237,7 @@ class Gossip:
         return read
 
     def _take(self, entries: tuple[GossipEntry, ...], now: float) -> bool:
-        """Keep what is newer; False, and nothing kept, when one of them is malformed or forged."""
+        """Store the newer entries. If any entry is malformed or forged, store nothing and return False."""
         if len(entries) > self._entries_max() or len({(e.origin, e.key) for e in entries}) != len(entries):
             self._refuse("too many entries")
             return False
@@ -264,7 +267,7 @@ class Gossip:
             self._heard[entry.origin] = now
         if entry.origin != self._node:
             return
-        # An earlier life of this node was ahead of its present clock: what it says now must be newer still.
+        # This version predates a restart and is ahead of the current clock, so later versions must exceed it.
         self._version = max(self._version, entry.version)
         if own is not None:
             self._publish(entry.key, own.value)

@@ -1,8 +1,8 @@
-"""Who takes part in an epoch: voters, learners, and the bytes of a MEMBERSHIP entry.
+"""The members of an epoch (voters and learners), their encoding, and quorum sizes.
 
-A membership change is an entry that ends its epoch, committed by the members of that epoch; the next epoch belongs to
-the members it names (as in stoppable state machines: Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010).
-Votes never cross epochs, so no quorum ever mixes two memberships. That takes the place of Raft's joint consensus (§6).
+A membership change is an entry that ends its epoch and is committed by that epoch's members; the members that it names
+run the next epoch (as in stoppable state machines: Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010).
+Votes never cross epochs, so no quorum mixes two memberships. This replaces Raft's joint consensus (§6).
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ _RosterRow = tuple[int, tuple[tuple[int, bytes], ...], tuple[tuple[int, bytes], 
 
 
 class MembershipError(ValueError):
-    """A membership that cannot be; the text says why."""
+    """A membership or membership change is invalid; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One node. A learner (`voter` False) receives everything and counts in no quorum.
+    """One node of a membership. A learner (`voter` is False) receives all entries but counts in no quorum.
 
-    `incarnation` names the disk that this member votes from: empty for one that was there from the start, 16 random
-    bytes for one that (re)joined. A node whose disk was wiped has another and votes nowhere until an epoch names it:
-    it may have voted before, and forgotten.
+    `incarnation` identifies the disk that the member votes from: empty for an initial member, 16 bytes for one that
+    joined or rejoined. A node whose disk was wiped gets a new incarnation and must not vote until an epoch lists it,
+    because it has forgotten its earlier votes.
     """
 
     node: int
@@ -42,19 +42,19 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class RosterKeys:
-    """What the log holds of a roster that has changed since the start: who may sign, besides the nodes."""
+    """The operators' and gateways' keys, as recorded in the log once the initial roster has been changed."""
 
     revision: int
     operators: tuple[tuple[int, bytes], ...]
-    """Id and public key of those who may end an epoch; they replace the authorities that the nodes started with."""
+    """Ids and public keys of the operators, who may end an epoch. They replace the initial authorities."""
     gateways: tuple[tuple[int, bytes], ...]
     change: bytes
-    """The change that began this revision, for the nodes to countersign. Consensus does not read it."""
+    """The roster change that created this revision, for the nodes to countersign. Consensus does not read it."""
 
 
 @dataclass(frozen=True)
 class Membership:
-    """Members by ascending node id."""
+    """The members of an epoch, sorted by node id."""
 
     members: tuple[Member, ...]
     roster: RosterKeys | None = None
@@ -66,7 +66,7 @@ class Membership:
         return 0 if self.roster is None else self.roster.revision
 
     def authorities(self, first: Mapping[int, bytes]) -> Mapping[int, bytes]:
-        """Return the operators' keys by id. `first` are those of the first roster."""
+        """Return the current operators' keys by id. `first` holds the operators' keys of the initial roster."""
         return first if self.roster is None else dict(self.roster.operators)
 
     @cached_property
@@ -88,32 +88,32 @@ class Membership:
 
     @cached_property
     def voter_keys(self) -> dict[int, bytes]:
-        """The roster that certificates of the epoch are checked against."""
+        """The voters' public keys by node id, against which the epoch's certificates are checked."""
         return {member.node: member.public_key for member in self.members if member.voter}
 
     def member(self, node: int) -> Member | None:
         return next((member for member in self.members if member.node == node), None)
 
     def entitles(self, node: int, incarnation: bytes) -> bool:
-        """Whether `node` with this disk may vote."""
+        """Return whether `node` may vote from the disk identified by `incarnation`."""
         member = self.member(node)
         return member is not None and member.voter and member.incarnation == incarnation
 
 
 def all_voters(roster: Mapping[int, bytes]) -> Membership:
-    """The membership that a log starts with: everybody in `roster` votes."""
+    """Return a log's initial membership, in which every node of `roster` votes."""
     return Membership(tuple(Member(node, roster[node]) for node in sorted(roster)))
 
 
 def encode_membership(membership: Membership) -> bytes:
-    """The payload of a MEMBERSHIP entry."""
+    """Serialise `membership` for a MEMBERSHIP entry or a checkpoint."""
     rows = [(each.node, each.public_key, each.voter, each.incarnation) for each in membership.members]
     packed: bytes = msgpack.packb((1, rows) if membership.roster is None else (2, rows, astuple(membership.roster)))
     return packed
 
 
 def decode_membership(payload: bytes) -> Membership:
-    """Undo `encode_membership`; raises `MembershipError` for anything that is not sorted, unique and with a voter."""
+    """Decode a membership; raise `MembershipError` if it is malformed, unsorted, has duplicates or has no voter."""
     try:
         version, *rest = msgpack.unpackb(payload, use_list=False)
         rows, keys = rest if version == 2 else (*rest, None)
@@ -143,32 +143,31 @@ def decode_membership(payload: bytes) -> Membership:
     return Membership(members, roster)
 
 
-# How many votes decide: majorities for crash faults, Byzantine quorums for lying ones.
+# Quorum sizes: majorities for crash faults, Byzantine quorums for arbitrary faults.
 
 
 def majority(n: int) -> int:
-    """Votes that decide in Raft among `n` nodes."""
+    """Return the size of a Raft quorum among `n` nodes."""
     return n // 2 + 1
 
 
 def byzantine_faults(n: int) -> int:
-    """The most lying nodes `f` that `n` nodes withstand: f = floor((n - 1) / 3)."""
+    """Return the number f of Byzantine nodes that `n` nodes tolerate: f = floor((n - 1) / 3)."""
     return (n - 1) // 3
 
 
 def byzantine_quorum(n: int) -> int:
-    """Votes that decide among `n` nodes, f of them lying: ceil((n + f + 1) / 2).
+    """Return the size of a Byzantine quorum among `n` nodes with f faulty ones: ceil((n + f + 1) / 2).
 
-    Two such quorums share at least f + 1 nodes, so at least one honest one. It is 2f + 1 only where n = 3f + 1.
+    Two such quorums share at least f + 1 nodes, and so an honest one. The size is 2f + 1 only if n = 3f + 1.
     """
     return (n + byzantine_faults(n) + 2) // 2
 
 
 def fast_path_possible(n: int) -> bool:
-    """Whether `n` nodes can decide two delays after the proposal: n >= 5f - 1, and a quorum is n - f
-    (`net.consensus.simplex.fast_path`).
+    """Return whether `n` nodes can use the fast path (`net.consensus.simplex.fast_path`).
 
-    That holds for 4 and 5 nodes (f = 1).
+    It requires n >= 5f - 1 and a quorum of n - f, which holds for 4 and 5 nodes (f = 1).
     """
     faults = byzantine_faults(n)
     return faults >= 1 and n >= 5 * faults - 1 and byzantine_quorum(n) == n - faults

@@ -1,4 +1,4 @@
-"""The effects of one protocol turn, in the order in which they were produced."""
+"""A buffer for the effects that a protocol core produces during one call."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from net.storage.records import Record, encode_record
 
 
 class Outbox:
-    """The effects of one core, whose messages to all go to `peers`."""
+    """Collects one core's effects in order. `peers` are the recipients of its broadcasts."""
 
     __slots__ = ("_effects", "_peers")
 
@@ -25,18 +25,18 @@ class Outbox:
         self._effects.append(Send(to, message))
 
     def send_all(self, messages: Iterable[ConsensusMessage]) -> None:
-        """Each of `messages` to every peer."""
+        """Send each of `messages` to every peer."""
         for message in messages:
             self._effects.extend([Send(peer, message) for peer in self._peers])
 
     def persist(self, record: Record, sync: bool = False) -> None:
-        """`sync`: what follows may leave only once it is on disk."""
+        """Append `record` to the durable log. With `sync`, later effects wait until it is on disk."""
         self._effects.append(Persist(encode_record(record)))
         if sync:
             self._effects.append(Sync())
 
     def suspect(self, culprit: int, reason: str) -> None:
-        """Misbehaviour that this node saw, and cannot prove to others."""
+        """Report misbehaviour that this node observed but cannot prove to others."""
         self._effects.append(Evidence(culprit, reason, b""))
 
     def take(self) -> list[Effect]:

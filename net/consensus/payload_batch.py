@@ -1,6 +1,6 @@
-"""Several payloads in one entry of the log, so that one round and one signature decide many.
+"""Packs several payloads into one log entry, so that one consensus round and one signature commit them all.
 
-The payload of a BATCH entry is their number and lengths, 4 bytes little-endian each, then the payloads in order.
+A BATCH entry's payload holds the count and the lengths, each 4 bytes little-endian, followed by the payloads in order.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from net.messages import Entry, EntryKind
 
 PAYLOADS_MAX: Final = 4_096
 BATCH_BYTES_MAX: Final = 256 * 1024
-"""Payload bytes of one batch: well below what one message of the wire takes."""
+"""Limit on the payload bytes in one batch; well below the size limit of a network message."""
 _COUNT: Final = struct.Struct("<I")
 
 
 class PayloadBatchError(ValueError):
-    """The payload of a BATCH entry is malformed; the text says how."""
+    """The payload of a BATCH entry is malformed; the message says how."""
 
 
 def encode_payloads(payloads: Sequence[bytes]) -> bytes:
-    """The payload of a BATCH entry. Raises PayloadBatchError for none, or more than `PAYLOADS_MAX`."""
+    """Return the payload of a BATCH entry; raise PayloadBatchError unless given 1 to `PAYLOADS_MAX` payloads."""
     if not 0 < len(payloads) <= PAYLOADS_MAX:
         raise PayloadBatchError(
             f"cannot batch {len(payloads)} payloads into one log entry; a batch holds 1 to {PAYLOADS_MAX}"
@@ -34,9 +34,10 @@ def encode_payloads(payloads: Sequence[bytes]) -> bytes:
 def pack(
     contents: Sequence[tuple[EntryKind, bytes]], payloads_at_most: int, bytes_max: int = BATCH_BYTES_MAX
 ) -> list[tuple[EntryKind, bytes]]:
-    """`contents` in their order, runs of DATA packed into BATCH contents of at most so many payloads.
+    """Return `contents` in order, with consecutive DATA contents combined into BATCH contents.
 
-    A run of one stays DATA, and a batch stays below `bytes_max`; `payloads_at_most` 1 packs nothing.
+    A batch holds at most `payloads_at_most` payloads and `bytes_max` bytes. A single DATA content stays as it is, so
+    `payloads_at_most=1` disables batching.
     """
     packed: list[tuple[EntryKind, bytes]] = []
     run: list[bytes] = []
@@ -64,9 +65,9 @@ def pack(
 
 
 def payloads_of(entry: Entry) -> tuple[bytes, ...]:
-    """The DATA payloads that `entry` carries, in order: one of a DATA entry, all of a BATCH, none of another kind.
+    """Return the payloads of a DATA entry (one) or a BATCH entry (all, in order); other kinds have none.
 
-    Raises PayloadBatchError where a BATCH entry is malformed.
+    Raises PayloadBatchError if a BATCH entry is malformed.
     """
     if entry.kind is EntryKind.DATA:
         return (entry.payload,)
@@ -74,7 +75,7 @@ def payloads_of(entry: Entry) -> tuple[bytes, ...]:
 
 
 def contents_of(kind: EntryKind, payload: bytes) -> list[tuple[EntryKind, bytes]]:
-    """What was submitted and is in an entry of this content: the payloads of a batch, else the content itself."""
+    """Return the submitted contents that an entry holds: a valid batch's payloads, otherwise the content itself."""
     if kind is EntryKind.BATCH:
         try:
             return [(EntryKind.DATA, each) for each in decode_payloads(payload)]
@@ -83,9 +84,9 @@ def contents_of(kind: EntryKind, payload: bytes) -> list[tuple[EntryKind, bytes]
     return [(kind, payload)]
 
 
-@lru_cache(maxsize=2)  # vote, commit and state machine each read the same batch
+@lru_cache(maxsize=2)  # voting, committing and the state machine each decode the same batch
 def decode_payloads(payload: bytes) -> tuple[bytes, ...]:
-    """Undo `encode_payloads`; raises PayloadBatchError."""
+    """Return the payloads of a BATCH entry; raise PayloadBatchError if it is malformed."""
     count = _COUNT.unpack_from(payload)[0] if len(payload) >= _COUNT.size else 0
     start = _COUNT.size * (count + 1)
     if not 0 < count <= PAYLOADS_MAX or len(payload) < start:

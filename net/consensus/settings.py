@@ -1,4 +1,4 @@
-"""The times and bounds of consensus, in one frozen value."""
+"""The timeouts and limits of consensus."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from net.consensus.certificate import FIRST_RULES
 
 @dataclass(frozen=True, slots=True)
 class ConsensusSettings:
-    """Times in seconds, bounds in entries or messages."""
+    """Timeouts (in seconds) and limits of the Raft and Byzantine protocols."""
 
     heartbeat_interval_s: float = 0.1
     """Interval between an idle leader's heartbeats."""
@@ -21,9 +21,9 @@ class ConsensusSettings:
     commit_push_delay_s: float = 0.001
     """How long a new Raft commit index waits to be included in another message before it is sent alone."""
     window_entries: int = 1024
-    """Raft: entries sent and not yet acknowledged, per follower."""
+    """Raft: maximum number of entries per follower that are sent but not yet acknowledged."""
     message_entries: int = 256
-    """Entries of one AppendEntries or CommittedEntries message."""
+    """Maximum number of entries in one AppendEntries or CommittedEntries message."""
     relay_votes: bool = True
     """Byzantine: votes go to the view's leader, which distributes the resulting certificate; they are broadcast only if
     that takes too long. False: every vote is broadcast at once, which saves one message delay and more than doubles the
@@ -32,7 +32,7 @@ class ConsensusSettings:
     """Byzantine: decide two message delays after the proposal (`net.consensus.simplex.fast_path`), with 4 or 5 voters
     only. All nodes must agree on it: it is part of what every signature of the log covers."""
     bft_window: int = 16
-    """Byzantine heights in flight; 1 is the sequential baseline."""
+    """Byzantine: maximum number of blocks in flight; 1 is the sequential baseline."""
     progress_timeout_s: float = 1.0
     """Byzantine: the leader loses its view if a proposal or a submitted payload does not commit within this time."""
     progress_timeout_max_s: float = 8.0
@@ -40,11 +40,11 @@ class ConsensusSettings:
     resend_interval_s: float = 0.25
     """Interval at which votes, forwarded payloads and fetches are resent while they have no effect."""
     pending_limit: int = 4096
-    """Payloads that this node submitted and that are not committed yet."""
+    """Maximum number of payloads that this node has submitted and that are not yet committed."""
     retained_entries: int = 65536
-    """Committed entries kept in memory for peers that lag."""
+    """Number of committed entries kept in memory for lagging peers."""
     buffered_messages: int = 1024
-    """Messages of an epoch or view that this node has not reached yet."""
+    """Maximum number of buffered messages for an epoch that this node has not reached yet, and of pending reads."""
     lease_clock_drift: float = 0.1
     """Raft: the fraction by which clock rates may differ; the leader's lease is that much shorter (thesis §6.4.1)."""
     checkpoint_interval_entries: int = 4096
@@ -54,7 +54,7 @@ class ConsensusSettings:
     batch_payloads: int = 1
     """Maximum number of waiting payloads that a leader combines into one BATCH entry; 1: one entry each."""
     first_rules: int = FIRST_RULES
-    """The rules of the log's first epoch (`net.consensus.epoch`). All nodes must agree on them."""
+    """The log version of the first epoch (`net.consensus.epoch`). All nodes must agree on it."""
     spare_batch_s: float = 0.005
     """Raft: while entries keep coming faster than this, a follower that the last commit did not need gets them in
     batches at this interval. If another follower stalls, one commit waits up to this long. 0: never batch."""

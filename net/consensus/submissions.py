@@ -1,4 +1,4 @@
-"""What this node submitted and has not seen committed yet, in order."""
+"""Tracks this node's uncommitted submissions, and recently committed contents for detecting late duplicates."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ Content = tuple[EntryKind, bytes]
 
 
 class TooManySubmissions(RuntimeError):
-    """The bound on submitted, uncommitted payloads is reached: wait for commits, then submit again."""
+    """The limit on submitted but uncommitted payloads is reached. Wait for commits, then submit again."""
 
 
 class Submissions:
-    """An ordered, bounded multiset of contents.
+    """An ordered, bounded multiset of the contents that this node submitted and has not yet seen committed.
 
-    They are handed to a leader once; when the leader, its term or the epoch changes, all that is still here is handed
-    over again. So a submission is ordered at least once; where a leader died between append and commit it may be
-    ordered twice, and the state machine above must know its own decisions again.
+    Contents are sent to the leader once, and again when the leader, its term or the epoch changes. So a submission is
+    committed at least once. It may be committed twice if a leader dies between append and commit, so the state machine
+    must recognise duplicates.
 
-    A node that goes on from a checkpoint cannot know what of its own was decided behind the checkpoint. All of it at
-    once might drive the log so far ahead that the node falls behind it and must go on from a checkpoint again, without
-    end. So it begins slowly: the oldest alone, and twice as many whenever those are seen to be decided.
+    A node that restores a checkpoint cannot know which of its submissions the checkpoint covers. Resending them all at
+    once could advance the log so far that the node needs another checkpoint, in an endless loop. It therefore uses a
+    slow start: it sends only the oldest, and doubles the number each time those are committed.
     """
 
     __slots__ = ("_count", "_counts", "_limit", "_slow", "_under_way", "hand_over_at", "handed_to", "owes_more")
@@ -34,11 +34,11 @@ class Submissions:
         self._count = 0
         self._limit = limit
         self.handed_to: tuple[int, int, int] | None = None
-        """Epoch, term and leader that everything here was handed to; None: hand all of it over again."""
+        """The (epoch, term, leader) to which the contents were sent; None if they must all be sent again."""
         self.hand_over_at: float | None = None
-        """When what is under way is handed over again, as it may be lost; None while nothing is."""
+        """When to resend the contents in flight, in case they were lost; None if there are none."""
         self.owes_more = False
-        """Whether those that were under way are decided, and the next may be handed over."""
+        """Slow start: whether the contents in flight are all committed, so that the next ones may be sent."""
         self._slow: int | None = None
         self._under_way = 0
 
@@ -46,7 +46,7 @@ class Submissions:
         return self._count
 
     def add(self, contents: Iterable[Content]) -> None:
-        """Append `contents`, all or none; raises `TooManySubmissions`."""
+        """Append all of `contents`, or none of them and raise `TooManySubmissions`."""
         fresh = list(contents)
         if self._count + len(fresh) > self._limit:
             raise TooManySubmissions(
@@ -59,11 +59,11 @@ class Submissions:
 
     @property
     def oldest(self) -> Content | None:
-        """What has waited longest: decided first, unless it was lost on its way."""
+        """The content that has waited longest. It is committed first unless it was lost in transit."""
         return next(iter(self._counts), None)
 
     def settle(self, content: Content) -> bool:
-        """Strike off a content that waits no longer; whether it was one of ours."""
+        """Remove one copy of `content`, and return whether it was pending."""
         count = self._counts.get(content)
         if count is None:
             return False
@@ -82,24 +82,24 @@ class Submissions:
         return True
 
     def decided(self, content: Content) -> None:
-        """Strike `content` off where it was one of ours."""
+        """Remove `content`, which has been committed, if this node submitted it."""
         oldest = next(iter(self._counts), None)
-        # Whatever is submitted behind one that was lost must not put off that this one is handed over again.
+        # Only the oldest content resets the resend timer: later commits must not delay resending a lost one.
         if self.settle(content) and content == oldest:
             self.hand_over_at = None
 
     def begin_slowly(self) -> None:
-        """What became of everything here is not known: hand it over again, a little at a time."""
+        """Begin a slow start: resend the contents a few at a time, because some may already be committed."""
         self._slow = 1 if self._count else None
         self.handed_to = None
 
     @property
     def is_slow(self) -> bool:
-        """Whether what is added now waits for what was there before."""
+        """Whether a slow start is in progress, in which case new contents must wait for the older ones."""
         return self._slow is not None
 
     def next(self) -> list[Content]:
-        """What should be under way from now on: everything, or while it is slow the oldest few."""
+        """Return the contents to send now: all of them, or only the oldest few during a slow start."""
         waiting = self.all()
         self.owes_more = False
         if self._slow is not None and self._slow >= len(waiting):
@@ -108,26 +108,25 @@ class Submissions:
         return waiting[: self._under_way]
 
     def all(self) -> list[Content]:
-        """Everything that waits, in the order of submission."""
+        """Return all pending contents in order of submission."""
         return [content for content, count in self._counts.items() for _ in range(count)]
 
 
-# What an epoch's log has decided, so that a forward which comes late does not have it ordered once more.
-#
-# Payloads are opaque here. Of those of `core.state.entries` decisions are told apart by step and proposer, reports by
-# their sequence number, changes of trading and limits by the signer's clock; but toggles that come back to what they
-# were before are the same bytes again, and mean it. So equal bytes are not refused for good: who asks again after a
-# while, as `Replica` does for what it submitted and has not seen decided, gets them ordered. A copy that is merely late
-# is not said again, and one forward that is replayed or passed on in a circle brings at most one decision in that time.
+# Recently committed contents of an epoch, so that a late forward does not commit a content twice.
+# Payloads are opaque here. Most of those in `core.state.entries` are unique: decisions by step and proposer, reports by
+# sequence number, changes of trading and limits by the signer's clock. But toggles that return to an earlier value
+# repeat the same bytes on purpose, so equal bytes are not refused permanently. They are ordered if the sender repeats
+# them after a delay, as `Replica` does for uncommitted submissions. A copy that is merely late is not repeated, and a
+# forward that is replayed or circulates in a loop causes at most one commit per delay.
 
 DECIDED_KEPT = 32_768
 
 ASKED_KEPT = 4_096
-"""For each node that forwards, so that one that asks for everything takes nobody's place."""
+"""Limit on the remembered repeat requests per sender, so that one sender cannot displace those of the others."""
 
 
 class Decided:
-    """The newest decided contents by their digest, and who asked for one of them again, and when."""
+    """The digests of recently committed contents, and the times at which each peer forwarded one of them again."""
 
     __slots__ = ("_again_after_s", "_asked", "_digests")
 
@@ -140,7 +139,7 @@ class Decided:
         return _digest(content) in self._digests
 
     def add(self, contents: Iterable[Content]) -> None:
-        """These are decided."""
+        """Record `contents` as committed."""
         for content in contents:
             digest = _digest(content)
             self._digests[digest] = None
@@ -149,7 +148,7 @@ class Decided:
             self._digests.popitem(last=False)
 
     def is_late(self, sender: int, content: Content, now: float) -> bool:
-        """Whether `content`, forwarded by `sender`, is decided, and nothing says that it is meant once more."""
+        """Return whether `content` is a late duplicate: already committed, and not a deliberate repeat by `sender`."""
         digest = _digest(content)
         if digest not in self._digests:
             return False

@@ -1,31 +1,30 @@
-"""Raft (Ongaro and Ousterhout 2014; section numbers are the paper's) for one epoch, sans-I/O.
+"""Raft (Ongaro and Ousterhout 2014; section numbers refer to the paper) for one epoch, sans-I/O.
 
-The parts: `RaftState` is what a node is bound to, and all others work on it; `RaftElection` finds a leader,
-`RaftFollower` takes what that one sends, `RaftLeader` is one, and `RaftReads` holds the reads that wait. Here is the
-interface.
+This module is the interface. `RaftState` holds the state that all parts share, `RaftElection` elects a leader,
+`RaftFollower` and `RaftLeader` implement those two roles, and `RaftReads` holds the pending reads.
 
-Beside the paper, from Ongaro's thesis: pre-vote (§9.6), check-quorum (§6.2), pipelined AppendEntries in a bounded
-window (§10.2.1), leadership transfer (§3.10), ReadIndex and the leader's lease (§6.4). A commit index rides on the next
-message and is sent alone when none comes; such a push gets no reply. Membership changes by epoch
-(`net.consensus.membership`).
+Extensions from Ongaro's thesis: pre-vote (§9.6), check-quorum (§6.2), pipelined AppendEntries in a bounded window
+(§10.2.1), leadership transfer (§3.10), ReadIndex and the leader's lease (§6.4). A new commit index is included in the
+next message, or pushed on its own if no message follows; such a push gets no reply. Membership changes only between
+epochs (`net.consensus.membership`).
 
 Invariants, and their tests (`tests/unit/net/consensus/raft`; the simulation checks 1 to 5 after every event):
-
-1. Election safety (§5.2): one leader a term. A vote is on disk before it leaves and is given once a term:
-   `test_a_vote_is_on_disk_before_it_leaves_and_is_given_once_a_term`.
-2. Leader append-only (§5.3): a leader only appends to its own log. The simulation compares what nodes decide.
-3. Log matching (§5.3): an entry is taken only behind a matching predecessor:
+1. Election safety (§5.2): there is at most one leader per term. A node votes once per term, and the vote is on disk
+   before it is sent: `test_a_vote_is_on_disk_before_it_leaves_and_is_given_once_a_term`.
+2. Leader append-only (§5.3): a leader only appends to its own log. The simulation compares what nodes commit.
+3. Log matching (§5.3): an entry is accepted only if its predecessor matches:
    `test_the_follower_names_where_to_back_up_to`, script `raft_figure_7.txt`.
-4. Leader completeness (§5.4): only an up-to-date log gets a vote, only entries of the leader's own term commit by
+4. Leader completeness (§5.4): only an up-to-date log gets a vote, and only entries of the leader's own term commit by
    counting: `test_a_stale_log_gets_no_vote`, `test_figure_8_an_old_terms_entry_does_not_commit_by_counting`.
-5. State-machine safety (§5.4.3): a committed entry is never cut:
+5. State-machine safety (§5.4.3): a committed entry is never truncated:
    `test_a_conflicting_tail_is_cut_and_a_committed_one_never`.
-6. A follower acknowledges after its sync; a leader's own copy counts only after its own:
+6. A follower acknowledges only after its sync, and a leader's own copy counts only after its own sync:
    `test_the_leaders_entries_leave_before_its_own_sync_and_the_followers_reply_after_its_sync`.
-7. Only voters with the disk that the membership names count: `test_a_learner_gets_everything_and_counts_in_no_quorum`,
+7. Only voters with the disk that the membership lists count: `test_a_learner_gets_everything_and_counts_in_no_quorum`,
    `test_what_a_voter_without_its_disk_holds_counts_in_no_quorum`.
-8. A read under the lease is never stale (thesis §6.4.1): the lease runs from when a round was sent, a transfer voids
-   it, a restarted voter waits it out: `test_the_lease_runs_from_when_the_round_was_sent_that_a_quorum_answered`,
+8. A read under the lease is never stale (thesis §6.4.1). The lease starts when a round is sent, a transfer voids it,
+   and a restarted voter waits for it to expire:
+   `test_the_lease_runs_from_when_the_round_was_sent_that_a_quorum_answered`,
    `test_a_transfer_voids_the_lease_for_the_rest_of_the_term`,
    `test_a_restarted_voter_votes_for_nobody_until_a_lease_it_may_have_given_is_over`.
 """
@@ -62,8 +61,7 @@ from net.messages import (
 
 
 class RaftCore:
-    """One node's Raft state machine of one epoch: a `net.consensus.effects.ProtocolCore` that never forwards
-    proposals."""
+    """One node's Raft state machine for one epoch: a `ProtocolCore` that never forwards proposals."""
 
     def __init__(
         self,
@@ -74,10 +72,10 @@ class RaftCore:
         settings: ConsensusSettings,
         voting: bool = True,
     ) -> None:
-        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership names.
+        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership lists.
 
-        Such a node takes entries and commit indices, and its replies say that they count in no quorum: a node that
-        lost its disk may have voted in a later term, and forgotten that it must refuse this leader.
+        Such a node accepts entries and commit indices, but marks its replies as not counting in a quorum: a node that
+        lost its disk may have voted in a later term, and forgotten that it must reject this leader.
         """
         self._sign = sign
         self._out = out = Outbox(tuple(peer for peer in epoch.membership.voters if peer != node))
@@ -90,7 +88,7 @@ class RaftCore:
     def _lead(self, now: float) -> None:
         self._leader.lead(now)
 
-    # -- what the replica asks -------------------------------------------------------------------------------------
+    # -- queries ---------------------------------------------------------------------------------------------------
 
     @property
     def node(self) -> int:
@@ -102,7 +100,7 @@ class RaftCore:
 
     @property
     def role(self) -> str:
-        """leader, follower, candidate or pre-candidate."""
+        """The node's role: "leader", "follower", "candidate" or "pre-candidate"."""
         return self.state.role
 
     @property
@@ -119,38 +117,40 @@ class RaftCore:
 
     @property
     def elections(self) -> int:
-        """How many this node stood for."""
+        """Number of elections in which this node was a candidate."""
         return self._election.elections
 
     @property
     def match_index(self) -> dict[int, int]:
-        """The leader's followers, learners too, and the last entry that each is known to hold."""
+        """The last index that each follower or learner is known to hold, by node id. Only valid on the leader."""
         return self._leader.match_index
 
     @property
     def needs_snapshot(self) -> tuple[int, ...]:
-        """Followers that lack entries which this log no longer holds: they get heartbeats alone until a checkpoint
-        brings them to the base of this log or beyond (`install_snapshot`). Empty where this node does not lead."""
+        """The followers that need entries which have been compacted away; empty if this node is not the leader.
+
+        They get only heartbeats until a checkpoint (`install_snapshot`) brings them up to the base of this log.
+        """
         return self._leader.needs_snapshot
 
     @property
     def is_settled_leader(self) -> bool:
-        """Whether this node leads and an entry of its own term is committed, so that it knows what came before it."""
+        """Whether this node leads and has committed an entry of its own term, so that it knows all earlier commits."""
         return self._leader.is_settled
 
     @property
     def transferring_to(self) -> int | None:
-        """The node that leadership is being handed to."""
+        """The target of the leadership transfer in progress, if any."""
         return self._leader.transferring_to
 
     @property
     def lease_until(self) -> float:
-        """Until when no other node can have been elected, on the clock of `now`; -inf where that is not known."""
+        """End of the leader's lease, before which no other node can be elected; -inf if there is no lease."""
         return self._leader.lease_until
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """What this log holds and nobody has committed yet, and what waits for the end of a transfer."""
+        """The contents of the uncommitted entries, followed by the proposals held during a leadership transfer."""
         return self._leader.undecided
 
     # -- the interface of a core -----------------------------------------------------------------------------------
@@ -160,7 +160,7 @@ class RaftCore:
         return self._out.take()
 
     def step(self, sender: int, message: ConsensusMessage, now: float) -> list[Effect]:
-        """A message under another's name changes nothing; raises `TypeError` for one that is not Raft's."""
+        """Handle a Raft message, unless it names a different sender. Raise `TypeError` for other message types."""
         match message:
             case AppendEntries():
                 if message.leader == sender:
@@ -199,7 +199,7 @@ class RaftCore:
     def propose_entries(self, contents: Sequence[tuple[EntryKind, bytes]], now: float) -> list[Effect]:
         """Append `contents` as entries of the current term, in one message per follower. Leader only.
 
-        While leadership is being transferred they wait: they follow if that fails, and are dropped if it succeeds.
+        During a leadership transfer the contents are held: appended if the transfer fails, dropped if it succeeds.
         """
         self._leader.propose(contents, now)
         return self._out.take()
@@ -211,19 +211,21 @@ class RaftCore:
         return None if due == float("inf") else due
 
     def transfer_leadership(self, to: int, now: float) -> list[Effect]:
-        """Bring voter `to` up to date and let it campaign at once (thesis §3.10); proposals wait meanwhile.
+        """Bring voter `to` up to date and make it start an election (thesis §3.10); proposals are held meanwhile.
 
-        Given up after `election_timeout_max_s`. The lease ends with it for the rest of the term. Raises `RuntimeError`
-        where this node does not lead or hands over to another already, `ValueError` where `to` is no other voter.
+        The transfer is aborted after `election_timeout_max_s`. It voids the lease for the rest of the term. Raises
+        `RuntimeError` if this node is not the leader or is already transferring to another node, and `ValueError` if
+        `to` is not one of the other voters.
         """
         self._leader.transfer(to, now)
         return self._out.take()
 
     def read_index(self, request_id: int, now: float) -> list[Effect]:
-        """Ask from which index on a read is linearizable (thesis §6.4); `ReadReady` with that id answers.
+        """Request the index from which a read is linearizable (thesis §6.4). The result is a `ReadReady` effect.
 
-        A leader answers at once within its lease, else when a round confirms that it leads; a follower asks its leader
-        and gives up after `election_timeout_max_s`. At most `buffered_messages` wait; past it the answer is None.
+        A leader responds at once during its lease, otherwise when a heartbeat round confirms its leadership. A follower
+        asks its leader and gives up after `election_timeout_max_s`. At most `buffered_messages` reads may be pending;
+        further ones get the index None.
         """
         if self.role == "leader":
             self._leader.read(self.node, request_id, now)
@@ -232,38 +234,41 @@ class RaftCore:
         return self._out.take()
 
     def push_commit(self, now: float) -> list[Effect]:
-        """Tell every follower the commit index now, and the disk (before this core is dropped by a switch)."""
+        """Persist the commit index and send it to every follower. Called before an epoch change drops this core."""
         self.state.hint_commit()
         if self.role == "leader":
             self._leader.push_commit(now)
         return self._out.take()
 
     def hold_commit_push(self, is_held: bool, now: float) -> list[Effect]:
-        """While held, a new commit index waits up to a heartbeat interval for the next entry. Releasing sends it."""
+        """Delay new commit indices by up to a heartbeat interval, to send them with the next entry, while `is_held`.
+
+        Ending the hold sends a delayed commit index at once.
+        """
         self._leader.hold_commit_push(is_held, now)
         return self._out.take()
 
     def drop_reads(self) -> list[Effect]:
-        """This core is dropped: the reads that wait here are to be asked again."""
+        """Fail all pending reads so that their callers retry. Called before this core is dropped."""
         self._reads.refuse_waiting()
         self._reads.refuse_forwarded()
         return self._out.take()
 
     def with_word(self, committed: Committed) -> Committed:
-        """`committed` with this node's word, for who must check it without this cluster."""
+        """Return `committed` with this node's signature, so that it can be verified outside the cluster."""
         return with_word(committed, self.node, self._sign)
 
     def install(self, entries: Sequence[Entry], now: float) -> list[Effect]:
-        """Take entries that are committed beyond doubt (catch-up), contiguous from `commit_index + 1` at the latest."""
+        """Install committed entries fetched during catch-up. They must be contiguous and include `commit_index + 1`."""
         self._follower.install(entries, now)
         return self._out.take()
 
     def install_snapshot(self, index: int, term: int, digest: bytes, now: float) -> list[Effect]:
-        """The log restarts at a certified checkpoint: the entry at `index` was of `term`, `digest` is the chain there.
+        """Restart the log from a certified checkpoint whose last entry has this `index`, `term` and chain `digest`.
 
-        Entries that follow it are kept where the log holds that very entry (§7). No effect at or below the commit
-        index. Emits no Commit: the caller restores the state, and rewrites the durable log (`live_records`) before the
-        node sends anything more.
+        Later entries are kept if the log holds that same entry (§7). Does nothing if `index` is already committed.
+        Emits no Commit: the caller must restore the state and rewrite the durable log (`live_records`) before the node
+        sends another message.
         """
         if index > self.commit_index:
             if self.role != "follower":
@@ -274,25 +279,27 @@ class RaftCore:
     # -- the durable log -------------------------------------------------------------------------------------------
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
-        """Before `start`: the log restarts at a checkpoint of this epoch. See `install_snapshot`."""
+        """Restart the log from a checkpoint of this epoch, before `start`. See `install_snapshot`."""
         self.state.restore_snapshot(index, term, digest)
 
     def restore_hard_state(self, term: int, voted_for: int | None) -> None:
-        """Before `start`, as the others of these: what a record of this node's log says."""
+        """Restore the term and vote from the durable log. Like all `restore_*` methods, call it before `start`."""
         self.state.restore_hard_state(term, voted_for)
 
     def restore_entries(self, first_index: int, entries: Sequence[Entry]) -> None:
         self.state.restore_entries(first_index, entries)
 
     def restore_commit_index(self, commit_index: int) -> tuple[Committed, ...]:
-        """What became committed by the recovered `commit_index`."""
+        """Restore the commit index from the durable log, and return the entries that this commits."""
         return self.state.restore_commit_index(commit_index)
 
     def live_records(self, above: int = 0) -> tuple[bytes, ...]:
-        """What this core still needs of the durable log, as records to stand behind a checkpoint at entry `above`."""
+        """Return the records that this core still needs in the durable log after a checkpoint at entry `above`."""
         return self.state.live_records(above)
 
     def compact(self, index: int) -> None:
-        """Drop entries up to `index`, which a certified checkpoint covers; raises `ValueError` where it is not
-        committed. The caller rewrites the durable log (`live_records`)."""
+        """Drop the entries up to `index`, which a certified checkpoint covers.
+
+        Raises `ValueError` if `index` is not committed. The caller must rewrite the durable log (`live_records`).
+        """
         self.state.compact(index)

@@ -14,7 +14,7 @@ from net.messages import RequestVote, RequestVoteReply, TimeoutNow
 
 
 class RaftElection:
-    """Who leads. A node without a vote asks nobody and answers nobody."""
+    """Runs leader elections. A non-voting node neither requests nor grants votes."""
 
     def __init__(
         self,
@@ -25,7 +25,7 @@ class RaftElection:
         out: Outbox,
         lead: Callable[[float], None],
     ) -> None:
-        """`lead(now)` is called once this node is elected; `reads` are refused where their leader is no more."""
+        """`lead(now)` is called when this node is elected. Pending `reads` are failed when the leader changes."""
         self._state = state
         self._reads = reads
         self._random = random
@@ -35,18 +35,18 @@ class RaftElection:
         self._votes: set[int] = set()
         self._leader_heard_at = float("-inf")
         self.elections = 0
-        """How many this node stood for."""
+        """Number of elections in which this node was a candidate."""
         self.due_at = 0.0
-        """When this node stands for the next one, unless it hears of a leader."""
+        """When this node starts the next election, unless a leader contacts it first."""
 
     def start(self, now: float) -> None:
         state = self._state
         if state.term > 0:
-            # It may have heard a leader just before it went down, and that leader counts on its silence until a
-            # timeout later (the lease, thesis §6.4.1). A node of term 0 never answered a leader of this epoch.
+            # The node may have acknowledged a leader just before it went down, and that leader's lease relies on it not
+            # voting for one timeout (thesis §6.4.1). A node in term 0 has never replied to a leader of this epoch.
             self._leader_heard_at = now
         self._reset_timer(now)
-        # The node that led before the switch campaigns at once; nobody has a leader to disturb yet.
+        # The previous epoch's leader campaigns at once, since there is no leader to disrupt yet.
         hinted = state.epoch.leader_hint == state.node and state.term == 0
         if state.voting and (hinted or not state.peers):
             self._campaign(now)
@@ -64,7 +64,7 @@ class RaftElection:
             self.due_at = float("inf")
 
     def _pre_campaign(self, now: float) -> None:
-        """Ask whether an election could be won, without disturbing anybody's term."""
+        """Start a pre-vote: find out whether an election could be won, without increasing any node's term."""
         state = self._state
         state.role = "pre-candidate"
         self.set_leader(None)
@@ -96,17 +96,17 @@ class RaftElection:
         self._out.send_all([request])
 
     def on_timeout_now(self, message: TimeoutNow, now: float) -> None:
-        """Thesis §3.10: the leader wants this node to lead. No pre-vote: the leader itself gives way."""
+        """Start an election at the leader's request (thesis §3.10). No pre-vote is needed, as the leader yields."""
         state = self._state
         asked_by_leader = message.term == state.term and message.leader == state.leader
         if state.voting and state.role == "follower" and asked_by_leader:
             self._campaign(now, transfer=True)
 
     def _may_be_deposed(self, request: RequestVote, now: float) -> bool:
-        """Whether hearing a leader lately is no reason to refuse (thesis §4.2.3, §6.4.1).
+        """Return whether `request` may be considered, given the last contact with a leader (thesis §4.2.3, §6.4.1).
 
-        The leader's lease rests on this: who answered a round refuses every other candidate for
-        `election_timeout_min_s`. A transfer needs no wait, since its leader gave its lease up before it asked.
+        The leader's lease depends on this: a node that replied to the leader rejects every other candidate for
+        `election_timeout_min_s`. A transfer is exempt, because the leader gave up its lease before requesting it.
         """
         state = self._state
         if request.transfer or request.candidate == state.leader:
@@ -130,7 +130,7 @@ class RaftElection:
         self._reply_vote(request.candidate, state.term, granted, pre_vote=False)
 
     def _grant(self, request: RequestVote, now: float) -> bool:
-        """§5.2: one vote a term, on disk before it leaves."""
+        """Grant the vote if possible, and return whether it was: one per term, synced before the reply (§5.2)."""
         state = self._state
         if state.role == "leader" or state.voted_for not in (None, request.candidate):
             return False
@@ -176,7 +176,7 @@ class RaftElection:
         self.set_leader(leader)
 
     def set_leader(self, leader: int | None) -> None:
-        """This node follows `leader` from now on, which may be itself."""
+        """Record `leader`, which may be this node or None, and report it if it changed."""
         state = self._state
         if leader != state.leader:
             self._reads.refuse_forwarded()
@@ -184,6 +184,6 @@ class RaftElection:
             self._out.add(LeaderChanged(leader, state.term))
 
     def hear_leader(self, now: float) -> None:
-        """A message of the leader's came: no other is needed for a while."""
+        """Record a message from the leader and reset the election timer."""
         self._leader_heard_at = now
         self._reset_timer(now)

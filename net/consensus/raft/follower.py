@@ -11,7 +11,7 @@ from net.messages import AppendEntries, AppendEntriesReply, Entry
 
 
 class RaftFollower:
-    """What a node does with the entries of others."""
+    """Appends the entries that a node receives from the leader or during catch-up."""
 
     def __init__(self, state: RaftState, election: RaftElection, out: Outbox) -> None:
         self._state = state
@@ -19,7 +19,7 @@ class RaftFollower:
         self._out = out
 
     def on_append(self, message: AppendEntries, now: float) -> None:
-        """Follow whoever leads this term, and take its entries where they fit."""
+        """Handle AppendEntries: follow its sender unless the term is stale, and append entries that match the log."""
         state = self._state
         if message.term < state.term:
             self._refuse_append(message, state.log.last_index + 1)
@@ -35,14 +35,14 @@ class RaftFollower:
         if previous > state.log.last_index:
             self._refuse_append(message, state.log.last_index + 1)
             return
-        # What is committed here is the leader's too (§5.4.3), also below the base of this log.
+        # Committed entries always match the leader's (§5.4.3), including those below the base of this log.
         if previous > state.commit_index and state.log.term_at(previous) != message.prev_log_term:
             conflict = max(state.log.first_index_of_term(previous), state.commit_index + 1)
             self._refuse_append(message, conflict)
             return
         self._take_entries(message.entries)
         match_index = previous + len(message.entries)
-        # A push of the commit index alone (round 0) wants no reply: heartbeats and entries carry the acknowledgements.
+        # A commit push (round 0) needs no reply: only heartbeats and entries are acknowledged.
         if message.entries or message.round:
             self._reply_append(message, True, match_index, 0)
         if min(message.leader_commit, match_index) > state.commit_index:
@@ -51,7 +51,7 @@ class RaftFollower:
             state.hint_commit()
 
     def install(self, entries: Sequence[Entry], now: float) -> None:
-        """Take entries that are committed beyond doubt; see `RaftCore.install`."""
+        """Install committed entries fetched during catch-up; see `RaftCore.install`."""
         state = self._state
         fresh = tuple(entry for entry in entries if entry.index > state.commit_index)
         if fresh and fresh[0].index == state.commit_index + 1:
@@ -61,7 +61,7 @@ class RaftFollower:
             state.commit_to(fresh[-1].index, hint=True)
 
     def _take_entries(self, entries: tuple[Entry, ...]) -> None:
-        """Append what is new; cut a tail that conflicts (§5.3), never a committed one."""
+        """Append the new entries, truncating a conflicting uncommitted tail first (§5.3)."""
         state = self._state
         for offset, entry in enumerate(entries):
             if entry.index <= state.commit_index or state.log.term_at(entry.index) == entry.term:

@@ -22,7 +22,7 @@ from net.messages import (
 )
 
 MESSAGE_PAYLOAD_BYTES = 512 * 1024
-"""Entries of one AppendEntries; half of what the wire lets pass (`net.wire`), for the codecs' own bytes."""
+"""Limit on the entry bytes in one AppendEntries: half of `net.wire`'s message limit, leaving room for encoding."""
 
 IDLE_GAP_BATCHES = 4
 """A pause between appends counts as at most this many times `spare_batch_s`."""
@@ -32,7 +32,7 @@ Content = tuple[EntryKind, bytes]
 
 @dataclass(slots=True)
 class Transfer:
-    """A leadership transfer under way, and what was proposed meanwhile."""
+    """A leadership transfer in progress, with the proposals that are held until it ends."""
 
     to: int
     deadline: float
@@ -40,7 +40,7 @@ class Transfer:
 
 
 class RaftLeader:
-    """What a node does while it leads."""
+    """The leader's role in Raft: replication, commitment, leadership transfer and reads."""
 
     def __init__(
         self, state: RaftState, election: RaftElection, reads: RaftReads, settings: ConsensusSettings, out: Outbox
@@ -66,13 +66,12 @@ class RaftLeader:
 
     @property
     def match_index(self) -> dict[int, int]:
-        """The leader's followers, learners too, and the last entry that each is known to hold."""
+        """The last index that each follower or learner is known to hold, by node id."""
         return {follower: progress.match_index for follower, progress in self._progress.items()}
 
     @property
     def needs_snapshot(self) -> tuple[int, ...]:
-        """Followers that lack entries which this log no longer holds: they get heartbeats alone until a checkpoint
-        brings them to the base of this log or beyond (`install_snapshot`). Empty where this node does not lead."""
+        """The followers that need entries which have been compacted away; see `RaftCore.needs_snapshot`."""
         state = self._state
         if state.role != "leader":
             return ()
@@ -80,24 +79,24 @@ class RaftLeader:
 
     @property
     def is_settled(self) -> bool:
-        """Whether this node leads and an entry of its own term is committed, so that it knows what came before it."""
+        """Whether this node leads and has committed an entry of its own term, so that it knows all earlier commits."""
         state = self._state
         return state.role == "leader" and state.commit_index >= self._own_term_index
 
     @property
     def _transfer(self) -> Transfer | None:
-        """The one under way. It ends with the lead: who submitted what was held hands it to the next leader."""
+        """The transfer in progress; None once leadership is lost. Submitters then resend the held proposals."""
         state = self._state
         return self._begun_transfer if state.role == "leader" else None
 
     @property
     def transferring_to(self) -> int | None:
-        """The node that leadership is being handed to."""
+        """The target of the leadership transfer in progress, if any."""
         return None if self._transfer is None else self._transfer.to
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """What this log holds and nobody has committed yet, and what waits for the end of a transfer."""
+        """The contents of the uncommitted entries, followed by the proposals held during a leadership transfer."""
         state = self._state
         for entry in state.log.slice(state.commit_index + 1, state.log.last_index - state.commit_index):
             yield (entry.kind, entry.payload)
@@ -106,7 +105,7 @@ class RaftLeader:
     # -- replication (§5.3) ----------------------------------------------------------------------------------------
 
     def lead(self, now: float) -> None:
-        """This node is elected."""
+        """Become the leader after winning an election, and append a no-op entry."""
         state = self._state
         state.role = "leader"
         self._election.set_leader(state.node)
@@ -126,14 +125,14 @@ class RaftLeader:
         self._append([(EntryKind.NOOP, b"")], now)
 
     def propose(self, contents: Sequence[Content], now: float) -> None:
-        """Append `contents` as entries of the current term; while leadership is being transferred they wait."""
+        """Append `contents` as entries of the current term, or hold them during a leadership transfer."""
         state = self._state
         if state.role != "leader":
             raise RuntimeError(f"cannot act as Raft leader: node {state.node} does not lead term {state.term}")
         if self._transfer is None:
             self._append(contents, now)
             return
-        # Past the bound proposals are lost, as a forward may be: who submitted them hands them over again.
+        # Proposals beyond the limit are dropped. Their submitters resend them, as they do after a lost forward.
         held = self._transfer.held
         held.extend(contents[: max(0, self._settings.pending_limit - len(held))])
 
@@ -155,10 +154,10 @@ class RaftLeader:
             self._advance_commit(now)
 
     def _send_append(self, progress: Progress, now: float, even_if_empty: bool = False, push: bool = False) -> None:
-        """Send what the follower lacks, as far as its window allows, in messages of bounded size.
+        """Send the entries that the follower lacks, as far as its window allows, in messages of bounded size.
 
-        A probe leaves at a back-up and with every heartbeat (`even_if_empty`). `push` asks for no reply where the
-        message carries the commit index alone.
+        A probe is sent only with `even_if_empty`: after a conflict and with every heartbeat. With `push`, a message
+        that carries only the commit index requests no reply.
         """
         state = self._state
         progress.batch_at = None
@@ -172,8 +171,8 @@ class RaftLeader:
                 return
         if progress.next_index <= state.log.base_index:
             progress.lacks_entries()
-            # The commit index is of no use to it; pushed again and again, it would put off the heartbeat whose reply
-            # says that a checkpoint has arrived.
+            # This follower cannot use the commit index. Repeated pushes would also delay the heartbeat whose reply
+            # shows that it has received a checkpoint.
             if even_if_empty and not push:
                 self._send_entries(progress, state.log.base_index + 1, 0, now, push)
             return
@@ -190,11 +189,11 @@ class RaftLeader:
                 return
 
     def _send_entries(self, progress: Progress, first: int, limit: int, now: float, push: bool) -> int:
-        """Send at most `limit` entries from `first` on; returns how many."""
+        """Send at most `limit` entries starting at index `first`, and return how many were sent."""
         state = self._state
         round_ = 0 if push and not limit else self._rounds.at(now)
         message = self._shared
-        # Followers that are equally far get the same object, so that the shell encodes it once.
+        # Followers at the same position get the same object, so that the shell encodes it once.
         if (
             message is None
             or message.prev_log_index != first - 1
@@ -216,13 +215,13 @@ class RaftLeader:
             self._shared = message
         self._out.send(progress.follower, message)
         if round_:
-            # A push that wants no reply does not put off the heartbeat: a follower that came back would not be heard.
+            # A push gets no reply, so it must not delay the heartbeat: a returning follower would go unnoticed.
             progress.sent_at = now
         progress.sent_commit = state.commit_index
         return len(message.entries)
 
     def on_append_reply(self, reply: AppendEntriesReply, now: float) -> None:
-        """A follower says how far it is, or where its log may match."""
+        """Handle a follower's reply to AppendEntries, which reports its match index or a conflict."""
         state = self._state
         if reply.term > state.term:
             self._election.become_follower(reply.term, None, now)
@@ -254,25 +253,25 @@ class RaftLeader:
             self._continue_transfer(progress, counts)
 
     def _on_conflict(self, progress: Progress, reply: AppendEntriesReply, counts: bool, now: float) -> None:
-        """§5.3: back up to where the follower says, and probe from there.
+        """Move `next_index` back to the conflict index that the follower reported, and probe from there (§5.3).
 
-        One message at a time until one fits: else every answer to what was in flight would set off the whole window
-        again. What was sent before the last back-up no longer matters.
+        Only one message is sent at a time until one is accepted; otherwise each rejection of a message in flight would
+        resend the whole window. Rejections of messages sent before the last probe are ignored.
         """
         state = self._state
         if reply.round < progress.probe_round and (reply.round or progress.state is not ProgressState.REPLICATE):
             return
         if not counts and reply.conflict_index <= progress.match_index:
-            # A node that counts nowhere may have lost its disk, and all that it acknowledged.
+            # A non-voting node may have lost its disk, and with it the entries that it acknowledged.
             progress.match_index = max(reply.conflict_index - 1, state.epoch.base_index)
-        # The run of equal terms that the follower names may begin below what is known to match.
+        # The first index of the conflicting term may lie below the index that is known to match.
         back_up_to = max(reply.conflict_index, progress.match_index + 1)
         if back_up_to < progress.next_index:
             progress.probe(back_up_to, self._rounds.begin(now))
             self._send_append(progress, now, even_if_empty=True)
 
     def _advance_commit(self, now: float) -> None:
-        """§5.3, §5.4.2: the highest index that a majority holds, if its entry is of the current term."""
+        """Commit up to the highest index that a majority holds, if it is from the current term (§5.3, §5.4.2)."""
         state = self._state
         held = quorum_value([progress.counted_index for progress in self._voters], state.quorum)
         index = min(int(held), state.log.last_index) if self._voters else state.log.last_index
@@ -286,7 +285,7 @@ class RaftLeader:
     # -- time ------------------------------------------------------------------------------------------------------
 
     def push_commit(self, now: float) -> None:
-        """Tell every follower the commit index now."""
+        """Send the commit index to every follower now."""
         for progress in self._progress.values():
             self._send_append(progress, now, even_if_empty=True, push=True)
 
@@ -299,11 +298,11 @@ class RaftLeader:
             self.tick(now)
 
     def tick(self, now: float) -> None:
-        """Step down where nobody follows; say what is due to the others."""
+        """Step down if no quorum responds; otherwise send the heartbeats, batches and commit pushes that are due."""
         state = self._state
         settings = self._settings
         if now >= self._quorum_check_at:
-            # Check-quorum (thesis §6.2): a leader that a majority no longer answers steps down.
+            # Check-quorum (thesis §6.2): a leader steps down if a majority has stopped responding.
             self._quorum_check_at = now + settings.election_timeout_max_s
             alive = sum(now - progress.heard_at < settings.election_timeout_max_s for progress in self._voters)
             if alive + 1 < state.quorum:
@@ -324,7 +323,7 @@ class RaftLeader:
                 self._send_append(progress, now, even_if_empty=True, push=True)
 
     def next_deadline(self) -> float:
-        """When `tick` is wanted next."""
+        """Return the time at which `tick` must be called next."""
         due = self._quorum_check_at
         if self._commit_push_at is not None:
             due = min(due, self._commit_push_at)
@@ -352,18 +351,18 @@ class RaftLeader:
         self._continue_transfer(self._progress[to], counts=True)
 
     def _continue_transfer(self, progress: Progress, counts: bool) -> None:
-        """Once it has the whole log the follower may campaign; told again with every reply, as this may be lost."""
+        """Send TimeoutNow to the transfer's target if it has the whole log; repeated per reply in case of loss."""
         state = self._state
         transfer = self._transfer
         if transfer is None or not counts or progress.follower != transfer.to:
             return
         if progress.counted_index == state.log.last_index:
-            # It may campaign from now on, whenever that message arrives: there is no lease any more in this term.
+            # The target may campaign whenever this message arrives, so the lease is void for the rest of the term.
             self._lease_given_up = True
             self._out.send(transfer.to, TimeoutNow(state.epoch.number, state.term, state.node))
 
     def _abort_transfer(self, now: float) -> None:
-        """It did not campaign within an election timeout: go on leading, with what was proposed meanwhile."""
+        """Cancel a transfer that has timed out, and append the proposals that were held."""
         transfer, self._begun_transfer = self._transfer, None
         if transfer is not None and transfer.held:
             self._append(transfer.held, now)
@@ -372,11 +371,12 @@ class RaftLeader:
 
     @property
     def lease_until(self) -> float:
-        """Until when no other node can have been elected, on the clock of `now`; -inf where that is not known.
+        """End of the lease, before which no other node can be elected; -inf if there is no lease.
 
-        A quorum answered a round that was sent at some time; from then on none of them helps to elect another for
-        `election_timeout_min_s` (`_may_be_deposed`, also over a restart). The date is that of sending, since the
-        answer took time to come, and the clocks may run apart by `lease_clock_drift` (infinite: no lease at all).
+        A node that replies to a round does not vote for another candidate for `election_timeout_min_s`
+        (`_may_be_deposed`), even across a restart. The lease starts when the latest round that a quorum acknowledged
+        was sent, because replies take time to arrive. It is shortened by `lease_clock_drift`; infinite drift disables
+        it.
         """
         state = self._state
         if state.role != "leader" or self._lease_given_up:
@@ -385,7 +385,7 @@ class RaftLeader:
         return quorum_value((progress.acked_at for progress in self._voters), state.quorum) + lasts
 
     def on_read_index(self, requester: int, message: ReadIndex, now: float) -> None:
-        """A follower asks for a read of its own."""
+        """Handle a follower's ReadIndex request; refuse it if this node is not the leader."""
         state = self._state
         if state.role == "leader":
             self.read(requester, message.request_id, now)
@@ -393,9 +393,9 @@ class RaftLeader:
             self._out.send(requester, ReadIndexReply(state.epoch.number, message.request_id, False, 0))
 
     def read(self, requester: int, request_id: int, now: float) -> None:
-        """Grant it within the lease, else once a round has confirmed that this node leads."""
+        """Grant a read at once during the lease, otherwise when a round confirms that this node still leads."""
         state = self._state
-        # Whatever older terms committed lies below this leader's first entry.
+        # Everything committed in earlier terms precedes this leader's first entry.
         index = max(state.commit_index, self._own_term_index)
         read = PendingRead(requester, request_id, index, self._rounds.last + 1)
         if self.is_settled and now < self.lease_until:
@@ -407,7 +407,7 @@ class RaftLeader:
             self._serve_reads(now)
 
     def _serve_reads(self, now: float) -> None:
-        """Answer what a quorum's replies confirm (and an own entry committed); ask for a round where none is out."""
+        """Grant the reads that a quorum has confirmed, and start a heartbeat round if waiting reads need one."""
         state = self._state
         if self.is_settled:
             confirmed = quorum_value((progress.acked_round for progress in self._voters), state.quorum)

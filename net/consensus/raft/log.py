@@ -14,10 +14,10 @@ _TERM = attrgetter("term")
 
 
 class RaftLog:
-    """Entries `base_index + 1` to `last_index`.
+    """The in-memory Raft log, holding entries `base_index + 1` to `last_index`.
 
-    The base stands for all before: the sealed prefix of older epochs (term 0), or a checkpoint (§7: the log keeps the
-    index and term of the last entry that the snapshot covers), with its term and the hash chain up to it.
+    The base summarises all earlier entries by the index, term and hash chain of the last one. It is either the end of
+    the previous epoch (term 0) or a checkpoint (§7).
     """
 
     __slots__ = ("_digests", "_entries", "base_digest", "base_index", "base_term")
@@ -38,24 +38,24 @@ class RaftLog:
         return self._entries[-1].term if self._entries else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at `index`, also at the base; None outside the log."""
+        """Return the term of the entry at `index`, which may be the base; None if `index` is outside the log."""
         if index == self.base_index:
             return self.base_term
         offset = index - self.base_index - 1
         return self._entries[offset].term if 0 <= offset < len(self._entries) else None
 
     def entry_at(self, index: int) -> Entry:
-        """Raises `IndexError` outside `base_index + 1` to `last_index`."""
+        """Return the entry at `index`; raise `IndexError` outside `base_index + 1` to `last_index`."""
         return self._entries[self._offset(index)]
 
     def digest_at(self, index: int) -> bytes:
-        """The hash chain of the log up to `index`, also at the base; raises `IndexError` outside."""
+        """Return the hash chain up to `index`, which may be the base; raise `IndexError` outside the log."""
         return self.base_digest if index == self.base_index else self._digests[self._offset(index)]
 
     def slice(self, first_index: int, limit: int, limit_bytes: int | None = None) -> tuple[Entry, ...]:
-        """At most `limit` entries from `first_index` on, and about `limit_bytes` of them, but one at the least.
+        """Return up to `limit` entries and `limit_bytes` bytes from `first_index` on; the first entry always fits.
 
-        () where the log does not hold `first_index`.
+        The result is empty if the log does not hold `first_index`.
         """
         offset = first_index - self.base_index - 1
         if not 0 <= offset < len(self._entries):
@@ -70,17 +70,17 @@ class RaftLog:
         return tuple(found)
 
     def first_index_of_term(self, index: int) -> int:
-        """The first index of the run of equal terms that `index` is in (§5.3, the faster back-up).
+        """Return the first index whose entry has the same term as the entry at `index` (fast backtracking, §5.3).
 
-        Terms never fall along a log, so it is found by bisection: a run may be as long as the log.
+        One term may span the whole log. Terms never decrease along a log, so a binary search is used.
         """
         offset = self._offset(index)
         return self.base_index + 1 + bisect_left(self._entries, self._entries[offset].term, 0, offset, key=_TERM)
 
     def put(self, first_index: int, entries: Sequence[Entry]) -> None:
-        """The log from `first_index` on is now `entries`; whatever was there is cut.
+        """Replace the log from `first_index` on with `entries`.
 
-        Raises `IndexError` where that would leave a gap or reach below the base.
+        Raises `IndexError` if that would leave a gap or reach below the base.
         """
         offset = first_index - self.base_index - 1
         if not 0 <= offset <= len(self._entries):
@@ -98,7 +98,7 @@ class RaftLog:
             self._digests.append(digest)
 
     def compact(self, index: int) -> None:
-        """Drop everything up to `index`, which becomes the base; raises `IndexError` where the log does not hold it."""
+        """Drop the entries up to `index`, which becomes the base; raise `IndexError` if it is outside the log."""
         if index == self.base_index:
             return
         offset = self._offset(index)
@@ -108,7 +108,7 @@ class RaftLog:
         del self._digests[: offset + 1]
 
     def restart(self, index: int, term: int, digest: bytes) -> None:
-        """The base becomes a checkpoint of a peer at `index`; entries that follow it are kept where they fit (§7)."""
+        """Make a peer's checkpoint at `index` the base. Later entries are kept if the log matches it (§7)."""
         held = self.base_index < index <= self.last_index
         if held and self.term_at(index) == term and self.digest_at(index) == digest:
             self.compact(index)

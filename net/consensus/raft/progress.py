@@ -14,14 +14,14 @@ _ROUNDS_DATED = 4096
 
 
 class ProgressState(Enum):
-    """How a follower is served: the three states of etcd's Raft."""
+    """How the leader replicates to a follower: the three states of etcd's Raft."""
 
     PROBE = auto()
-    """Where its log matches is not known: one message at a time, from `next_index`, until one fits."""
+    """The follower's match index is unknown: send one message at a time from `next_index` until one is accepted."""
     REPLICATE = auto()
-    """It follows: messages leave without waiting for the answers before them, as far as the window allows."""
+    """The follower's log matches: send messages without waiting for replies, as far as the window allows."""
     SNAPSHOT = auto()
-    """It lacks entries that this log no longer holds: heartbeats alone, until a checkpoint has brought it further."""
+    """The follower needs compacted entries: send only heartbeats until it has installed a checkpoint."""
 
 
 def _with_state(values: dict[str, Any]) -> dict[str, Any]:
@@ -43,50 +43,50 @@ def _with_state(values: dict[str, Any]) -> dict[str, Any]:
 )
 @dataclass(slots=True)
 class Progress:
-    """One follower. `voter` is False for a learner, which counts in no quorum whatever it answers."""
+    """The leader's replication state for one follower. `voter` is False for a learner, which counts in no quorum."""
 
     follower: int
     voter: bool
     next_index: int
     match_index: int
     heard_at: float
-    """When the last reply that counts came: a leader that a majority does not answer steps down."""
+    """When the last reply that counts in a quorum arrived; used for check-quorum."""
     sent_at: float
     counted_index: int
-    """`match_index`, but only by replies that count in a quorum."""
+    """Like `match_index`, but advanced only by replies that count in a quorum."""
     sent_commit: int
     acked_round: int = 0
-    """The latest round that a counting reply repeated ..."""
+    """The latest round that the follower acknowledged in a reply that counts in a quorum."""
     acked_at: float = float("-inf")
-    """... and when that round was sent."""
+    """When `acked_round` was sent."""
     state: ProgressState = ProgressState.REPLICATE
-    """A new leader takes it that all logs match, and learns otherwise from the first answer."""
+    """The replication state. A new leader assumes that all logs match until a reply shows otherwise."""
     probed_to: int = 0
-    """The index behind the entries that the last probe carried: it need not be sent again once a probe fits."""
+    """The index after the last probe's entries, which need not be sent again once a probe is accepted."""
     probe_round: int = 0
-    """Refusals of rounds before this one answer what was sent before the last back-up."""
+    """The round in which probing last began. Rejections from earlier rounds are stale."""
     assumed_index: int = 0
-    """What it is taken to hold until it tells: the window counts from here or from `match_index`."""
+    """The last index that the follower is assumed to hold. The window starts here or at `match_index`, if higher."""
     is_spare: bool = False
     """Whether the last commit was reached without this follower."""
     batch_at: float | None = None
     """When a spare follower gets the entries that were held back; None if there are none."""
 
     def acknowledge(self, round_: int, sent_at: float | None, now: float) -> None:
-        """A counting reply to `round_` came at `now`."""
+        """Record a reply to `round_` that counts in a quorum. The round was sent at `sent_at`, if known."""
         self.heard_at = now
         if sent_at is not None and round_ > self.acked_round:
             self.acked_round, self.acked_at = round_, sent_at
 
     def probe(self, index: int, round_: int) -> None:
-        """Back up to `index`; what was sent before `round_` no longer matters."""
+        """Start probing at `index`, ignoring rejections from before `round_`."""
         self.state = ProgressState.PROBE
         self.next_index = self.probed_to = index
         self.assumed_index = index - 1
         self.probe_round = round_
 
     def match(self, index: int) -> None:
-        """It holds everything up to `index`. Once that is all before what it gets next, it follows."""
+        """Record that the follower holds all entries up to `index`; resume replicating if that reaches `next_index`."""
         self.match_index = max(self.match_index, index)
         if index + 1 < self.next_index:
             return
@@ -95,12 +95,12 @@ class Progress:
         self.next_index = max(index + 1, behind_probe)
 
     def lacks_entries(self) -> None:
-        """What it gets next is no longer in the log."""
+        """Enter the SNAPSHOT state, because the follower's next entry has been compacted away."""
         self.state = ProgressState.SNAPSHOT
         self.probed_to = self.next_index
 
     def sent(self, entries: int) -> None:
-        """So many `entries` from `next_index` on are on their way; a probe is repeated until it is answered."""
+        """Record that `entries` entries were sent. A probe does not advance `next_index`, so it can be repeated."""
         if self.state is ProgressState.REPLICATE:
             self.next_index += entries
         else:
@@ -124,7 +124,7 @@ class Progress:
 
 
 class Rounds:
-    """Numbers the leader's rounds of messages and keeps their dates, so that a reply tells which date it confirms."""
+    """Numbers the leader's rounds of messages and records their send times, so that replies can extend the lease."""
 
     __slots__ = ("_dates", "last")
 
@@ -133,22 +133,22 @@ class Rounds:
         self._dates: deque[float] = deque(maxlen=_ROUNDS_DATED)
 
     def begin(self, now: float) -> int:
-        """A new round: its replies prove what was so at `now` or later."""
+        """Start a new round and return its number. Replies to it confirm leadership at `now` or later."""
         self.last += 1
         self._dates.append(now)
         return self.last
 
     def at(self, now: float) -> int:
-        """The current round where it began at this very `now`, else a new one."""
+        """Return the current round if it started at `now`; otherwise start a new round."""
         return self.last if self._dates and self._dates[-1] == now else self.begin(now)
 
     def sent_at(self, round_: int) -> float | None:
-        """When `round_` began; None where it never did, or too long ago."""
+        """Return when `round_` started, or None if it is unknown or too old."""
         offset = round_ - self.last - 1
         return self._dates[offset] if -len(self._dates) <= offset < 0 else None
 
 
 def quorum_value(values: Iterable[float], quorum: int) -> float:
-    """The highest value that `quorum` nodes reach, the leader (not among `values`) being one that reaches any."""
+    """Return the highest value that `quorum` nodes have reached. The leader, not in `values`, always counts."""
     others = sorted(values, reverse=True)
     return float("inf") if quorum < 2 else others[quorum - 2]

@@ -14,7 +14,7 @@ from net.messages import ReadIndex, ReadIndexReply
 
 @dataclass(frozen=True, slots=True)
 class PendingRead:
-    """A read that waits for a round of replies. `requester` is the node whose read it is."""
+    """A read by node `requester` that waits for a quorum to acknowledge heartbeat round `round`."""
 
     requester: int
     request_id: int
@@ -23,7 +23,7 @@ class PendingRead:
 
 
 class PendingReads:
-    """The leader's reads, in order of arrival, so that one round answers all that came before it."""
+    """The leader's pending reads in order of arrival, so that one round confirms all that arrived before it."""
 
     __slots__ = ("_limit", "_reads", "asked_round")
 
@@ -31,7 +31,7 @@ class PendingReads:
         self._limit = limit
         self._reads: deque[PendingRead] = deque()
         self.asked_round = 0
-        """The latest round that was sent to everybody for reads."""
+        """The latest round that was broadcast to confirm reads."""
 
     def __len__(self) -> int:
         return len(self._reads)
@@ -42,14 +42,14 @@ class PendingReads:
 
     @property
     def wants_round(self) -> bool:
-        """Whether the oldest read waits and no round for it is on its way."""
+        """Whether the oldest pending read needs a round that has not been sent yet."""
         return bool(self._reads) and self._reads[0].round > self.asked_round
 
     def add(self, read: PendingRead) -> None:
         self._reads.append(read)
 
     def take(self, confirmed_round: float) -> list[PendingRead]:
-        """The reads that a quorum's replies to `confirmed_round` answer."""
+        """Remove and return the reads that are confirmed once a quorum has acknowledged `confirmed_round`."""
         taken: list[PendingRead] = []
         while self._reads and self._reads[0].round <= confirmed_round:
             taken.append(self._reads.popleft())
@@ -57,7 +57,7 @@ class PendingReads:
 
 
 class ForwardedReads:
-    """A follower's reads that its leader was asked for, each with the time at which it is given up."""
+    """The reads that a follower has forwarded to its leader, each with its deadline."""
 
     __slots__ = ("_deadlines", "_limit")
 
@@ -73,15 +73,15 @@ class ForwardedReads:
         self._deadlines[request_id] = deadline
 
     def settle(self, request_id: int) -> bool:
-        """Whether the read waited here; it no longer does."""
+        """Remove the read, and return whether it was pending."""
         return self._deadlines.pop(request_id, None) is not None
 
     def next_deadline(self) -> float | None:
-        # All wait equally long, so the oldest is due first.
+        # All reads have the same timeout, so the oldest is due first.
         return next(iter(self._deadlines.values()), None)
 
     def take_due(self, now: float) -> list[int]:
-        """The reads that are given up at `now`."""
+        """Remove the reads whose deadline has passed at `now`, and return their ids."""
         due = [request_id for request_id, deadline in self._deadlines.items() if deadline <= now]
         for request_id in due:
             del self._deadlines[request_id]
@@ -89,7 +89,7 @@ class ForwardedReads:
 
 
 class RaftReads:
-    """The reads that wait at this node; when one may be granted the leader knows (`net.consensus.raft.leader`)."""
+    """The pending reads of this node. `net.consensus.raft.leader` decides when a read may be granted."""
 
     def __init__(self, state: RaftState, settings: ConsensusSettings, out: Outbox) -> None:
         self._state = state
@@ -97,14 +97,14 @@ class RaftReads:
         self._out = out
         self._forwarded = ForwardedReads(settings.buffered_messages)
         self.waiting = PendingReads(settings.buffered_messages)
-        """For a round of replies, while this node leads."""
+        """The reads that wait for a heartbeat round while this node is the leader."""
 
     def begin(self) -> None:
-        """This node begins to lead."""
+        """Reset the queue of waiting reads when this node becomes the leader."""
         self.waiting = PendingReads(self._settings.buffered_messages)
 
     def answer(self, read: PendingRead, granted: bool) -> None:
-        """Tell whoever asked; not granted, the read is to be asked again."""
+        """Send the result of `read` to its requester, which must retry if the read is not granted."""
         state, index = self._state, read.index if granted else 0
         if read.requester == state.node:
             self._out.add(ReadReady(read.request_id, index if granted else None))
@@ -112,12 +112,12 @@ class RaftReads:
             self._out.send(read.requester, ReadIndexReply(state.epoch.number, read.request_id, granted, index))
 
     def refuse_waiting(self) -> None:
-        """This node leads no more: reads are asked again at the next leader."""
+        """Refuse all waiting reads after losing leadership, so that they are retried at the next leader."""
         for read in self.waiting.take(float("inf")):
             self.answer(read, granted=False)
 
     def forward(self, request_id: int, now: float) -> None:
-        """Ask the leader for a read of this node's."""
+        """Forward a local read to the leader; fail it at once if there is no leader or too many are pending."""
         state = self._state
         if state.leader is None or self._forwarded.is_full:
             self._out.add(ReadReady(request_id, None))
@@ -126,15 +126,15 @@ class RaftReads:
         self._out.send(state.leader, ReadIndex(state.epoch.number, request_id))
 
     def on_reply(self, sender: int, reply: ReadIndexReply) -> None:
-        """The leader's answer to a read that was forwarded."""
+        """Handle the leader's response to a forwarded read."""
         if sender == self._state.leader and self._forwarded.settle(reply.request_id):
             self._out.add(ReadReady(reply.request_id, reply.index if reply.granted else None))
 
     def refuse_forwarded(self, due_at: float = float("inf")) -> None:
-        """Give up those that should have been answered by `due_at`; by default all, for their leader is no more."""
+        """Fail the forwarded reads whose deadline is at or before `due_at`; by default, all of them."""
         for request_id in self._forwarded.take_due(due_at):
             self._out.add(ReadReady(request_id, None))
 
     def next_deadline(self) -> float | None:
-        """When a read is given up next."""
+        """Return the earliest deadline of a forwarded read, if any."""
         return self._forwarded.next_deadline()

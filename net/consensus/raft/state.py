@@ -15,7 +15,7 @@ from net.storage.records import AppendRecord, CommitIndexRecord, HardState, enco
 
 
 class RaftState:
-    """The state of figure 2, without a rule of the protocol beside those of storage; all parts work on it."""
+    """The state in figure 2 of the Raft paper, shared by all parts of the core, and its persistence."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class RaftState:
     # -- recovery --------------------------------------------------------------------------------------------------
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
-        """Before `start`: the log restarts at a checkpoint of this epoch. See `install_snapshot`."""
+        """Restart the log from a checkpoint of this epoch; see `RaftCore.install_snapshot`."""
         if index > self.commit_index:
             self.log.restart(index, term, digest)
             self.commit_index = self._hinted_commit = index
@@ -56,17 +56,17 @@ class RaftState:
         self.log.put(first_index, entries)
 
     def restore_commit_index(self, commit_index: int) -> tuple[Committed, ...]:
-        """What became committed by the recovered `commit_index`."""
+        """Restore the commit index from the durable log, and return the entries that this commits."""
         first = self.commit_index + 1
         self.commit_index = max(self.commit_index, min(commit_index, self.log.last_index))
         self._hinted_commit = self.commit_index
         return tuple(self._committed(index) for index in range(first, self.commit_index + 1))
 
     def live_records(self, above: int = 0) -> tuple[bytes, ...]:
-        """What this core still needs of the durable log, as records to stand behind a checkpoint at entry `above`.
+        """Return the records that this core still needs in the durable log after a checkpoint at entry `above`.
 
-        Read back in this order after `restore_snapshot` of that entry they make this core again. Entries up to `above`
-        may still be in memory, for followers that lag a little.
+        Replaying them in order after `restore_snapshot` of that entry rebuilds this core. Entries up to `above` may
+        stay in memory for followers that lag slightly.
         """
         number, log = self.epoch.number, self.log
         records = [encode_record(HardState(number, self.term, self.voted_for))]
@@ -81,10 +81,10 @@ class RaftState:
     # -- snapshots and compaction (§7) -------------------------------------------------------------------------------
 
     def compact(self, index: int) -> None:
-        """Drop entries up to `index`, which a certified checkpoint covers; no effect at or below the log's base.
+        """Drop the entries up to `index`, which a certified checkpoint covers; do nothing at or below the log's base.
 
-        Raises `ValueError` where `index` is not committed yet. A follower that needs what was dropped shows up in the
-        leader's `needs_snapshot`. The caller rewrites the durable log (`live_records`).
+        Raises `ValueError` if `index` is not committed yet. A follower that needs dropped entries appears in the
+        leader's `needs_snapshot`. The caller must rewrite the durable log (`live_records`).
         """
         if index > self.commit_index:
             raise ValueError(
@@ -96,22 +96,22 @@ class RaftState:
     # -- terms -----------------------------------------------------------------------------------------------------
 
     def set_term(self, term: int, voted_for: int | None) -> None:
-        """Both are on disk after the next `Sync`."""
+        """Set and persist the term and the vote; they are on disk after the next `Sync`."""
         self.term, self.voted_for = term, voted_for
         self._out.persist(HardState(self.epoch.number, term, voted_for))
 
     # -- entries and commits ---------------------------------------------------------------------------------------
 
     def persist_entries(self, first_index: int, entries: tuple[Entry, ...]) -> None:
-        """What the log now holds from `first_index` on, and the commit index with it."""
+        """Persist and sync `entries`, which start at `first_index`, together with the commit index."""
         record = AppendRecord(self.epoch.number, first_index, entries, self.commit_index)
         self._hinted_commit = self.commit_index
         self._out.persist(record, sync=True)
 
     def commit_to(self, index: int, hint: bool = False) -> None:
-        """Entries up to `index` are committed. `hint` where no entry is about to carry the commit index to the disk.
+        """Commit the entries up to `index`. Pass `hint` if no upcoming append will persist the commit index.
 
-        That comes first: what the Commit sets off may be the records of the next epoch.
+        The hint is written before the Commit is emitted, because the Commit may cause records of the next epoch.
         """
         first = self.commit_index + 1
         self.commit_index = index
@@ -120,14 +120,15 @@ class RaftState:
         self._out.add(Commit(tuple([self._committed(each) for each in range(first, index + 1)])))
 
     def hint_commit(self) -> None:
-        """Write the commit index down where no entry has carried it to the disk: it saves a replay later."""
+        """Persist the commit index unless an append already has. This saves a replay after a restart."""
         if self._hinted_commit < self.commit_index:
             self._hinted_commit = self.commit_index
             self._out.persist(CommitIndexRecord(self.epoch.number, self.commit_index))
 
     def _committed(self, index: int) -> Committed:
-        """The entry with its place in the hash chain. The certificate has no signer: the leader's word costs more than
-        all the rest of a commit, so it is given where somebody asks for it (`net.consensus.certificate.with_word`).
+        """Return the entry at `index` with an unsigned certificate that places it in the hash chain.
+
+        Signing costs more than the rest of a commit, so it is done on demand (`net.consensus.certificate.with_word`).
         """
         epoch, log = self.epoch, self.log
         certificate = Certificate(

@@ -1,1 +1,1 @@
-"""One replica: a log over whichever protocol is in force, catching up, checkpoints, and its shell."""
+"""The replica: one log across protocols and epochs, with catch-up, checkpoints and an I/O shell."""

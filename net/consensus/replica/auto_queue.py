@@ -15,7 +15,10 @@ _WITNESSES_KEPT = 8192
 
 
 class AutoQueue:
-    """The order of one leader's contents in an AUTO epoch, and the epoch's witnesses."""
+    """The Raft leader's queue in an AUTO epoch, in which critical contents wait for a Byzantine certificate (witness).
+
+    It also records which witnesses the epoch has used.
+    """
 
     def __init__(
         self,
@@ -24,7 +27,7 @@ class AutoQueue:
         settings: ConsensusSettings,
         may_pass: Callable[[EntryKind, bytes], bool] = lambda kind, payload: True,
     ) -> None:
-        """`may_pass`: whether a content needs no witness, or is one that replicas give a witness to."""
+        """`may_pass` returns whether a content either needs no witness or is one that the replicas would witness."""
         self._context = context
         self._may_pass = may_pass
         self._verifier = verifier
@@ -40,14 +43,13 @@ class AutoQueue:
         return len(self._queue)
 
     def contents(self) -> set[Content]:
-        """What waits here."""
         return set(self._queue)
 
     def add(self, contents: Iterable[Content]) -> list[Content]:
-        """Queue `contents`; past the bound they are dropped, and whoever submitted them hands them over again.
+        """Queue `contents`, and return those that were refused because they can never get a witness.
 
-        Returns those that never get a witness. They are dropped, too: they would hold back all behind them for as long
-        as this node leads.
+        Such contents would block the queue for as long as this node leads. Contents beyond the queue's limit are
+        dropped silently; their submitters resend them.
         """
         refused = []
         for content in contents:
@@ -60,23 +62,23 @@ class AutoQueue:
         return refused
 
     def sift(self) -> list[Content]:
-        """Drop, and return, what needed no witness when it was queued, needs one now and never gets it."""
+        """Remove and return the queued contents that have come to need a witness and can never get one."""
         refused = {content for content in self._queue if not self._may_pass(*content)}
         dropped = [content for content in self._queue if content in refused]
         self._queue = deque(content for content in self._queue if content not in refused)
         return dropped
 
     def clear(self) -> None:
-        """This node begins to lead, or its submissions are handed over again from the start."""
+        """Empty the queue, when this node becomes the leader or its submissions are all resent."""
         self._queue.clear()
         self._requested.clear()
 
     def request_again(self) -> None:
-        """The side log has another leader: ask for every missing witness again."""
+        """Forget which witnesses were requested, so that all missing ones are requested again."""
         self._requested.clear()
 
     def unrequested(self, needs_witness: Callable[[EntryKind, bytes], bool]) -> list[Content]:
-        """Critical contents of the queue that no witness was asked for yet; they count as asked for from now on."""
+        """Return the queued critical contents whose witness has not been requested, and mark them as requested."""
         if not self._queue:
             return []
         wanted: list[Content] = []
@@ -84,14 +86,14 @@ class AutoQueue:
         for content in self._queue:
             needed[content] = needed.get(content, 0) + 1
             have = self._requested.get(content, 0) + len(self._by_content.get(content, ()))
-            # the router last: it reads the whole payload, and this runs with every message
+            # Call `needs_witness` last: it reads the whole payload, and this loop runs for every message.
             if needed[content] > have and needs_witness(*content):
                 self._requested[content] = self._requested.get(content, 0) + 1
                 wanted.append(content)
         return wanted
 
     def ready(self, needs_witness: Callable[[EntryKind, bytes], bool]) -> list[Content]:
-        """Take from the queue's front what may be ordered now; critical contents come wrapped with their witness."""
+        """Pop the contents at the front of the queue that may be ordered now, wrapping critical ones in witnesses."""
         ready: list[Content] = []
         while self._queue:
             content = self._queue[0]
@@ -110,7 +112,7 @@ class AutoQueue:
         return ready
 
     def add_witnesses(self, entries: Iterable[Committed]) -> None:
-        """Blocks that the side log finalized."""
+        """Store the certificates of blocks that the witness log has finalized."""
         for committed in entries:
             entry = committed.entry
             if entry.kind not in (EntryKind.DATA, EntryKind.SWITCH) or entry.index in self._used:
@@ -127,14 +129,14 @@ class AutoQueue:
                 self._forget(next(iter(self._witnesses)))
 
     def settle(self, content: Content) -> None:
-        """An entry with this content was decided: on a node that does not lead, its witness is of no more use."""
+        """Discard the stored witness of a committed `content` if the queue is empty, as it is on a follower."""
         if not self._queue:
             heights = self._by_content.get(content)
             if heights:
                 self._forget(heights[0])
 
     def use_witness(self, witness: Certificate, entry: Entry) -> bool:
-        """Whether `witness` is valid for `entry` and was not used before in this epoch; it is used from now on."""
+        """Return whether `witness` is valid for `entry` and unused in this epoch; if so, mark it as used."""
         if witness.context != self._context or witness.index in self._used or witness.index <= self._used_floor:
             return False
         try:
@@ -143,7 +145,7 @@ class AutoQueue:
             return False
         self._used.add(witness.index)
         if len(self._used) > 2 * _WITNESSES_KEPT:
-            # Every node prunes at the same entry, so all judge alike.
+            # Every node prunes at the same entry, so all accept the same witnesses.
             kept = sorted(self._used)[_WITNESSES_KEPT:]
             self._used_floor = kept[0] - 1
             self._used = set(kept)
@@ -151,11 +153,11 @@ class AutoQueue:
 
     @property
     def used_witnesses(self) -> tuple[int, tuple[int, ...]]:
-        """The floor, and the heights above it whose witness was used: the same on every node behind the same entry."""
+        """The floor and the used witness heights above it. They are equal on all nodes after the same entry."""
         return self._used_floor, tuple(sorted(self._used))
 
     def restore_used(self, floor: int, heights: Iterable[int]) -> None:
-        """What a checkpoint says was used. Witnesses that wait here and are used already are of no more use."""
+        """Restore the used witnesses from a checkpoint, and discard any of them that are still stored."""
         self._used_floor, self._used = floor, set(heights)
         for height in [each for each in self._witnesses if each in self._used or each <= floor]:
             self._forget(height)

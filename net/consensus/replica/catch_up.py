@@ -1,4 +1,4 @@
-"""How a node that lags gets what it lacks: decided entries along their hash chain, or a certified checkpoint."""
+"""Catch-up: a lagging node fetches committed entries along their hash chain, or a certified checkpoint."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from net.storage.records import WarrantRecord
 
 
 class ReplicaCatchUp:
-    """Everything between nodes that are not equally far, whichever of them this one is."""
+    """Implements both sides of catch-up: fetching what this node lacks, and serving peers that lag."""
 
     def __init__(
         self,
@@ -54,16 +54,16 @@ class ReplicaCatchUp:
         )
         self._warrants = Warrants(log.vouchers, fast_path=settings.fast_path)
         self._stranded: dict[int, int] = {}
-        """Who offered a checkpoint of unknown signers, and how far this node was then: said once."""
+        """This node's commit index when each peer offered a checkpoint with unknown signers, to report it only once."""
 
-    # -- how far the log is ----------------------------------------------------------------------------------------
+    # -- announcing the commit index -------------------------------------------------------------------------------
 
     def start(self, now: float) -> None:
-        """The first heartbeat is due an interval after `now`."""
+        """Start the timers; the first heartbeat is due one interval after `now`."""
         self._heartbeat_at = self._sought_at = now
 
     def next_deadline(self) -> float | None:
-        """When `beat` or `seek_leader` is wanted next."""
+        """Return the time at which `beat` or `seek_leader` must be called next."""
         beat_at = None if self._log.bft is None else self._heartbeat_at + self._settings.heartbeat_interval_s
         seek_at = self._seek_at
         if seek_at is None or beat_at is None:
@@ -78,10 +78,10 @@ class ReplicaCatchUp:
         return self._sought_at + self._settings.election_timeout_max_s
 
     def seek_leader(self, now: float) -> None:
-        """A Raft member without a vote that hears no leader asks the others, in turn, for what it lacks.
+        """Fetch missing entries from the peers in turn if this is a non-voting Raft member without a leader.
 
-        The leader may have joined in an epoch that this node does not know, so that they have no link. A voter would
-        hear of that epoch when it asks for votes; to this node nobody would ever speak.
+        The leader may have joined in an epoch that this node does not know, so that the two have no link. A voter would
+        learn of that epoch by requesting votes, but nobody would ever contact a non-voter.
         """
         if (seek_at := self._seek_at) is not None and now >= seek_at:
             self._sought_at = now
@@ -89,7 +89,7 @@ class ReplicaCatchUp:
                 self.fetch(peer, now)
 
     def beat(self, now: float) -> None:
-        """In a Byzantine log the leader says that it lives and how far it is; so do the others, more rarely."""
+        """Broadcast the commit index as a Byzantine heartbeat if one is due. Non-leaders do so less often."""
         log = self._log
         if log.bft is None or now < self._heartbeat_at + self._settings.heartbeat_interval_s:
             return
@@ -99,15 +99,16 @@ class ReplicaCatchUp:
             self._out.extend(Send(peer, beat) for peer in log.peers)
 
     def answer_laggard(self, peer: int, now: float) -> None:
-        """Tell a peer of an older epoch how far the log is; it then fetches what it lacks."""
+        """Send the commit index to a peer that is in an older epoch, so that it fetches what it lacks."""
         if now >= self._answered_at.get(peer, float("-inf")) + self._settings.resend_interval_s / 4:
             self._answered_at[peer] = now
             self._out.append(Send(peer, CommittedEntries(self._log.epoch, self._log.commit_index, ())))
 
     def on_stranger(self, sender: int, message: ConsensusMessage, now: float) -> None:
-        """`sender` is no member as far as this log goes: it was removed, or a later epoch admits it.
+        """Handle a message from a non-member, which either was removed or joined in a later epoch.
 
-        So one of the two lacks a change of the members. An operator's word tells whether `sender` is heard.
+        One of the two nodes has missed a membership change. Entries from `sender` are accepted only if an operator's
+        warrant lists it as a member.
         """
         log = self._log
         if isinstance(message, CommittedEntries):
@@ -120,10 +121,10 @@ class ReplicaCatchUp:
         elif message.epoch < log.epoch:
             self.answer_laggard(sender, now)
 
-    # -- decided entries -------------------------------------------------------------------------------------------
+    # -- committed entries -----------------------------------------------------------------------------------------
 
     def fetch(self, peer: int, now: float) -> None:
-        """`peer` seems to be ahead: ask whose turn it is, it or another (`net.consensus.replica.history`)."""
+        """Record that `peer` seems to be ahead, and request entries from whichever such peer is next (`Fetches`)."""
         turn = self._fetches.says_it_is_ahead(peer, self._log.peers, now)
         if turn is not None:
             self._ask_for_entries(turn)
@@ -133,7 +134,7 @@ class ReplicaCatchUp:
         self._out.append(Send(peer, FetchEntries(self._log.epoch, first, self._settings.message_entries)))
 
     def on_fetch(self, sender: int, message: FetchEntries, now: float) -> None:
-        """Give `sender` the entries that it asks for, or a checkpoint where they are no longer kept."""
+        """Send `sender` the entries that it requests, or a checkpoint if they have been compacted away."""
         log = self._log
         if message.epoch < log.epoch:
             self._show(sender, log.warrant)
@@ -147,7 +148,7 @@ class ReplicaCatchUp:
             self._out.append(Send(sender, CommittedEntries(log.epoch, log.commit_index, entries)))
 
     def on_committed_entries(self, sender: int, message: CommittedEntries, now: float) -> None:
-        """`sender` says how far it is, and gives entries where it was asked for them."""
+        """Handle a peer's commit index and any entries that come with it; fetch more if this node still lags."""
         log = self._log
         if message.epoch == log.epoch and log.bft is not None:
             log.bft.heard_from(sender, message.commit_index, now)
@@ -159,7 +160,7 @@ class ReplicaCatchUp:
             if not self._install(sender, committed, now):
                 return
             advanced = True
-        # Within a Raft epoch the leader's AppendEntries bring the rest.
+        # Within a Raft epoch the leader's AppendEntries deliver the remaining entries.
         same_raft_epoch = message.epoch == log.epoch and log.raft is not None
         if message.commit_index <= log.commit_index or same_raft_epoch:
             return
@@ -170,7 +171,10 @@ class ReplicaCatchUp:
             self.fetch(sender, now)
 
     def _install(self, sender: int, committed: Committed, now: float) -> bool:
-        """Take one decided entry from a peer, along the hash chain and, in a Byzantine epoch, by its certificate."""
+        """Verify and install one committed entry from a peer, and return whether it was accepted.
+
+        The entry must extend the hash chain and, in a Byzantine epoch, have a valid certificate.
+        """
         log, certificate, epoch = self._log, committed.certificate, self._log.running_epoch
         proven = (
             committed.epoch == epoch.number
@@ -197,27 +201,27 @@ class ReplicaCatchUp:
     # -- checkpoints for peers -------------------------------------------------------------------------------------
 
     def note_progress(self, follower: int, now: float) -> None:
-        """A Raft follower that a checkpoint was sent to has answered what came behind it."""
+        """Record a Raft message from `follower`, which keeps its checkpoint transfer, if any, from expiring."""
         if self._log.raft is not None:
             self._laggards.heard_from(follower, now)
 
     def offer_snapshots(self, now: float) -> None:
-        """A Raft leader knows which followers lack what its log no longer holds."""
+        """As the Raft leader, offer a checkpoint to each follower that needs compacted entries."""
         if self._log.raft is not None:
             for peer in self._log.raft.needs_snapshot:
                 self._offer_snapshot(peer, now)
 
     def _offer_snapshot(self, peer: int, now: float) -> None:
-        """Send the first chunk; the peer asks for the others. Again where that brought nothing."""
+        """Send the first chunk unless `peer` got a chunk recently. The peer requests the remaining ones."""
         if not self._laggards.is_busy(peer, now):
             self._send_chunk(peer, 0, 0, now)
 
     def on_fetch_snapshot(self, sender: int, message: FetchSnapshot, now: float) -> None:
-        """Give `sender` the next piece of a checkpoint."""
+        """Send `sender` the checkpoint chunk that it requests."""
         self._send_chunk(sender, message.index, message.offset, now)
 
     def _send_chunk(self, peer: int, index: int, offset: int, now: float) -> None:
-        """A piece of the checkpoint at `index` where it still is the one to send, else the beginning of a newer one."""
+        """Send the chunk at `offset` of the checkpoint at `index`, or the first chunk of one that supersedes it."""
         log = self._log
         if log.stable is not None:
             checkpoint = self._laggards.checkpoint_for(peer, log.stable, log.history.first_index, now)
@@ -229,7 +233,7 @@ class ReplicaCatchUp:
                 self._out.append(Send(peer, chunk))
 
     def _show(self, peer: int, warrant: WarrantRecord | None) -> None:
-        """Tell `peer`, who may know none of them, who the members are."""
+        """Send `warrant`, if any, to `peer`, which may not know any of the current members."""
         if warrant is not None:
             self._out.append(
                 Send(peer, CommittedEntries(self._log.epoch, self._log.commit_index, (as_entry(warrant),)))
@@ -238,7 +242,7 @@ class ReplicaCatchUp:
     # -- checkpoints from peers ------------------------------------------------------------------------------------
 
     def on_snapshot_chunk(self, sender: int, chunk: SnapshotChunk, now: float) -> None:
-        """Take a piece of a checkpoint ahead of this log, and go on from there once it is whole."""
+        """Handle a chunk of a checkpoint that is ahead of this log, and restore the checkpoint once it is complete."""
         receiver, certificate, reached = self._receiver, chunk.certificate, self._log.commit_index
         if receiver.index <= reached:
             receiver.give_up()
@@ -266,12 +270,12 @@ class ReplicaCatchUp:
             self._out.append(Send(sender, FetchSnapshot(self._log.epoch, receiver.index, receiver.offset)))
 
     def _warrant_of(self, sender: int, epoch: Epoch) -> WarrantRecord | None:
-        """The newest for the members of `epoch`, of what `sender` has shown and this log holds."""
+        """Return the newer of this log's warrant and the one that `sender` sent for the members of `epoch`."""
         known = (self._log.warrant, self._warrants.newest_for(sender, epoch))
         return max((each for each in known if each is not None), key=lambda each: each.epoch, default=None)
 
     def _restore_from(self, certified: CertifiedCheckpoint, now: float) -> None:
-        """Go on from a checkpoint that other nodes signed: what came before it is never seen here."""
+        """Continue from a checkpoint that other nodes signed; this node never sees the entries that it skips."""
         log, checkpoint = self._log, certified.checkpoint
         if checkpoint.index <= log.commit_index or checkpoint.epoch.number < log.epoch:
             return
@@ -294,5 +298,5 @@ class ReplicaCatchUp:
         self._cores.absorb(effects, now)
         if not same_epoch:
             self._cores.begin_epoch(now)
-        # What was decided before the checkpoint is not known here.
+        # It is unknown which of the pending submissions the checkpoint covers.
         self._submissions.begin_slowly()

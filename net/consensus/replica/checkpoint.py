@@ -1,9 +1,9 @@
 """Certified checkpoints: a state that replaces a prefix of the log, and the signatures that certify it.
 
-One mechanism for both protocols (Castro and Liskov 1999, §4.3; Raft §7): at every decided index that is a multiple of
-the interval each voter signs a digest over everything that a joiner must know to go on from there. A majority of equal
-signatures makes the checkpoint stable. Any majority holds f + 1 voters, so one of them is honest, and what it signed
-is true: a node that lags needs to trust nobody whom it asks.
+Both protocols use one mechanism (Castro and Liskov 1999, §4.3; Raft §7). At every committed index that is a multiple of
+the interval, each voter signs a digest of everything that a joining node needs to continue from there. A majority of
+signatures over the same digest makes the checkpoint stable. Any majority includes f + 1 voters and so an honest one,
+which means that a lagging node need not trust the peer that sends the checkpoint.
 """
 
 from __future__ import annotations
@@ -34,25 +34,25 @@ _LABEL: Final = b"tradetui.checkpoint.1"
 _SIGNED: Final = struct.Struct("<Q")
 _VOTES_KEPT_PER_VOTER: Final = 4
 CHECKPOINT_BYTES_MAX: Final = 48 * 1024 * 1024
-"""Below the limit of one record of the durable log."""
+"""Largest encoded checkpoint. It must fit into one record of the durable log."""
 STATE_BYTES_MAX: Final = CHECKPOINT_BYTES_MAX - 1024 * 1024
 """Largest state that is checkpointed. Above it the whole log is kept, since no peer would accept the checkpoint."""
 
 
 class CheckpointError(ValueError):
-    """The bytes are no checkpoint, or its certificate proves nothing; the text says why."""
+    """A checkpoint is malformed or its certificate is invalid; the message says why."""
 
 
 class UnknownSigners(CheckpointError):
-    """Too few of the signers are known here; nobody need have lied."""
+    """Too few of a checkpoint's signers are known to this node. The sender may still be honest."""
 
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """The log up to `index`, in place of its entries.
+    """A snapshot that replaces the log's entries up to `index`.
 
-    `epoch` is the one that orders `index + 1`, `digest` the hash chain of the log, `last_term` the term or view of the
-    entry at `index`. `used_witnesses` are the heights above `used_floor` whose witness AUTO has counted in this epoch.
+    `epoch` is the epoch that orders entry `index + 1`, `digest` the hash chain up to `index`, and `last_term` the term
+    or view of that entry. `used_witnesses` are the witness heights above `used_floor` that AUTO has used in this epoch.
     """
 
     epoch: Epoch
@@ -63,7 +63,7 @@ class Checkpoint:
     used_witnesses: tuple[int, ...]
     state: bytes
     warrant: WarrantRecord | None = field(default=None, compare=False, repr=False)
-    """What tells strangers who the voters are (`net.consensus.replica.warrant`). Nobody signs it with the rest."""
+    """Proof of the voters for nodes that do not know them (`net.consensus.replica.warrant`). Not in `statement`."""
 
     @cached_property
     def _facts(self) -> bytes:
@@ -90,17 +90,17 @@ class Checkpoint:
 
     @cached_property
     def statement(self) -> bytes:
-        """The digest that voters sign (32 bytes); it covers every field."""
+        """The 32-byte digest that voters sign; it covers every field except `warrant`."""
         return sha256(_LABEL + sha256(self._facts).digest() + sha256(self.state).digest()).digest()
 
     def encode(self) -> bytes:
-        """The bytes that travel to a peer and stand in the durable log."""
+        """Serialise the checkpoint for transfer to a peer and for the durable log."""
         packed: bytes = msgpack.packb((self._facts, self.state))
         return packed
 
 
 def decode_checkpoint(data: bytes) -> Checkpoint:
-    """Undo `Checkpoint.encode`; raises `CheckpointError`."""
+    """Decode the result of `Checkpoint.encode`; raise `CheckpointError` if it is malformed."""
     try:
         facts, state = msgpack.unpackb(data, use_list=False)
         version, number, mode, base_index, base_digest, hint, members, *rest = msgpack.unpackb(facts, use_list=False)
@@ -125,22 +125,22 @@ def decode_checkpoint(data: bytes) -> Checkpoint:
 
 
 def checkpoint_bytes(index: int, statement: bytes) -> bytes:
-    """What a checkpoint vote signs."""
+    """Return the bytes that a checkpoint vote signs."""
     return _LABEL + _SIGNED.pack(index) + statement
 
 
 def sign_checkpoint(checkpoint: Checkpoint, node: int, sign: Callable[[bytes], bytes]) -> CheckpointVote:
-    """The vote of `node` for `checkpoint`."""
+    """Return the signed vote of `node` for `checkpoint`."""
     statement = checkpoint.statement
     signature = sign(checkpoint_bytes(checkpoint.index, statement))
     return CheckpointVote(checkpoint.epoch.number, checkpoint.index, statement, node, signature)
 
 
 def check_certificate(certificate: CheckpointCertificate, membership: Membership, verifier: Verifier) -> None:
-    """Raise `CheckpointError` unless f + 1 voters of `membership` signed: then one of them is honest, and it is true.
+    """Raise `CheckpointError` unless f + 1 voters of `membership`, and so an honest one, signed `certificate`.
 
-    `membership` is one that the receiver trusts; `verifier` holds its keys. Signers that it does not know (they joined
-    later) count for nothing: where they make the difference, `UnknownSigners`.
+    `membership` is one that the receiver trusts, and `verifier` holds its keys. Signers outside it, which may have
+    joined later, are not counted. If the check fails only for that reason, the error is `UnknownSigners`.
     """
     if len(certificate.signers) != len(certificate.signatures) or len(set(certificate.signers)) != len(
         certificate.signers
@@ -165,7 +165,7 @@ def check_certificate(certificate: CheckpointCertificate, membership: Membership
 
 
 class CheckpointVotes:
-    """The votes of all nodes for checkpoints near this node's log, bounded: the newest few of each voter."""
+    """The checkpoint votes received from all nodes, limited to the newest few per voter."""
 
     __slots__ = ("_votes",)
 
@@ -173,7 +173,7 @@ class CheckpointVotes:
         self._votes: dict[int, dict[int, CheckpointVote]] = {}
 
     def add(self, vote: CheckpointVote) -> None:
-        """Keep `vote`, unverified: what it is worth shows when this node has a checkpoint at that index."""
+        """Store `vote` unverified; it is checked when this node has its own checkpoint at that index."""
         votes = self._votes.setdefault(vote.voter, {})
         votes[vote.index] = vote
         while len(votes) > _VOTES_KEPT_PER_VOTER:
@@ -182,9 +182,9 @@ class CheckpointVotes:
     def certify(
         self, checkpoint: Checkpoint, verifies: Callable[[int, bytes, bytes], bool]
     ) -> tuple[CheckpointCertificate | None, tuple[int, ...]]:
-        """A certificate where a majority of the epoch's voters signed `checkpoint`; and who signed another state.
+        """Return the certificate for `checkpoint` (None without a majority) and the voters that signed another state.
 
-        `verifies(node, message, signature)` checks one signature; a vote that fails it is forgotten.
+        `verifies(node, message, signature)` checks one signature; a vote that fails the check is discarded.
         """
         index, statement = checkpoint.index, checkpoint.statement
         voters = checkpoint.epoch.membership.voters
@@ -207,7 +207,7 @@ class CheckpointVotes:
         return certificate, tuple(disagree)
 
     def forget_up_to(self, index: int, members: Mapping[int, bytes]) -> None:
-        """`index` is stable: votes for it and before are of no use, nor those of nodes that are no members."""
+        """Discard the votes up to the stable checkpoint at `index`, and the votes of nodes outside `members`."""
         self._votes = {
             voter: {at: vote for at, vote in votes.items() if at > index}
             for voter, votes in self._votes.items()

@@ -15,7 +15,7 @@ _OWN_CHECKPOINTS_KEPT = 4
 
 
 class Checkpointing:
-    """Cuts the log behind each stable checkpoint."""
+    """Signs this node's checkpoints, collects the votes for them, and compacts the log when one becomes stable."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class Checkpointing:
         self._votes = CheckpointVotes()
 
     def on_taken(self, index: int, state: bytes) -> None:
-        """The state behind entry `index`, which a `TakeCheckpoint` asked for."""
+        """Complete the checkpoint at `index` with the `state` that `TakeCheckpoint` requested, and vote for it."""
         log = self._log
         noted = log.noted.pop(index, None)
         if noted is None or len(state) > STATE_BYTES_MAX:
@@ -47,7 +47,7 @@ class Checkpointing:
         self._certify(taken)
 
     def on_vote(self, sender: int, vote: CheckpointVote) -> None:
-        """A voter signed its state behind an entry; it may be further than this node."""
+        """Handle a peer's checkpoint vote, which may be for an index that this node has not reached."""
         if vote.voter != sender or vote.index <= self._log.stable_index:
             return
         self._votes.add(vote)
@@ -55,12 +55,12 @@ class Checkpointing:
             self._certify(self._taken[vote.index])
 
     def forget(self, index: int) -> None:
-        """There is a stable checkpoint at `index`: those up to it are of no more use."""
+        """Discard the pending checkpoints and votes up to `index`, at which a checkpoint is stable."""
         self._taken = {at: taken for at, taken in self._taken.items() if at > index}
         self._votes.forget_up_to(index, self._log.membership.keys)
 
     def _certify(self, taken: Checkpoint) -> None:
-        """Where a majority signed what this node holds, it is stable, and the log behind it is cut."""
+        """Make `taken` stable and compact the log if a majority signed it; report voters that signed another state."""
         certificate, disagree = self._votes.certify(taken, self._log.verifier.verifies)
         for voter in disagree:
             reason = f"signed another state than this node after entry {taken.index}"
@@ -69,7 +69,7 @@ class Checkpointing:
             self._cut_log(CertifiedCheckpoint(taken, certificate, taken.encode()))
 
     def _cut_log(self, stable: CertifiedCheckpoint) -> None:
-        """The durable log begins at `stable`; in memory what follows the one before is kept for peers that lag."""
+        """Compact the durable log up to `stable`. Entries since the previous checkpoint stay in memory for peers."""
         log = self._log
         kept_from = log.stable_index
         self._laggards.forget_all()

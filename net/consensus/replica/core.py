@@ -1,34 +1,30 @@
-"""The protocol core that a node runs: one log across epochs, ordered by Raft or by Byzantine agreement in turn.
+"""The protocol core that a node runs: one log across epochs, each ordered by Raft or by Byzantine agreement.
 
-A replica is made of parts. `ReplicaLog` holds what is decided, the running epoch and its cores, and `Recovery` reads it
-back from disk. `EpochCores` runs the cores: entries go in, decisions come out. `ReplicaOrdering` brings there what is
-submitted, `ReplicaCatchUp` what peers decided before, and `Checkpointing` cuts the log. Here are the interface, and who
-gets which message. The parts add to one list of effects, which leave in the order in which they came about.
+This module is the interface, and routes messages to the parts. `ReplicaLog` holds the committed entries, the running
+epoch and its cores, and `Recovery` reads it back from disk. `EpochCores` runs the cores, `ReplicaOrdering` passes
+submissions to the leader, `ReplicaCatchUp` fetches what peers have committed, and `Checkpointing` compacts the log. All
+parts append to one list of effects, which are returned in the order in which they were produced.
 
 Invariants (the simulation checks them after every event):
+1. No two nodes commit different entries at one index, and committed entries form one hash chain
+   (`net.consensus.replica.history` rejects any other entry).
+2. An epoch ends at the index of its SWITCH or MEMBERSHIP entry. Every node stops at that entry, so anything that the
+   old protocol ordered after it is void everywhere, and is resubmitted in the next epoch.
+3. A message is valid only in its own epoch, and a signature only in its own context
+   (`net.consensus.certificate.epoch_context`).
+4. AUTO: a critical entry takes effect only with a witness: a Byzantine certificate over its payload, made in the same
+   epoch's witness log and used once. Without one it is committed but changes nothing. What is critical depends on the
+   state, so the state machine decides that when it applies the entry, from the same state on every node. The replica
+   denies any entry with an invalid witness, critical or not.
+5. A node accepts committed entries from a peer only if they extend its hash chain and, in a Byzantine epoch, have valid
+   certificates. In a Raft epoch it trusts the peer, as Raft does.
+6. A node restores a checkpoint only if f + 1 voters known to it signed it (`net.consensus.replica.checkpoint`). It
+   compacts its log only up to a checkpoint that a majority signed and whose state it holds.
+7. A node that lost its disk does not vote until an epoch lists its new disk (`net.consensus.membership`).
+8. In every mode and under every leader, a mode switch needs an operator's signature over the new mode and the epoch
+   that it ends (`net.consensus.epoch`). Any other SWITCH gets no votes, or is committed as denied.
 
-1. No two nodes decide different entries at one index; decided entries form one hash chain
-(`net.consensus.replica.history` refuses
-   others).
-2. An epoch ends at the index of its SWITCH or MEMBERSHIP entry. What the old protocol ordered behind it is void, on
-   every node alike, because every node stops at that entry; who submitted it hands it to the next epoch.
-3. A message counts only in its own epoch, and a signature only in its own context
-(`net.consensus.certificate.epoch_context`).
-4. AUTO: a critical entry takes effect only with a Byzantine certificate over its payload, made in the same epoch's side
-   log and used once; without one it is decided and changes nothing. What is critical depends on the state, so the state
-   machine judges it as it applies the entry, on every node behind the same one; here a wrong certificate is denied,
-   whatever it is for.
-5. A node takes decided entries from a peer only along its hash chain, in a Byzantine epoch only with their
-   certificates. A Raft epoch trusts the peer's word, as Raft does.
-6. A node goes on from a checkpoint only where f + 1 voters that it knows signed it
-(`net.consensus.replica.checkpoint`), and cuts its
-   log only behind one that a majority signed and whose state it holds.
-7. A node that lost its disk votes nowhere until an epoch names its new one (`net.consensus.membership`).
-8. An epoch begins with another mode only by an operator's signature over that mode and the epoch that it ends, whoever
-   leads and in whatever mode (`net.consensus.epoch`); with another one a SWITCH is not voted for, or decided as denied.
-
-Submissions are ordered at least once (`net.consensus.submissions`); the state machine above must know its own decisions
-again.
+Submissions are committed at least once (`net.consensus.submissions`), so the state machine must recognise duplicates.
 """
 
 from __future__ import annotations
@@ -106,7 +102,7 @@ def everything_matters(payload: bytes) -> bool:
 
 
 class Replica:
-    """One node's consensus. See `net.consensus.effects.ProtocolCore` for the rules of calling it."""
+    """One node's consensus state machine across all epochs. It implements `net.consensus.effects.ProtocolCore`."""
 
     def __init__(
         self,
@@ -125,16 +121,19 @@ class Replica:
         joining: bool = False,
         matters: Callable[[bytes], bool] = everything_matters,
     ) -> None:
-        """`roster`, `mode` and `leader_hint` start an empty log and must be the same on every node.
+        """Create a replica with an empty log. `roster`, `mode` and `leader_hint` must be the same on every node.
 
-        `roster` maps node id to its 32-byte Ed25519 public key, `sign` is this node's key. `validate` is asked before a
-        Byzantine vote, of a payload, the members of the epoch that it is proposed in, and the index of its entry where
-        that is known; it must be pure and the same on every node, whenever it is asked. `critical` says what a leader
-        of AUTO, as its state stands, has witnessed before it orders it. `incarnation` names this node's disk where it
-        is not the one that it began with, `authorities` the operators' keys, who may change mode and membership.
-        `joining`: this node is not in the roster, and learns its place from the log. `matters` says whether a payload
-        may still change anything, as this node's state stands: a Byzantine leader that leaves out one that may not
-        keeps its view. Raises `ValueError` when the roster lacks this node otherwise, or is too small for the mode.
+        - `roster` maps node ids to 32-byte Ed25519 public keys; `sign` signs with this node's key.
+        - `validate` is called before a Byzantine vote with the content, the epoch's members and the entry's index, if
+          known. It must be pure and return the same result on every node at any time.
+        - `critical` returns whether, in the current state, an AUTO leader needs a witness to order a payload.
+        - `incarnation` identifies this node's disk if it is not the original one.
+        - `authorities` holds the keys of the operators, who may change the mode and the membership.
+        - `joining` means that this node is not in the roster and learns of its membership from the log.
+        - `matters` returns whether a payload could still change the current state. A Byzantine leader does not lose its
+          view for omitting one that cannot.
+
+        Raises `ValueError` if the roster lacks this node (unless `joining`) or has the wrong size for the mode.
         """
         if node not in roster and not joining:
             raise ValueError(f"node {node} is not in the roster {sorted(roster)}")
@@ -194,9 +193,9 @@ class Replica:
         joining: bool = False,
         matters: Callable[[bytes], bool] = everything_matters,
     ) -> Replica:
-        """A replica with everything in `records` (`DurableLog.read_all`); `start` then replays what was decided.
+        """Return a replica restored from `records` (`DurableLog.read_all`); `start` replays its committed entries.
 
-        Raises `RecordError` when a record does not decode or does not fit those before it.
+        Raises `RecordError` if a record cannot be decoded or is inconsistent with the earlier ones.
         """
         replica = cls(
             node,
@@ -216,7 +215,7 @@ class Replica:
             replica._recovery.restore(decode_record(data))
         return replica
 
-    # -- what the node above asks ----------------------------------------------------------------------------------
+    # -- queries ---------------------------------------------------------------------------------------------------
 
     @property
     def node(self) -> int:
@@ -224,7 +223,7 @@ class Replica:
 
     @property
     def incarnation(self) -> bytes:
-        """Names this node's disk where it is not the one that it began with."""
+        """The identifier of this node's disk; empty for the original disk of an initial member."""
         return self.log.incarnation
 
     @property
@@ -241,32 +240,32 @@ class Replica:
 
     @property
     def running_epoch(self) -> Epoch:
-        """What a change of membership or of the mode must be signed over."""
+        """The current epoch, for which a membership change or mode switch must be signed."""
         return self.log.running_epoch
 
     @property
     def membership(self) -> Membership:
-        """Who votes and who learns in the running epoch."""
+        """The voters and learners of the running epoch."""
         return self.log.membership
 
     @property
     def nodes(self) -> tuple[int, ...]:
-        """Voters and learners of the running epoch."""
+        """The ids of the running epoch's voters and learners."""
         return self.log.nodes
 
     @property
     def peers(self) -> tuple[int, ...]:
-        """The others of `nodes`."""
+        """The ids of the running epoch's members other than this node."""
         return self.log.peers
 
     @property
     def voting(self) -> bool:
-        """Whether this node, with the disk that it has, votes in the running epoch."""
+        """Whether this node, with its current disk, may vote in the running epoch."""
         return self.log.voting
 
     @property
     def verifier(self) -> Verifier:
-        """Knows the keys of the running epoch's voters."""
+        """A verifier with the keys of the running epoch's voters."""
         return self.log.verifier
 
     @property
@@ -289,23 +288,23 @@ class Replica:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node leads, and knows everything decided before it led."""
+        """Whether this node is the leader and knows every entry that was committed before its term or view."""
         return self.log.is_leader
 
     @property
     def last_index(self) -> int:
-        """The last entry that this node holds, whether decided or not."""
+        """Index of the last entry that this node holds, committed or not."""
         raft = self.log.raft
         return self.log.byzantine.state.highest_height if raft is None else raft.log.last_index
 
     @property
     def rounds(self) -> int:
-        """Proposal rounds that this node led to commit."""
+        """Number of proposal rounds that were committed while this node was the leader."""
         return self._cores.rounds
 
     @property
     def pending(self) -> int:
-        """Payloads that this node submitted and that are not decided yet."""
+        """Number of payloads that this node submitted and that are not committed yet."""
         return len(self._submissions)
 
     def status(self) -> ReplicaStatus:
@@ -370,13 +369,15 @@ class Replica:
         return self._finish(now)
 
     def propose(self, payloads: Sequence[bytes], now: float) -> list[Effect]:
-        """Submit `payloads` in this order; raises `TooManySubmissions` (all or none) when too many wait already."""
+        """Submit `payloads` in order. If too many are pending, submit none and raise `TooManySubmissions`."""
         self._ordering.submit([(EntryKind.DATA, payload) for payload in payloads], now)
         return self._finish(now)
 
     def set_pipelined(self, is_on: bool, now: float) -> list[Effect]:
-        """Say whether this node proposes again right after each commit. While it does, as a Raft leader, the commit
-        index travels with the next entry, and small payloads that are proposed together share an entry.
+        """Set whether this node proposes again right after each commit.
+
+        If it does, a Raft leader sends the commit index with the next entry, and packs small payloads that are proposed
+        together into one entry.
         """
         self._cores.is_pipelined = is_on
         if self.log.raft is not None:
@@ -384,10 +385,10 @@ class Replica:
         return self._finish(now)
 
     def switch_mode(self, order: SwitchOrder, now: float) -> list[Effect]:
-        """End the epoch and start one of another mode, as an entry of the log. Nothing happens when that mode holds.
+        """Submit an entry that ends the epoch and switches to `order.mode`; do nothing if that is the current mode.
 
-        `order` is signed for this very epoch (`net.consensus.epoch.sign_switch`). Raises `SwitchError` where it is not,
-        or the mode needs more voters than there are.
+        `order` must be signed for the running epoch (`net.consensus.epoch.sign_switch`). Raises `SwitchError` if it is
+        not, or if there are too few voters for the mode.
         """
         if order.mode is not self.log.mode:
             payload = encode_switch(order, self.log.leader)
@@ -398,11 +399,11 @@ class Replica:
     def change_membership(
         self, change: bytes, now: float, rules_known: Mapping[int, int] = MappingProxyType({})
     ) -> list[Effect]:
-        """End the epoch and start one of other members or later rules, as an entry of the log.
+        """Submit an entry that ends the epoch and changes the members or the log version.
 
-        `change` is signed for this very epoch (`net.consensus.epoch.sign_change`); `rules_known` are the newest rules
-        that each node has said it knows. Raises `MembershipError` where the change is not signed for this epoch, where
-        its author may not make it, where a voter would not know the rules, and where the log might be lost.
+        `change` must be signed for the running epoch (`net.consensus.epoch.sign_change`). `rules_known` maps each node
+        to the newest log version that it has reported. Raises `MembershipError` if the signature is not for this epoch,
+        the author is not authorised, a voter does not support the log version, or the log could be lost.
         """
         following = self.log.epoch_begun_by(EntryKind.MEMBERSHIP, change)
         check_log_stays(self.log.running_epoch, following.membership)
@@ -411,14 +412,15 @@ class Replica:
         return self._finish(now)
 
     def checkpoint_taken(self, index: int, state: bytes, now: float) -> list[Effect]:
-        """The answer to `TakeCheckpoint`: the state's bytes behind entry `index`, the same on every node."""
+        """Respond to `TakeCheckpoint` with the serialised state after applying entry `index`."""
         self._checkpointing.on_taken(index, state)
         return self._finish(now)
 
     def transfer_leadership(self, to: int, now: float) -> list[Effect]:
-        """Hand the lead to voter `to` without a gap (`net.consensus.raft.core`).
+        """Transfer leadership to voter `to` without waiting for an election timeout (`net.consensus.raft.core`).
 
-        Raises `RuntimeError` where this node does not lead, or a Byzantine epoch runs, `ValueError` for no other voter.
+        Raises `RuntimeError` if this node is not the leader or the epoch is Byzantine, and `ValueError` if `to` is not
+        one of the other voters.
         """
         if self.log.raft is None:
             raise RuntimeError("leadership cannot be transferred in a Byzantine epoch: the view determines the leader")
@@ -426,9 +428,9 @@ class Replica:
         return self._finish(now)
 
     def resign(self, successor: int, now: float) -> list[Effect]:
-        """Give up the lead: to voter `successor` under Raft, to the next view's leader in a Byzantine epoch.
+        """Give up leadership: to voter `successor` under Raft, to the next view's leader in a Byzantine epoch.
 
-        Under Raft it raises as `transfer_leadership`.
+        Under Raft it raises the same errors as `transfer_leadership`.
         """
         if self.log.raft is not None:
             return self.transfer_leadership(successor, now)
@@ -436,9 +438,9 @@ class Replica:
         return self._finish(now)
 
     def read_index(self, request_id: int, now: float) -> list[Effect]:
-        """Ask from which index on a read is linearizable; `ReadReady` with that id answers (`net.consensus.raft.core`).
+        """Request the index from which a read is linearizable. The result is a `ReadReady` effect with `request_id`.
 
-        A Byzantine epoch grants none: there a read that must be the newest is an entry of the log.
+        A Byzantine epoch refuses every request; there, a linearizable read must go through the log as an entry.
         """
         if self.log.raft is None:
             self._out.append(ReadReady(request_id, None))
@@ -462,7 +464,7 @@ class Replica:
     # -- messages --------------------------------------------------------------------------------------------------
 
     def _dispatch(self, sender: int, message: ConsensusMessage, now: float) -> None:
-        """What proves itself, or is only asked for, may come from a node that another epoch admits."""
+        """Route a message. Fetch requests and self-certifying checkpoint chunks are accepted from non-members too."""
         if isinstance(message, FetchEntries):
             self._catch_up.on_fetch(sender, message, now)
         elif isinstance(message, FetchSnapshot):
@@ -498,7 +500,7 @@ class Replica:
                 self._catch_up.fetch(sender, now)
 
     def _finish(self, now: float) -> list[Effect]:
-        """Take what came early for an epoch that began just now, hand over what waits, give out the effects."""
+        """End a call: handle messages buffered for a new epoch, send pending submissions, and return the effects."""
         while due := self._early.take_due():
             for sender, message in due:
                 self._dispatch(sender, message, now)
@@ -506,7 +508,7 @@ class Replica:
         if self.log.removed:
             self._ordering.give_back()
         if self.pending < self._settings.pending_limit:
-            # Where too much waits already it asks later: nobody called who could be told to submit less.
+            # With a full queue, try again later: there is no caller to receive `TooManySubmissions`.
             self._ordering.ask_for_readmission(now)
         self._ordering.hand_over_waiting(now)
         out = self._out.copy()

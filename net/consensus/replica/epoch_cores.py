@@ -13,11 +13,11 @@ from net.consensus.submissions import Content, Submissions
 from net.messages import ENDS_EPOCH, Committed, ConsensusMessage, Forward
 
 PIPELINED_BATCH_BYTES = 4_096
-"""Larger payloads keep their own entries: whoever must prove one payload of an entry has to send all of them."""
+"""Size limit of a pipelined batch. It is small because proving one payload of an entry means sending all of them."""
 
 
 class EarlyMessages:
-    """What came early for the next epoch: without it, it is asked for then."""
+    """A bounded buffer for messages of the next epoch, which would otherwise have to be requested again."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -25,13 +25,13 @@ class EarlyMessages:
         self._due: list[tuple[int, ConsensusMessage]] = []
 
     def keep(self, sender: int, message: ConsensusMessage, nodes: int) -> None:
-        """Each of the `nodes` has its share of the buffer."""
+        """Buffer `message` unless `sender` has used up its share, which is 1 / `nodes` of the buffer."""
         theirs = sum(1 for peer, _ in self._waiting if peer == sender)
         if theirs < self._limit // nodes:
             self._waiting.append((sender, message))
 
     def epoch_begins(self) -> None:
-        """What waited is due now."""
+        """Make the buffered messages available to `take_due`."""
         self._due, self._waiting = self._waiting, []
 
     def take_due(self) -> list[tuple[int, ConsensusMessage]]:
@@ -40,9 +40,9 @@ class EarlyMessages:
 
 
 class EpochCores:
-    """Runs the cores of a `ReplicaLog`: whatever they give out must come through here.
+    """Runs the protocol cores of a `ReplicaLog`. All their effects must pass through this class.
 
-    `submissions` are struck off as they are decided; `early` is told when an epoch begins; `out` takes the effects.
+    It removes committed contents from `submissions`, notifies `early` when an epoch begins, and appends to `out`.
     """
 
     def __init__(
@@ -62,19 +62,19 @@ class EpochCores:
         self.is_pipelined = False
         """See `Replica.set_pipelined`."""
         self.rounds = 0
-        """Proposal rounds that this node led to commit."""
+        """Number of proposal rounds that were committed while this node was the leader."""
         self.witness_at: float | None = None
-        """AUTO: when witnesses that did not come are asked for again."""
+        """AUTO: when to request the missing witnesses again."""
 
     @property
     def elections(self) -> int:
-        """Elections and view changes of all epochs."""
+        """Total number of elections and view changes in all epochs."""
         return self._elections_before + sum(core.elections for core in self._log.cores)
 
     # -- contents --------------------------------------------------------------------------------------------------
 
     def order(self, contents: list[Content], now: float) -> None:
-        """This node leads: put `contents` into the log."""
+        """Propose `contents` for the log. Call this only on the leader."""
         log = self._log
         if log.raft is None:
             self.absorb_byzantine(log.byzantine.propose_contents(contents, now), now)
@@ -91,22 +91,23 @@ class EpochCores:
         return pack(contents, self._settings.batch_payloads)
 
     def give_up(self, content: Content) -> None:
-        """Nobody orders `content` in this epoch: where it was submitted here, it waits no longer.
+        """Drop `content`, which this epoch will not order, and report it as `Refused` if this node submitted it.
 
-        What is to end the epoch waits for as long as that runs (`_drop_settled_changes`), unless this node was removed.
+        A content that ends the epoch stays pending until the epoch ends (`_drop_settled_changes`), unless this node was
+        removed.
         """
         if (content[0] not in ENDS_EPOCH or self._log.removed) and self._submissions.settle(content):
             self._out.append(Refused(*content))
 
     def forward(self, nodes: Sequence[int], contents: list[Content]) -> None:
-        """To be ordered by one of `nodes`. Runs of one kind travel in one message, in order."""
+        """Forward `contents` to each of `nodes`, in order. Consecutive contents of one kind share a message."""
         for message in _forwards(self._log.epoch, contents, self._settings.message_entries):
             self._out.extend(Send(to, message) for to in nodes)
 
     # -- AUTO ------------------------------------------------------------------------------------------------------
 
     def _pump_auto(self, now: float) -> None:
-        """AUTO's leader: order what is ready; a critical entry waits for its witness and holds what follows."""
+        """As the AUTO leader, request missing witnesses and propose the queued contents that are ready."""
         log = self._log
         raft, bft, auto = log.raft, log.bft, log.auto
         if raft is None or bft is None or auto is None or raft.role != "leader":
@@ -125,7 +126,7 @@ class EpochCores:
             self.absorb(raft.propose_entries(self._packed(ready), now), now)
 
     def ask_for_witnesses_again(self, now: float) -> None:
-        """A request was lost, or the witness log's leader ignores it: everybody hears of what is waited for."""
+        """Request the missing witnesses again from all peers, in case the witness log's leader has ignored them."""
         self.witness_at = None
         log = self._log
         raft, bft, auto = log.raft, log.bft, log.auto
@@ -142,10 +143,10 @@ class EpochCores:
             self.absorb_byzantine(bft.on_forward(log.node, wanted, now), now, pump=False)
         self._pump_auto(now)
 
-    # -- what the cores give out -----------------------------------------------------------------------------------
+    # -- effects of the cores --------------------------------------------------------------------------------------
 
     def absorb(self, effects: list[Effect], now: float) -> None:
-        """Effects of the core that orders the log; its commits become this replica's."""
+        """Process the effects of the core that orders the main log; its commits become this replica's commits."""
         for effect in effects:
             if isinstance(effect, Commit):
                 self._on_commit(effect.entries, now)
@@ -155,7 +156,7 @@ class EpochCores:
                 self._out.append(effect)
 
     def absorb_byzantine(self, effects: list[Effect], now: float, pump: bool = True) -> None:
-        """Effects of the Byzantine core, whichever log it orders; in AUTO its commits are witnesses."""
+        """Process the effects of the Byzantine core. In AUTO mode its commits are witnesses, not log entries."""
         if self._log.raft is None:
             self.absorb(effects, now)
             return
@@ -168,13 +169,13 @@ class EpochCores:
                 if auto is not None:
                     auto.request_again()
             elif not isinstance(effect, Refused):
-                # What is refused was asked for by the leader, whose queue has judged it already, or by another node.
+                # Refusals are dropped: the leader's queue has already checked its requests, and others are not ours.
                 self._out.append(effect)
         if pump:
             self._pump_auto(now)
 
     def _on_commit(self, entries: Sequence[Committed], now: float) -> None:
-        """Give decided entries out, in one Commit up to each checkpoint and up to the end of the epoch."""
+        """Record committed entries and emit them as Commit effects, split at checkpoints and at the epoch's end."""
         log, out = self._log, self._out
         outward: list[Committed] = []
         denied: list[int] = []
@@ -208,22 +209,22 @@ class EpochCores:
     # -- epochs ----------------------------------------------------------------------------------------------------
 
     def _switch(self, epoch: Epoch, now: float) -> None:
-        """The old protocol stops here; the new one starts from this state."""
+        """Stop the current epoch's cores and start those of `epoch`."""
         if self._log.raft is not None:
-            # Followers learn the end of the epoch from the core that is dropped now.
+            # Followers learn that the epoch has ended from this core's commit index, so send it before the core goes.
             self._out.extend(self._log.raft.push_commit(now))
         self.leave_epoch()
         self._log.enter_epoch(epoch)
         self.begin_epoch(now)
 
     def leave_epoch(self) -> None:
-        """The cores that run now are about to be dropped."""
+        """Prepare to drop the current cores: save their election count and fail their pending reads."""
         self._elections_before = self.elections
         if self._log.raft is not None:
             self._out.extend(self._log.raft.drop_reads())
 
     def begin_epoch(self, now: float) -> None:
-        """The log entered its running epoch just now: start its cores, and take what came early for it."""
+        """Start the cores of the epoch that the log has just entered, and release the messages buffered for it."""
         self._drop_settled_changes()
         self._submissions.handed_to = self._submissions.hand_over_at = None
         self.witness_at = None
@@ -231,7 +232,7 @@ class EpochCores:
         self._early.epoch_begins()
 
     def start(self, now: float) -> None:
-        """Say which epoch runs, and start its cores."""
+        """Emit `EpochStarted` and start the epoch's cores."""
         log, epoch = self._log, self._log.running_epoch
         self._out.append(EpochStarted(epoch.number, epoch.mode, epoch.base_index, epoch.membership))
         if log.bft is not None:
@@ -240,7 +241,7 @@ class EpochCores:
             self.absorb(log.raft.start(now), now)
 
     def _drop_settled_changes(self) -> None:
-        """What was signed for an epoch that is over ends no other one."""
+        """Drop pending mode switches and membership changes that were signed for an earlier epoch."""
         for kind, payload in self._submissions.all():
             if kind in ENDS_EPOCH and not self._log.judges(kind, payload):
                 self._submissions.settle((kind, payload))

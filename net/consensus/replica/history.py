@@ -1,4 +1,4 @@
-"""The decided prefix of the log, as far back as peers that lag may still ask for it."""
+"""The recent committed entries that lagging peers may request, and the choice of which peer to fetch from."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from net.messages import Committed, CommittedEntries
 
 ENTRY_BYTES = 512
-"""What an entry counts beside its payload where the size of an answer is bounded."""
+"""Overhead counted per entry, in addition to its payload, when limiting the size of a response."""
 
 
 class History:
-    """Committed raw entries, contiguous up to `last_index`, at most `limit` of them.
+    """The most recent committed raw entries, about `limit` at most, contiguous up to `last_index`.
 
-    `digest` is the hash chain of everything decided so far, also of what is no longer kept.
+    `digest` is the hash chain of all committed entries, including those that have been dropped.
     """
 
     __slots__ = ("_entries", "_limit", "digest", "first_index", "last_index", "last_term")
@@ -27,7 +27,7 @@ class History:
         self._limit = limit
 
     def append(self, committed: Committed) -> None:
-        """Add the next decided entry; raises `ValueError` when it does not follow on the chain."""
+        """Append the next committed entry; raise `ValueError` if it does not extend the hash chain."""
         certificate = committed.certificate
         if committed.entry.index != self.last_index + 1 or certificate.parent != self.digest:
             raise ValueError(
@@ -37,32 +37,32 @@ class History:
         self.last_index += 1
         self.last_term = committed.entry.term
         self.digest = certificate.digest
-        # Cut in steps, so that the list is moved once per many entries.
+        # Trim in large steps, so that the list is shifted only once per many entries.
         if len(self._entries) >= self._limit + self._limit // 4 + 1:
             surplus = len(self._entries) - self._limit
             del self._entries[:surplus]
             self.first_index += surplus
 
     def trim(self, index: int) -> None:
-        """Keep no entry up to `index`: a checkpoint stands for them. No effect past the last entry."""
+        """Drop the entries up to `index`, which a checkpoint covers; all of them if `index` is beyond the last."""
         surplus = min(index, self.last_index) - self.first_index + 1
         if surplus > 0:
             del self._entries[:surplus]
             self.first_index += surplus
 
     def restart(self, index: int, term: int, digest: bytes) -> None:
-        """The log goes on behind a checkpoint at `index`, whose last entry was of `term`."""
+        """Discard all entries and continue after a checkpoint whose last entry has this `index` and `term`."""
         self._entries.clear()
         self.first_index = index + 1
         self.last_index, self.last_term, self.digest = index, term, digest
 
     def between(self, first_index: int, last_index: int) -> tuple[Committed, ...]:
-        """The entries from `first_index` to `last_index` that are kept."""
+        """Return the retained entries from `first_index` to `last_index`, inclusive."""
         start = max(0, first_index - self.first_index)
         return tuple(self._entries[start : max(0, last_index - self.first_index + 1)])
 
     def slice(self, first_index: int, limit: int, limit_bytes: int) -> tuple[Committed, ...]:
-        """Entries from `first_index` on: at most `limit`, and about `limit_bytes` of payload; () when not kept."""
+        """Return up to `limit` entries and about `limit_bytes` from `first_index` on; none if it is not retained."""
         if not self.first_index <= first_index <= self.last_index:
             return ()
         found: list[Committed] = []
@@ -76,19 +76,18 @@ class History:
         return tuple(found)
 
 
-# Whom a node that lags asks for decided entries: one question at a time, in turn among those that say they are ahead.
-#
-# That somebody is ahead is a mere word. Were whoever speaks first asked each time, a liar that speaks often would be
-# asked always, and bring nothing. So an answer that brings a full helping is followed up at once, and after any other
-# the next question goes to the one whose last is the longest ago. Who was asked must speak again before it is its turn
-# again, so that one that is gone costs one interval.
+# A lagging node sends one fetch request at a time, rotating among the peers that claim to be ahead.
+# That claim cannot be verified. If the first claimant were always chosen, a Byzantine peer that claims often would get
+# every request and deliver nothing. So only a full response is followed up at once; otherwise the next request goes to
+# the least recently used peer. A peer must repeat its claim before it is chosen again, so a dead peer costs only one
+# interval.
 
 FETCH_BYTES = 1 << 20
-"""Payload bytes of one answer, about."""
+"""Approximate limit on the payload bytes in one fetch response."""
 
 
 class Fetches:
-    """At most one question in `interval_s`, but for those that follow up a good answer."""
+    """Chooses the peer for each fetch request: one request per `interval_s`, except to follow up a full response."""
 
     __slots__ = ("_ahead", "_asked", "_asked_at", "_interval_s", "_questions")
 
@@ -100,7 +99,7 @@ class Fetches:
         self._questions = 0
 
     def says_it_is_ahead(self, peer: int, members: Iterable[int], now: float) -> int | None:
-        """`peer` says so; whom to ask now, of it and those of `members` that said so before: None is nobody yet."""
+        """Record that `peer` claims to be ahead. Return the peer to fetch from now, or None if it is too early."""
         self._ahead.add(peer)
         if now < self._asked_at + self._interval_s:
             return None
@@ -110,7 +109,7 @@ class Fetches:
         return turn
 
     def ask(self, peer: int, now: float) -> None:
-        """`peer` is asked now."""
+        """Record that a fetch request is sent to `peer` at `now`."""
         self._ahead.discard(peer)
         self._questions += 1
         self._asked[peer] = self._questions
@@ -118,9 +117,9 @@ class Fetches:
 
 
 def is_full(answer: CommittedEntries, limit: int) -> bool:
-    """Whether `answer` brought as much as it could: that of an honest peer with the same bounds does (`History.slice`).
+    """Return whether `answer` is as large as the limits allow, as an honest peer's is (`History.slice`).
 
-    Entries given one by one would keep a node with a liar, however short its steps are.
+    Without this check, a Byzantine peer could tie up a lagging node by sending one entry at a time.
     """
     if not answer.entries:
         return False

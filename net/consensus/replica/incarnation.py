@@ -21,11 +21,11 @@ def first_incarnation(public_key: bytes) -> bytes:
 
 
 def claim_incarnation(log: DurableLog, marker: Path, first: bytes = b"") -> bool:
-    """Give an empty `log` its first record; whether it is empty although this node ran before, so that it was lost.
+    """Write the incarnation record to `log` if it is empty, and return whether the node has lost an earlier log.
 
-    The first log of a node is the one that the membership names from the start (the incarnation `first`). A later empty
-    one is another disk: what was voted from the first is forgotten, and a fresh incarnation says so to everybody until
-    the membership names it. `marker` is a file that must not share the fate of the log, such as one beside the key.
+    A node's first log gets the incarnation `first`, which the membership lists from the start. A later empty log means
+    a new disk without the earlier votes. It gets a random incarnation, so the node cannot vote until the membership
+    lists that. `marker` records that the node has run; it must survive the loss of the log, so put it next to the key.
     """
     if log.read_all():
         lost = False
@@ -34,10 +34,10 @@ def claim_incarnation(log: DurableLog, marker: Path, first: bytes = b"") -> bool
         log.append(encode_record(IncarnationRecord(secrets.token_bytes(INCARNATION_BYTES) if lost else first)))
         log.sync()
     if not marker.exists():
-        # The record comes first: a crash between the two leaves a log that nobody takes for lost.
+        # The record is written first, so that a crash between the two writes does not look like a lost log.
         marker.parent.mkdir(parents=True, exist_ok=True)
         with marker.open("wb") as file:
             sync_file(file.fileno())
-    # Also where a process made it that was killed before this: a power cut must not take it away again.
+    # Sync even if the marker exists: its creator may have been killed before the sync, and a power cut would lose it.
     sync_folder(marker.parent)
     return lost

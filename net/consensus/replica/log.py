@@ -1,4 +1,4 @@
-"""The log of a replica across epochs: what is decided, and which protocol orders what follows.
+"""A replica's log across epochs: the committed entries, and the protocol cores that order the next ones.
 
 See `net.consensus.replica.core` for the invariants.
 """
@@ -34,21 +34,21 @@ from net.storage.records import (
 _SINGLE = (EntryKind.DATA, EntryKind.SWITCH)
 
 Validate = Callable[[EntryKind, bytes, Membership, int | None], bool]
-"""Whether an honest leader may propose this content in an epoch of these members."""
+"""A check of whether an honest leader may propose a content, given the epoch's members and the index, if known."""
 
 
 class ReplicaLog:
-    """The decided prefix, the running epoch and the cores that order what follows.
+    """The committed prefix of the log, the running epoch and that epoch's protocol cores.
 
-    It decides nothing and sends nothing itself: `net.consensus.replica.epoch_cores` runs the cores.
+    This class only holds state and sends nothing; `net.consensus.replica.epoch_cores` runs the cores.
     """
 
     running_epoch: Epoch
-    """What a change of membership or of the mode must be signed over."""
+    """The current epoch, for which a membership change or mode switch must be signed."""
     raft: RaftCore | None
-    """Orders the log, but in a Byzantine epoch."""
+    """The core that orders the log in RAFT and AUTO epochs; None in a Byzantine epoch."""
     bft: BftCore | None
-    """Orders the log of a Byzantine epoch, or the witness log of AUTO."""
+    """The core that orders the log in a Byzantine epoch, or the witness log in an AUTO epoch; otherwise None."""
     auto: AutoQueue | None
 
     def __init__(
@@ -77,16 +77,16 @@ class ReplicaLog:
         self._matters = matters
         self._first_authorities = dict(authorities)
         self.vouchers = dict(authorities)
-        """The operators whose warrants count. The node keeps them current: it may learn of them before its log does."""
+        """Keys of the operators whose warrants are trusted. The node updates them, possibly ahead of its log."""
         self.stable: CertifiedCheckpoint | None = None
-        """What the durable log begins with."""
+        """The newest stable checkpoint, with which the durable log begins."""
         self.noted: dict[int, Checkpoint] = {}
         """Checkpoints whose state has been requested, by index; they do not contain the state yet."""
         self.warrant: WarrantRecord | None = None
         """Warrant for the current members; None for the session's initial members."""
         self.nodes: tuple[int, ...] = ()
         self.removed = False
-        """Whether this node was a member, and is none any more."""
+        """Whether this node has been removed from the membership."""
         self.enter_epoch(first_epoch(mode, leader_hint, membership, settings.first_rules))
 
     @property
@@ -99,7 +99,7 @@ class ReplicaLog:
 
     @property
     def membership(self) -> Membership:
-        """Who votes and who learns in the running epoch."""
+        """The voters and learners of the running epoch."""
         return self.running_epoch.membership
 
     @property
@@ -127,14 +127,14 @@ class ReplicaLog:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node leads, and knows everything decided before it led."""
+        """Whether this node is the leader and knows every entry that was committed before its term or view."""
         if self.raft is not None:
             return self.raft.is_settled_leader
         return self.byzantine.leader == self.node and self.settled
 
     @property
     def settled(self) -> bool:
-        """Whether an entry of the present term or view is decided, so that the fate of all before it is known."""
+        """Whether an entry of the current term or view is committed, so that the fate of all earlier ones is known."""
         if self.raft is not None and self.raft.role == "leader":
             return self.raft.is_settled_leader
         if self.raft is None and self.byzantine.state.in_first_view:
@@ -143,25 +143,25 @@ class ReplicaLog:
 
     @property
     def stable_index(self) -> int:
-        """The entry up to which the newest stable checkpoint goes; 0 before the first."""
+        """Index of the newest stable checkpoint; 0 if there is none."""
         return 0 if self.stable is None else self.stable.index
 
     @property
     def byzantine(self) -> BftCore:
-        """`bft`, where the epoch must have one."""
+        """The Byzantine core. Raises `RuntimeError` if the epoch has none."""
         if self.bft is None:
             raise RuntimeError(f"Byzantine consensus is not running in epoch {self.epoch} (mode {self.mode.name})")
         return self.bft
 
     @property
     def cores(self) -> tuple[RaftCore | BftCore, ...]:
-        """Return the protocol cores that run in this epoch."""
+        """The protocol cores that run in this epoch."""
         return tuple(core for core in (self.raft, self.bft) if core is not None)
 
     # -- epochs ----------------------------------------------------------------------------------------------------
 
     def enter_epoch(self, epoch: Epoch) -> None:
-        """`epoch` orders what follows: its cores are here, and not started yet."""
+        """Make `epoch` the running epoch and create its cores, without starting them."""
         self.running_epoch = epoch = with_fast_path(epoch) if self._settings.fast_path else epoch
         members = epoch.membership
         self.removed = self.node not in members.nodes and (self.removed or self.node in self.nodes)
@@ -174,7 +174,7 @@ class ReplicaLog:
             self.raft = RaftCore(self.node, epoch, self._sign, self._random, self._settings, self.voting)
         if epoch.mode is not Mode.RAFT:
             witness = epoch.mode is Mode.AUTO
-            # Of a membership that the fast path does not fit all nodes run the other one.
+            # If the number of voters does not allow the fast path, all nodes use the ordinary protocol.
             core = FastBftCore if epoch.fast_path and fast_path_possible(len(members.voters)) else BftCore
             self.bft = core(
                 self.node,
@@ -185,27 +185,29 @@ class ReplicaLog:
                 self._settings,
                 self.judges,
                 self.voting,
-                # AUTO's log stands still until a witness comes, whatever became of the payload.
+                # `matters` does not apply to witnesses: AUTO's log is blocked until one arrives, even for a stale
+                # payload.
                 *(() if witness else (self._matters,)),
             )
             if witness:
                 self.auto = AutoQueue(epoch.witness_context, self.verifier, self._settings, self.may_pass)
 
     def may_pass(self, kind: EntryKind, payload: bytes) -> bool:
-        """AUTO: whether this node would vote for the witness that `payload` needs, if it needs one."""
+        """AUTO: return whether `payload` either needs no witness or is one that this node would vote to witness."""
         return not self.needs_witness(kind, payload) or self.byzantine.state.accepts(kind, payload)
 
     def needs_witness(self, kind: EntryKind, payload: bytes) -> bool:
-        """AUTO: whether this node, as its state stands, orders it with a witness only. A change of members, which who
-        may signed, gets none: the witness log ends with the epoch that the change would end.
+        """AUTO: return whether, in the current state, this node orders `payload` only with a witness.
+
+        A membership change needs none: it has an authorised signature, and the witness log ends with the epoch.
         """
         return kind is not EntryKind.MEMBERSHIP and self._critical(payload)
 
     def judges(self, kind: EntryKind, payload: bytes, index: int | None = None) -> bool:
-        """What a Byzantine vote asks: of what ends the epoch here, of payloads above.
+        """Return whether a Byzantine vote may accept this content. Only contents that end the epoch are checked here.
 
-        Above, the state may still stand before the entry that began this epoch, whose Commit is given out with this
-        very turn: so it is told whose epoch the payload is proposed in.
+        Others go to the application's `validate`. It is passed the epoch's members, because the application may not yet
+        have applied the entry that began the epoch: that Commit can be among the effects of the same call.
         """
         if kind in ENDS_EPOCH:
             return self._epoch_after(kind, payload, self.running_epoch.base_index + 1, GENESIS_DIGEST) is not None
@@ -214,7 +216,7 @@ class ReplicaLog:
     # -- deciding --------------------------------------------------------------------------------------------------
 
     def decide(self, committed: Committed) -> tuple[Committed, bool, Epoch | None]:
-        """Append a decided raw entry; returns it unwrapped, whether it is denied, and the epoch it starts."""
+        """Append a committed raw entry. Return it unwrapped, whether it is denied, and the epoch it starts, if any."""
         self.history.append(committed)
         entry, witness, refused = committed.entry, None, False
         if self.running_epoch.mode is Mode.AUTO:
@@ -231,9 +233,9 @@ class ReplicaLog:
         return seen, following is None, following
 
     def _epoch_after(self, kind: EntryKind, payload: bytes, index: int, digest: bytes) -> Epoch | None:
-        """The epoch that a SWITCH or MEMBERSHIP entry at `index` begins behind this one; None where it can begin none.
+        """Return the epoch that a SWITCH or MEMBERSHIP entry at `index` starts, or None if the entry is invalid.
 
-        Whether it can depends on the running epoch and the payload alone.
+        Validity depends only on the running epoch and the payload.
         """
         try:
             return self._begun_by(kind, payload, index, digest)
@@ -241,8 +243,9 @@ class ReplicaLog:
             return None
 
     def epoch_begun_by(self, kind: EntryKind, payload: bytes) -> Epoch:
-        """The epoch that such an entry would begin if it came next. Raises `SwitchError` or `MembershipError`, which
-        say why, where it would begin none.
+        """Return the epoch that a SWITCH or MEMBERSHIP entry would start if it were committed next.
+
+        Raises `SwitchError` or `MembershipError` if the entry is invalid.
         """
         return self._begun_by(kind, payload, self.commit_index + 1, self.history.digest)
 
@@ -251,10 +254,10 @@ class ReplicaLog:
         return begun(self.running_epoch, payload, index, digest, self.authorities)
 
     def _unwrap(self, raw: Entry) -> tuple[Entry, Certificate | None, bool]:
-        """AUTO: the entry unwrapped, its witness, and whether it must take no effect, whatever it holds.
+        """AUTO: return the unwrapped entry, its witness, and whether it is denied because the witness is invalid.
 
-        Not whether it is critical: that depends on the state behind the entry before it, which stands elsewhere while
-        several entries are decided in one go. Whoever applies the entry judges it (invariant 4 of
+        Whether the entry is critical is not checked here. That depends on the state after the previous entry, which is
+        not available when several entries commit at once. The state machine checks it (invariant 4 of
         `net.consensus.replica.core`).
         """
         try:
@@ -264,7 +267,7 @@ class ReplicaLog:
         if witness is None:
             return entry, None, False
         auto = self.auto
-        # The epoch of a certificate is not signed, and goes along with the entry as its proof.
+        # Check the certificate's epoch field: it is not signed, but is passed on as part of the entry's proof.
         if entry.kind not in _SINGLE or auto is None or witness.epoch != self.running_epoch.number:
             return entry, witness, True
         return entry, witness, not auto.use_witness(witness, entry)
@@ -272,13 +275,13 @@ class ReplicaLog:
     # -- checkpoints -----------------------------------------------------------------------------------------------
 
     def note_checkpoint(self, index: int, epoch: Epoch) -> None:
-        """What a checkpoint at `index`, decided just now, says beside the state; `epoch` orders what follows."""
+        """Record a checkpoint, still without state, at the newly committed `index`; `epoch` orders the next entry."""
         floor, used = (0, ()) if self.auto is None or epoch is not self.running_epoch else self.auto.used_witnesses
         digest, term = self.history.digest, self.history.last_term
         self.noted[index] = Checkpoint(epoch, index, digest, term, floor, used, b"", self.warrant)
 
     def adopt(self, certified: CertifiedCheckpoint) -> None:
-        """The log goes on behind a checkpoint of the running epoch: history and what AUTO has used."""
+        """Reset the history, the used witnesses and the warrant to a checkpoint of the running epoch."""
         checkpoint = certified.checkpoint
         self.history.restart(checkpoint.index, checkpoint.last_term, checkpoint.digest)
         if self.auto is not None:
@@ -288,12 +291,12 @@ class ReplicaLog:
         self.noted.clear()
 
     def restart_core(self, checkpoint: Checkpoint) -> None:
-        """The core that orders the log, not started yet, stands behind `checkpoint`."""
+        """Make the core that orders the log continue from `checkpoint`. Call this before the core is started."""
         core = self.byzantine if self.raft is None else self.raft
         core.restore_snapshot(checkpoint.index, checkpoint.last_term, checkpoint.digest)
 
     def live_records(self) -> tuple[bytes, ...]:
-        """The durable log that the stable checkpoint allows: it, what was decided above it, what the cores hold."""
+        """Return the records of the compacted log: the stable checkpoint, later commits and the cores' state."""
         stable, epoch = self.stable, self.running_epoch
         if stable is None:
             raise RuntimeError(
@@ -305,7 +308,7 @@ class ReplicaLog:
             *(() if warrant is None else (encode_record(warrant),)),
             encode_record(CheckpointRecord(stable.data, stable.certificate)),
         ]
-        # A Raft core keeps the entries of its epoch itself; a Byzantine one keeps none that are decided.
+        # A Raft core stores its epoch's entries itself; a Byzantine core stores no committed ones.
         last = self.commit_index if self.raft is None else epoch.base_index
         records.extend(
             encode_record(InstallRecord(committed.entry, committed.certificate))

@@ -18,12 +18,12 @@ from net.storage.records import RecordError, decode_witness
 _FORWARDED = (EntryKind.DATA, *ENDS_EPOCH)
 
 NEW_DISK_AFTER_S = 10.0
-"""A voter may name another disk so long after its last one. Each begins an epoch, and the leader's cycle anew: a faulty
-voter that named one in every epoch would let no cycle end."""
+"""Minimum time between two disk replacements by one voter. Each starts an epoch and restarts the leader's cycle, so a
+faulty voter that replaced its disk in every epoch could keep any cycle from finishing."""
 
 
 class ReplicaOrdering:
-    """This node's submissions, and those that others forward to it, on their way into the log."""
+    """Passes this node's submissions, and those that peers forward to it, to the leader for ordering."""
 
     def __init__(
         self,
@@ -39,23 +39,23 @@ class ReplicaOrdering:
         self._sign = sign
         self._settings = settings
         self._asked_readmission_in: int | None = None
-        """The epoch in which this node asked last."""
+        """The last epoch in which this node requested readmission."""
         self._noted_epoch = 0
         self._disks: dict[int, bytes] = {}
         self._disk_named_at: dict[int, float] = {}
 
     def submit(self, contents: list[Content], now: float) -> None:
-        """Take `contents`, all or none; raises `TooManySubmissions`."""
+        """Submit all of `contents`, or none of them and raise `TooManySubmissions`."""
         waiting = self._submissions
         waiting.add(contents)
         if waiting.handed_to is not None and waiting.handed_to == self._leader_key() and not waiting.is_slow:
             self._hand_over(contents, now)
 
     def _leader_key(self) -> tuple[int, int, int] | None:
-        """Epoch, term and leader, once an entry of that term is decided: then the fate of all before it is known."""
+        """Return (epoch, term, leader) once an entry of that term is committed, otherwise None."""
         log = self._log
         if log.raft is not None:
-            # Asked after every message. A term that has been settled stays so.
+            # Shortcut, since this runs after every message: a term that is settled stays settled.
             state, known = log.raft.state, self._submissions.handed_to
             if known == (state.epoch.number, state.term, state.leader):
                 return known
@@ -73,11 +73,11 @@ class ReplicaOrdering:
         elif self._log.voting:
             self._cores.order(contents, now)
         else:
-            # The view is its to lead, and it may not: the others must hear what waits, to leave that view.
+            # This node leads the view but may not vote. The peers must see the pending contents to abandon the view.
             self._cores.forward(self._log.peers, contents)
 
     def hand_over_waiting(self, now: float) -> None:
-        """Hand waiting submissions to a leader that has become known."""
+        """Send the pending submissions to the leader if it has changed, or if the slow start allows more."""
         waiting, auto = self._submissions, self._log.auto
         count, key = len(waiting), self._leader_key()
         if count and waiting.handed_to != key:
@@ -97,13 +97,13 @@ class ReplicaOrdering:
             waiting.hand_over_at = now + self._settings.progress_timeout_s
 
     def hand_over_again(self, now: float) -> None:
-        """Handed over long ago and still not decided: a forward was lost, or the leader ignores us."""
+        """Resend submissions that timed out uncommitted, because a forward was lost or the leader ignores them."""
         log = self._log
         self._submissions.hand_over_at = None
         waiting = self._submissions.next()
         leads = log.leader == log.node and log.voting
         if not leads:
-            # A leader judges what it is to order, and tells nobody else what it refused.
+            # The leader does not report which contents it refused, so check them locally.
             refused = {content for content in waiting if not self._may_be_ordered(*content)}
             for content in waiting:
                 if content in refused:
@@ -116,14 +116,14 @@ class ReplicaOrdering:
         if leads:
             self._order_again(waiting, now)
         elif log.raft is None:
-            # Everybody hears of it, so that a leader that ignores it loses its view.
+            # Send to all peers, so that a leader that ignores the contents loses its view.
             self._cores.forward(log.peers, waiting)
             log.byzantine.want(waiting, now)
         elif leader is not None and leader != log.node:
             self._cores.forward((leader,), waiting)
 
     def _may_be_ordered(self, kind: EntryKind, payload: bytes) -> bool:
-        """Whether the replicas of this epoch order `payload`, as this node judges it; by Raft they order everything."""
+        """Return whether this node expects the epoch's replicas to order `payload`. Plain Raft orders everything."""
         log = self._log
         if kind in ENDS_EPOCH:
             return True
@@ -132,7 +132,7 @@ class ReplicaOrdering:
         return log.raft is not None or log.judges(kind, payload)
 
     def _order_again(self, contents: list[Content], now: float) -> None:
-        """This node leads: what it submitted itself and its full queue dropped is not on its way."""
+        """As the leader, propose those of this node's own `contents` that its full queue had dropped."""
         log = self._log
         if log.raft is None:
             self._cores.absorb_byzantine(log.byzantine.on_forward(log.node, contents, now), now)
@@ -140,26 +140,26 @@ class ReplicaOrdering:
             self._cores.order(self._not_in_flight(log.raft, contents), now)
 
     def on_forward(self, sender: int, message: Forward, now: float) -> None:
-        """Order what `sender` submitted where this node leads, or see to it that the leader does."""
+        """Handle forwarded contents: order them as the leader, or in Byzantine consensus check that the leader does."""
         if message.kind not in _FORWARDED:
             return
         log = self._log
         contents: list[Content] = [(message.kind, payload) for payload in message.payloads]
         if message.kind in ENDS_EPOCH:
-            # What begins no epoch, though it should, a Raft leader, too, would order for nothing. This is the judgement
-            # of a Byzantine vote and of the commit: it depends on the epoch and the payload alone.
+            # Even a Raft leader drops invalid epoch changes, which would only be denied. Byzantine votes and the commit
+            # apply the same check, which depends only on the epoch and the payload.
             contents = [each for each in contents if log.judges(*each) and not self._is_too_soon(*each, now)]
         if log.raft is not None and log.raft.role == "leader":
             self._cores.order(self._not_in_flight(log.raft, contents), now)
         elif log.raft is None:
             self._cores.absorb_byzantine(log.byzantine.on_forward(sender, contents, now), now)
         elif log.bft is not None:
-            # AUTO's Raft leader asks for witnesses.
+            # The forward is a request for witnesses from AUTO's Raft leader.
             wanted = [content for content in contents if log.needs_witness(*content)]
             self._cores.absorb_byzantine(log.bft.on_forward(sender, wanted, now), now)
 
     def note_disks(self, now: float) -> None:
-        """Where another epoch runs than at the last call: remember who votes from another disk since now."""
+        """If the epoch has changed since the last call, record which members have a new disk as of `now`."""
         log = self._log
         if log.running_epoch.number == self._noted_epoch:
             return
@@ -168,10 +168,10 @@ class ReplicaOrdering:
         self._disks, self._noted_epoch = disks, log.epoch
 
     def _is_too_soon(self, kind: EntryKind, payload: bytes, now: float) -> bool:
-        """Whether a voter names another disk shortly after its last one. It asks again, as for all that is not decided.
+        """Return whether the content is a voter's disk replacement within `NEW_DISK_AFTER_S` of its previous one.
 
-        Whoever leads judges so, and whoever sees to it that the leader orders what it is asked to. No vote depends on
-        it: clocks differ.
+        The voter resends it like any uncommitted submission. Only the leader and the nodes that monitor it apply this
+        check; no vote depends on it, because clocks differ.
         """
         if kind is not EntryKind.MEMBERSHIP:
             return False
@@ -180,7 +180,7 @@ class ReplicaOrdering:
         return author not in self._log.authorities and now < named_at + NEW_DISK_AFTER_S
 
     def _not_in_flight(self, raft: RaftCore, contents: list[Content]) -> list[Content]:
-        """Drop what was handed over before and waits here already."""
+        """Return the `contents` that are not already queued or in an uncommitted entry."""
         flying = set() if self._log.auto is None else self._log.auto.contents()
         for kind, payload in raft.undecided:
             if kind is EntryKind.WITNESSED:
@@ -190,12 +190,12 @@ class ReplicaOrdering:
         return [each for each in contents if each not in flying]
 
     def give_back(self) -> None:
-        """This node is no member any more: nobody takes from it what it submitted."""
+        """Refuse all pending submissions, because this node has been removed and no peer accepts them."""
         for content in self._submissions.all():
             self._cores.give_up(content)
 
     def ask_for_readmission(self, now: float) -> None:
-        """A voter whose disk was lost votes again once an epoch names the disk that it has now."""
+        """If this node is a voter that lost its disk, submit a membership change that registers its new disk."""
         log = self._log
         if log.voting:
             return

@@ -26,7 +26,7 @@ _ENTRIES_PER_COMMIT = 1024
 
 
 class Recovery:
-    """Puts records back into a `ReplicaLog` that is not started yet, in the order in which they were written."""
+    """Replays durable log records, in the order in which they were written, into a `ReplicaLog` before it starts."""
 
     def __init__(self, log: ReplicaLog) -> None:
         self._log = log
@@ -34,7 +34,7 @@ class Recovery:
         self._denied: list[int] = []
 
     def take(self) -> list[Commit]:
-        """What the records showed to be decided, for the state machine to apply again; it is forgotten here."""
+        """Remove and return the recovered commits, for the state machine to apply again."""
         decided, denied = self._decided, tuple(self._denied)
         self._decided, self._denied = [], []
         return [
@@ -43,7 +43,7 @@ class Recovery:
         ]
 
     def restore(self, record: Record) -> None:
-        """Take the next record; raises `RecordError` where it does not fit those before it."""
+        """Replay the next record; raise `RecordError` if it is inconsistent with the earlier ones."""
         log = self._log
         match record:
             case IncarnationRecord(incarnation):
@@ -87,7 +87,7 @@ class Recovery:
         self._log.restart_core(certified.checkpoint)
 
     def _raft_of(self, epoch: int) -> RaftCore | None:
-        """The Raft core that a record is for; None for a record of an epoch that ended."""
+        """Return the Raft core for a record of `epoch`, or None if that epoch has ended."""
         log = self._log
         if epoch > log.epoch or (epoch == log.epoch and log.raft is None):
             raise self._misplaced("Raft", epoch)
@@ -106,7 +106,7 @@ class Recovery:
         for committed in entries:
             seen, refused, following = self._log.decide(committed)
             if self._log.raft is None and following is None and seen.entry.kind in ENDS_EPOCH:
-                # A quorum of this build refuses it at the vote.
+                # A quorum that runs this build would have refused to vote for it.
                 raise RecordError(_unsigned(seen.entry))
             self._decided.append(seen)
             if refused:

@@ -1,11 +1,11 @@
-"""The shell of a protocol core: it gives the sans-I/O replica a disk, a clock and a wire.
+"""The I/O shell that connects the sans-I/O replica to a disk, a clock and the network.
 
-Effects are applied in the order given. Messages to several peers in a row are encoded once. All messages that arrive in
-one turn of the event loop share one sync (group commit): their replies wait until the turn's records are on disk.
+Effects are applied in order. A message that is sent to several peers in a row is encoded once. All messages that arrive
+in one turn of the event loop share one sync (group commit): their replies wait until the turn's records are on disk.
 
-It fails as a whole (fail-stop, Schlichting and Schneider 1983): where the core finds what can never be, the disk does
-not take a record, or the observer cannot apply an entry, the core knows of effects that nobody carried out. So nothing
-more is asked or applied, and the owner ends the process; the next one recovers from what is on disk.
+The shell is fail-stop (Schlichting and Schneider 1983). If the core detects an impossible state, a disk write fails, or
+the observer cannot apply an entry, the core assumes effects that were never carried out. The shell then stops calling
+the core and applying effects, and its owner ends the process; the next process recovers from the disk.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ from net.messages import Committed, ConsensusMessage, Mode
 from net.timers import in_whole_milliseconds
 
 LATE_S: Final = 0.05
-"""A timer that fires so late says that the process could not run."""
+"""A timer that fires this late indicates that the process was stalled."""
 READ_FIRST_S: Final = 0.005
-"""So long what has arrived meanwhile is read before the core is told how late it is."""
+"""How long to read waiting messages after a stall, before the core's overdue timers fire."""
 IMMINENT_S: Final = 0.002
 
 
 class Wire(Protocol):
-    """What the shell needs of the transport."""
+    """The transport methods that the shell uses."""
 
     def broadcast(self, peer_ids: Sequence[int], message: ConsensusMessage, *, round_id: int = 0) -> None: ...
 
@@ -54,7 +54,7 @@ class Wire(Protocol):
 
 
 class DurableLog(Protocol):
-    """What the shell needs of the log."""
+    """The log methods that the shell uses."""
 
     def append(self, record: bytes) -> None: ...
 
@@ -64,7 +64,7 @@ class DurableLog(Protocol):
 
 
 class Core(Protocol):
-    """What the shell drives: `net.consensus.replica.core.Replica`."""
+    """The core that the shell drives, implemented by `net.consensus.replica.core.Replica`."""
 
     def start(self, now: float) -> list[Effect]: ...
 
@@ -92,7 +92,7 @@ class Core(Protocol):
 
 
 class Observer(Protocol):
-    """Who is told what the replica decides."""
+    """The application's callbacks for commits and other consensus events."""
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None: ...
 
@@ -107,13 +107,13 @@ class Observer(Protocol):
     def evidence(self, culprit: int, reason: str, proof: bytes) -> None: ...
 
     def stranded(self, peer: int, index: int) -> None:
-        """What this node lacks comes from `peer` with a checkpoint of entry `index`, which it has no means to check."""
+        """Report that this node cannot catch up, because it cannot verify `peer`'s checkpoint at `index`."""
 
     def refused(self, payload: bytes) -> None:
-        """What this node proposed is not ordered in the epoch that runs now."""
+        """Report that a payload which this node proposed will not be ordered in the running epoch."""
 
     def failed(self, error: Exception) -> None:
-        """The shell has stopped for good: the process must end and say why."""
+        """Report that the shell has stopped permanently. The process must report `error` and exit."""
 
 
 class ReplicaShell:
@@ -135,7 +135,7 @@ class ReplicaShell:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
-        """The deadline that the timer is for."""
+        """The core's deadline for which the timer is set."""
         self._fires_at = 0.0
         self._inbox: list[tuple[int, ConsensusMessage]] = []
         self._reads: dict[int, asyncio.Future[int | None]] = {}
@@ -156,7 +156,7 @@ class ReplicaShell:
             read.cancel()
 
     def deliver(self, sender: int, message: ConsensusMessage) -> None:
-        """A message that the transport authenticated; handled at the end of this turn of the loop."""
+        """Queue a message that the transport authenticated; it is handled at the end of this turn of the event loop."""
         if self._stopped:
             return
         if not self._inbox:
@@ -164,7 +164,7 @@ class ReplicaShell:
         self._inbox.append((sender, message))
 
     def propose(self, payloads: Sequence[bytes]) -> None:
-        """Raises `TooManySubmissions`."""
+        """Submit `payloads` in order; raise `TooManySubmissions` if too many are pending."""
         self._ask(lambda: self._core.propose(payloads, self._clock()), TooManySubmissions)
 
     def set_pipelined(self, is_on: bool) -> None:
@@ -172,19 +172,19 @@ class ReplicaShell:
         self._ask(lambda: self._core.set_pipelined(is_on, self._clock()))
 
     def switch_mode(self, order: SwitchOrder) -> None:
-        """Raises `SwitchError` where the order ends not the epoch that runs."""
+        """Submit a mode switch; raise `SwitchError` if `order` is not valid for the running epoch."""
         self._ask(lambda: self._core.switch_mode(order, self._clock()), SwitchError)
 
     def transfer_leadership(self, to: int) -> None:
-        """Raises `RuntimeError` where this node does not lead, `ValueError` for no other voter."""
+        """Transfer leadership. Raise `RuntimeError` on a non-leader, `ValueError` if `to` is not another voter."""
         self._ask(lambda: self._core.transfer_leadership(to, self._clock()), RuntimeError, ValueError)
 
     def resign(self, successor: int) -> None:
-        """Give up the lead in any mode. Raises as `transfer_leadership`."""
+        """Give up leadership in any mode. Raises the same errors as `transfer_leadership`."""
         self._ask(lambda: self._core.resign(successor, self._clock()), RuntimeError, ValueError)
 
     async def read_index(self) -> int | None:
-        """From which index on a read of the applied state is linearizable; None: no leader confirmed it, ask again."""
+        """Return the index from which a read is linearizable, or None if no leader confirmed it; then retry."""
         if self._stopped:
             return None
         self._last_read += 1
@@ -194,12 +194,12 @@ class ReplicaShell:
         return await read
 
     def change_membership(self, change: bytes, rules_known: Mapping[int, int] = MappingProxyType({})) -> None:
-        """Raises `MembershipError` where the change is not allowed."""
+        """Submit a membership change; raise `MembershipError` if it is not allowed."""
         rules = (rules_known,) if rules_known else ()  # a core written for release 0.1 has no such parameter
         self._ask(lambda: self._core.change_membership(change, self._clock(), *rules), MembershipError)
 
     def _drain(self) -> None:
-        if not self._inbox:  # the clock has asked for it
+        if not self._inbox:  # a timer tick has already drained it
             return
         inbox, self._inbox = self._inbox, []
         self._ask(lambda: self._stepped(inbox))
@@ -213,7 +213,7 @@ class ReplicaShell:
 
     def _tick(self) -> None:
         if self._clock() - self._fires_at > LATE_S:
-            # This process was kept from the processor. What waits in its socket, such as a heartbeat, comes first.
+            # The process was stalled. Read the waiting messages first: one may be a heartbeat that prevents a timeout.
             self._timer = self._loop.call_later(READ_FIRST_S, self._tick_now)
         else:
             self._tick_now()
@@ -225,9 +225,10 @@ class ReplicaShell:
         self._ask(lambda: self._core.tick(self._clock()))
 
     def _ask(self, ask: Callable[[], list[Effect]], *refusals: type[Exception]) -> None:
-        """Apply what the core answers. `refusals`, these very types, mean that it did nothing: they are the caller's.
+        """Call the core through `ask` and apply its effects. An exception stops the shell, unless it is a refusal.
 
-        Where a later message of a turn fails, those before it count as never received: nothing of them was sent.
+        `refusals` are the exact exception types that mean that the core did nothing; they are raised to the caller. If
+        a message fails, earlier ones in the same turn count as never received, as none of their effects was applied.
         """
         if self._stopped:
             return
@@ -261,9 +262,9 @@ class ReplicaShell:
                 continue
             if isinstance(effect, Sync):
                 if not synced:
-                    # What was sent before it may leave: followers write their copies while this node writes its own.
+                    # Flush earlier messages first, so that followers write their copies while this node writes its own.
                     self._wire.flush()
-                    # Every record of this turn is in the buffer already: one sync keeps the promise of all.
+                    # All records of this turn are already buffered, so one sync covers them all.
                     self._log.sync()
                     self.syncs += 1
                     synced = True
@@ -273,7 +274,7 @@ class ReplicaShell:
             elif isinstance(effect, LeaderChanged):
                 self._observer.leader_changed(effect.leader, effect.term)
             elif isinstance(effect, TakeCheckpoint):
-                # What the checkpoint sets off comes after all of this turn.
+                # The checkpoint's effects are applied after all other effects of this turn.
                 state = self._observer.checkpoint(effect.index)
                 effects += self._written(self._core.checkpoint_taken(effect.index, state, self._clock()))
                 synced = False
@@ -301,7 +302,7 @@ class ReplicaShell:
                 self._observer.refused(payload)
 
     def _written(self, effects: list[Effect]) -> list[Effect]:
-        """`effects`, whose records are in the log's buffer; those that a rewrite stands for come before it."""
+        """Apply the `Persist` and `RewriteLog` effects to the log, in order, and return `effects` unchanged."""
         for effect in effects:
             if isinstance(effect, Persist):
                 self._log.append(effect.record)
@@ -313,13 +314,13 @@ class ReplicaShell:
         try:
             self._log.rewrite(effect.records)
         except OSError:
-            # On a full disk the node goes on with the whole log, and cuts it at a later checkpoint. Where more than the
-            # room is missing, the log refuses what comes next.
+            # On a full disk the node keeps the whole log and compacts it at a later checkpoint. If the problem is more
+            # than a lack of space, the log's next write fails.
             if not effect.may_wait:
                 raise
 
     def _send_run(self, effects: list[Effect], position: int) -> int:
-        """Send the same message to every peer of a run of `Send`s; returns the position after the run."""
+        """Broadcast the message of consecutive `Send`s that share it, and return the position after them."""
         first = effects[position]
         assert isinstance(first, Send)
         peers = [first.to]
@@ -349,6 +350,6 @@ class ReplicaShell:
 
 
 def round_of(message: ConsensusMessage) -> int:
-    """A number that the messages of one consensus round share, for stream multiplexing; 0 where there is none."""
+    """Return a number shared by the messages of one consensus round, for stream multiplexing; 0 if there is none."""
     height = getattr(message, "height", 0)
     return int(height) or int(getattr(message, "prev_log_index", 0))

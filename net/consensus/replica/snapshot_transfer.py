@@ -9,12 +9,12 @@ from net.messages import CheckpointCertificate, SnapshotChunk
 from net.storage.records import WarrantRecord
 
 _ASIDE = 16
-"""How many times the patience that it has used up a peer is set aside."""
+"""How long a slow or faulty source is excluded, as a multiple of the current chunk timeout."""
 
 
 @dataclass(frozen=True)
 class CertifiedCheckpoint:
-    """A stable checkpoint as it travels and stands in the log."""
+    """A stable checkpoint with its certificate and the encoded form that is sent to peers and stored in the log."""
 
     checkpoint: Checkpoint
     certificate: CheckpointCertificate
@@ -25,18 +25,18 @@ class CertifiedCheckpoint:
         return self.checkpoint.index
 
     def with_warrant(self, warrant: WarrantRecord | None) -> CertifiedCheckpoint:
-        """The same, with what tells strangers who its signers are."""
+        """Return a copy that carries `warrant`, which identifies the signers to nodes that do not know them."""
         return replace(self, checkpoint=replace(self.checkpoint, warrant=warrant))
 
     def chunk(self, epoch: int, offset: int, limit: int) -> SnapshotChunk | None:
-        """The piece from `offset` on, at most `limit` bytes; None past the end."""
+        """Return the chunk of at most `limit` bytes that starts at `offset`, or None if `offset` is out of range."""
         if not 0 <= offset < len(self.data):
             return None
         return SnapshotChunk(epoch, offset, len(self.data), self.certificate, self.data[offset : offset + limit])
 
 
 def assemble(certificate: CheckpointCertificate, data: bytes) -> CertifiedCheckpoint:
-    """The checkpoint in `data`; raises `CheckpointError` where it is not the one that `certificate` signs."""
+    """Decode the checkpoint in `data`; raise `CheckpointError` if it is not the one that `certificate` signs."""
     checkpoint = decode_checkpoint(data)
     if checkpoint.index != certificate.index or checkpoint.statement != certificate.digest:
         raise CheckpointError(f"the received data does not match the signed checkpoint of entry {certificate.index}")
@@ -44,15 +44,15 @@ def assemble(certificate: CheckpointCertificate, data: bytes) -> CertifiedCheckp
 
 
 class SnapshotReceiver:
-    """Collects the chunks of one checkpoint from one peer at a time, each asked for when the one before has come.
+    """Downloads one checkpoint from one peer at a time, requesting each chunk when the previous one has arrived.
 
-    A certificate says what the whole must be, not how long it is nor what is in a piece: so pieces of two peers are
-    never put together, and who sends a false whole has made all of it. The caller has checked the certificate of every
-    chunk that it gives.
+    A certificate covers only the whole checkpoint, not its length or single chunks. Chunks from different peers are
+    therefore never combined, so that a false checkpoint can be blamed on one peer. The caller must check each chunk's
+    certificate first.
 
-    A peer keeps its turn while it keeps the pace of a chunk in `patience_s`, which bounds the whole transfer too; then
-    whoever else has one takes over, and the slow one is set aside for a while. With every such change the patience
-    doubles, up to `patience_max_s`: on a slow network all would take turns else, and none would ever end.
+    A peer remains the source while it delivers one chunk per `patience_s`, which also bounds the whole transfer. After
+    that another peer may take over, and the slow one is excluded for a while. Each change doubles the timeout, up to
+    `patience_max_s`; otherwise, on a slow network, the peers would take turns forever without finishing.
     """
 
     __slots__ = (
@@ -85,20 +85,20 @@ class SnapshotReceiver:
 
     @property
     def index(self) -> int:
-        """The entry up to which a checkpoint is under way; 0: none."""
+        """Index of the checkpoint that is being received; 0 if there is none."""
         return 0 if self._certificate is None else self._certificate.index
 
     @property
     def offset(self) -> int:
-        """Where the next chunk should begin."""
+        """The offset at which the next chunk should begin."""
         return len(self._data)
 
     def knows(self, certificate: CheckpointCertificate) -> bool:
-        """Whether this very certificate was checked before."""
+        """Return whether `certificate` is that of the current transfer, and so has already been checked."""
         return certificate == self._certificate
 
     def admits(self, sender: int, now: float) -> bool:
-        """Whether it is the turn of `sender`: it has begun, or nobody has, or who has is overdue."""
+        """Return whether to accept a chunk from `sender`: it is the source, or the source is missing or overdue."""
         if now < self._aside_until.get(sender, float("-inf")):
             return False
         return self._source in (None, sender) or now >= self._due_at
@@ -109,9 +109,9 @@ class SnapshotReceiver:
         return min(self._progress_at + self._patience_s, self._began_at + earned)
 
     def take(self, sender: int, chunk: SnapshotChunk, now: float) -> CertifiedCheckpoint | None:
-        """Add `chunk` of a `sender` that is admitted, where it fits; the checkpoint once it is whole.
+        """Add a chunk from an admitted `sender` if it is the next one, and return the checkpoint once it is complete.
 
-        Raises `CheckpointError` where the whole is not what was signed: all of it came from `sender`.
+        Raises `CheckpointError` if the result does not match the certificate; all of it then came from `sender`.
         """
         if not 0 < chunk.total_bytes <= CHECKPOINT_BYTES_MAX:
             raise CheckpointError(
@@ -131,7 +131,7 @@ class SnapshotReceiver:
         return whole
 
     def _turn_to(self, sender: int, chunk: SnapshotChunk, now: float) -> None:
-        """What was collected counts only for `sender` and this very checkpoint."""
+        """Restart the transfer if `chunk` comes from a different sender or belongs to a newer checkpoint."""
         certificate = chunk.certificate
         if sender != self._source:
             if self._source is not None:
@@ -147,12 +147,12 @@ class SnapshotReceiver:
                     f"{chunk.total_bytes} bytes"
                 )
             return
-        # Who begins a newer one has not begun later because of it, or it could begin for ever.
+        # A newer checkpoint from the same sender does not reset the deadline, or the sender could restart forever.
         self._certificate, self._total_bytes = certificate, chunk.total_bytes
         self._data = bytearray()
 
     def asks(self, now: float, again_after_s: float) -> bool:
-        """Whether the next chunk should be asked for now: it never was, or that brought nothing for so long."""
+        """Return whether to request the next chunk now: for the first time, or again after `again_after_s`."""
         wanted = (self._source, self.index, self.offset)
         if wanted == self._asked_for and now < self._asked_at + again_after_s:
             return False
@@ -160,23 +160,21 @@ class SnapshotReceiver:
         return True
 
     def set_aside(self, sender: int, now: float) -> None:
-        """`sender` was too slow, or told a lie: others first, for a while."""
+        """Exclude `sender` for a while, because it was too slow or sent invalid data, and double the timeout."""
         if sender == self._source:
             self.give_up()
         self._aside_until[sender] = now + _ASIDE * self._patience_s
         self._patience_s = min(2 * self._patience_s, self._patience_max_s)
 
     def give_up(self) -> None:
-        """Forget what was collected, and from whom."""
+        """Abort the transfer and discard the chunks received so far."""
         self._source = self._certificate = None
         self._data = bytearray()
         self._total_bytes = 0
 
 
-# Peers that a checkpoint is on its way to.
-#
-# The one that was begun goes on until the log is cut behind a newer one. Kept longer, it brings its receiver back to an
-# older state, and then most of what that node waits for is decided twice.
+# The sending side. A transfer continues until the log is compacted up to a newer checkpoint. Continuing longer would
+# leave the receiver at an old state, and most of its pending submissions would then be committed twice.
 
 
 @dataclass(slots=True)
@@ -184,12 +182,12 @@ class _Laggard:
     checkpoint: CertifiedCheckpoint
     heard_at: float
     asked_at: float
-    """When the last piece went to it: a lost one is offered again, however often the peer is heard otherwise."""
+    """When the last chunk was sent. A lost chunk is offered again even if the peer sends other messages."""
     reached: int
 
 
 class Laggards:
-    """At most `limit` transfers at a time; one is over when nothing was heard of its receiver for `silence_s`."""
+    """Tracks up to `limit` outgoing checkpoint transfers. One expires if its receiver is silent for `silence_s`."""
 
     __slots__ = ("_laggards", "_limit", "_silence_s")
 
@@ -202,14 +200,14 @@ class Laggards:
         return peer in self._laggards
 
     def is_busy(self, peer: int, now: float) -> bool:
-        """Whether `peer` was sent a piece so lately that an offer would only double each one on its way."""
+        """Return whether `peer` was sent a chunk so recently that a new offer would only duplicate the transfer."""
         laggard = self._laggards.get(peer)
         return laggard is not None and now < laggard.asked_at + self._silence_s / 2
 
     def checkpoint_for(
         self, peer: int, stable: CertifiedCheckpoint, first_index: int, now: float
     ) -> CertifiedCheckpoint:
-        """What to send to `peer`: what was begun, where the log still holds all behind it, else `stable`."""
+        """Return the checkpoint to send `peer`: the one in transfer if all later entries are kept, else `stable`."""
         laggard = self._laggards.get(peer)
         if laggard is not None and laggard.checkpoint.index + 1 >= first_index:
             laggard.heard_at = laggard.asked_at = now
@@ -220,13 +218,13 @@ class Laggards:
         return stable
 
     def heard_from(self, peer: int, now: float) -> None:
-        """`peer` asks for what comes behind its checkpoint, or has it."""
+        """Record a message from `peer`, so that its transfer does not expire."""
         laggard = self._laggards.get(peer)
         if laggard is not None:
             laggard.heard_at = now
 
     def forget_all(self) -> None:
-        """The log is cut behind a newer checkpoint: whoever still lags is sent that one."""
+        """Forget all transfers, so that peers that still lag are sent the newest checkpoint."""
         self._laggards = {}
 
     def has_reached(self, peer: int, index: int, now: float) -> None:

@@ -1,12 +1,12 @@
-"""An operator's signed statement of a later epoch's members, for nodes that know none of them.
+"""Warrants: an operator's signed statement of a later epoch's members, for nodes that know none of them.
 
-A node that joins knows the members of the session's beginning, one that was away those of its time; by now others may
-have taken the place of all of them. A warrant is what an operator signed to change the members, with the epoch that the
-change ended: the signature covers both, so anybody who knows the operator can check it without the log in between. Who
-shows one that ends the running epoch or a later one, and names itself as a member, is heard like a member. One of an
-earlier epoch counts for nothing: a node that was removed has no say.
+A joining node knows only the session's initial members, and a returning node only those from before it went down; all
+of them may have been replaced since. A warrant is a membership change that an operator signed, together with the epoch
+that it ended. The signature covers both, so anybody who knows the operator's key can verify it without the log in
+between. A peer is treated as a member if it presents a warrant that lists it and ends the running epoch or a later one.
+Warrants of earlier epochs are ignored, so a removed node cannot use them.
 
-Warrants travel as entries of `CommittedEntries` that fit no log, which release 0.1 passes over.
+Warrants are sent in `CommittedEntries` as entries that fit no log, which release 0.1 ignores.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from net.messages import Certificate, CheckpointCertificate, Committed, Entry, E
 from net.storage.records import WarrantRecord
 
 _NO_ENTRY = bytes(32)
-"""In place of the digest that every entry of a log has."""
+"""The placeholder digest that marks an entry as a warrant."""
 _KEPT = 2
 """Warrants kept per node: one for the current members, one for the signers of its checkpoint."""
 
 
 def warrant_for(ended: Epoch, payload: bytes, authorities: Mapping[int, bytes]) -> WarrantRecord | None:
-    """What the MEMBERSHIP entry that ended an epoch is worth to strangers; None where no operator signed it."""
+    """Return the warrant for the MEMBERSHIP `payload` that ended epoch `ended`; None if no operator signed it."""
     if decode_change(payload).author not in authorities:
         return None
     return WarrantRecord(ended.number, ended.mode, ended.base_index, ended.base_digest, ended.rules, payload)
 
 
 def as_entry(warrant: WarrantRecord) -> Committed:
-    """`warrant` as it travels."""
+    """Encode `warrant` as a pseudo-entry for a `CommittedEntries` message."""
     entry = Entry(warrant.base_index, warrant.rules, EntryKind.MEMBERSHIP, warrant.payload)
     certificate = Certificate(
         warrant.mode, warrant.epoch, _NO_ENTRY, Phase.FINALIZE, 0, 0, warrant.base_digest, _NO_ENTRY, (), ()
@@ -45,7 +45,7 @@ def as_entry(warrant: WarrantRecord) -> Committed:
 
 
 def is_warrant(entry: Committed) -> bool:
-    """Whether this is no entry of a log, but what `as_entry` makes."""
+    """Return whether `entry` is a warrant encoded by `as_entry` rather than a log entry."""
     return entry.certificate.digest == _NO_ENTRY and entry.entry.kind is EntryKind.MEMBERSHIP
 
 
@@ -64,14 +64,14 @@ class Warrants:
         self._shown: dict[int, list[tuple[WarrantRecord, Membership]]] = {}
 
     def take(self, sender: int, entries: Sequence[Committed], epoch: int) -> None:
-        """Keep the warrants among `entries` that end `epoch`, the running one, or a later one."""
+        """Store the valid warrants among `entries` that end the running `epoch` or a later one."""
         for warrant in _warrants_in(entries):
             known = self._shown.get(sender, [])
             if warrant.epoch < epoch or any(warrant == each for each, _ in known):
                 continue
             try:
                 members = self._members_by(warrant)
-            except (MembershipError, struct.error):  # the latter: rules beyond any that there can be
+            except (MembershipError, struct.error):  # struct.error: the log version is out of range
                 continue
             newest = sorted([*known, (warrant, members)], key=lambda pair: pair[0].epoch)
             self._shown[sender] = newest[-_KEPT:]
@@ -84,20 +84,20 @@ class Warrants:
         return next_epoch(ended, warrant.payload, warrant.base_index + 1, GENESIS_DIGEST, self._authorities).membership
 
     def members(self, sender: int, epoch: int) -> Membership | None:
-        """The newest that `sender` has shown, where they came later than `epoch`, the running one."""
+        """Return the newest membership that `sender` has proved for an epoch after `epoch`, or None."""
         return next(
             (members for warrant, members in reversed(self._shown.get(sender, ())) if warrant.epoch >= epoch), None
         )
 
     def vouch_for(self, sender: int, epoch: int) -> bool:
-        """Whether `sender` is a member of an epoch later than `epoch`, the running one."""
+        """Return whether a warrant from `sender` lists it as a member of an epoch after `epoch`."""
         return any(
             warrant.epoch >= epoch and members.member(sender) is not None
             for warrant, members in self._shown.get(sender, ())
         )
 
     def name_signers(self, sender: int, epoch: int, certificate: CheckpointCertificate) -> bool:
-        """Whether members who came later than `epoch`, as `sender` has shown, signed a checkpoint."""
+        """Return whether `certificate` is valid for a membership after `epoch` that `sender` has proved."""
         for warrant, members in self._shown.get(sender, ()):
             if warrant.epoch >= epoch:
                 with suppress(CheckpointError):
@@ -106,10 +106,10 @@ class Warrants:
         return False
 
     def newest_for(self, sender: int, epoch: Epoch) -> WarrantRecord | None:
-        """The newest of `sender` for the members of `epoch`.
+        """Return the newest warrant from `sender` that lists the members of `epoch`, or None.
 
-        An operator may have signed a change that was never decided, as another one ended its epoch. Only the members
-        tell. Their disks do not: a node that lost its own names the next one itself.
+        The members are compared because an operator may have signed a change that lost to another and was never
+        committed. Disks are ignored, because a node that loses its disk registers the new one without an operator.
         """
         return next(
             (

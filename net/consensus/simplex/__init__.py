@@ -1,1 +1,1 @@
-"""Byzantine consensus in the shape of Simplex: messages and times in, effects out."""
+"""Byzantine consensus based on Simplex: messages and times in, effects out."""

@@ -1,51 +1,54 @@
-"""Byzantine agreement in the shape of Simplex (Chan and Pass, eprint 2023/463) with a stable leader, sans-I/O.
+"""Byzantine agreement based on Simplex (Chan and Pass, eprint 2023/463), with a stable leader, sans-I/O.
 
-A view has one leader, who proposes blocks at consecutive heights, several in flight. A replica NOTARIZE-votes at most
-one block per (view, height); a quorum is a notarization; on it the replica FINALIZE-votes; a quorum of those decides
-the block and everything below it. A silent, stuck or lying leader's view is given up with NULLIFY(view, N); a quorum
-of those starts the next view. Quorums have q = ceil((n + f + 1) / 2) votes, so two of them share an honest node, and
-of two sets of q - f honest voters at least one node is in both (2(q - f) > n - f). Rules of an honest replica:
+A view has one leader, which proposes blocks at consecutive heights, several at a time. A replica NOTARIZE-votes for at
+most one block per (view, height). A quorum of such votes is a notarization, on which the replica FINALIZE-votes; a
+quorum of those decides the block and everything below it. Replicas give up the view of a silent, stuck or Byzantine
+leader with NULLIFY(view, N), and a quorum of those starts the next view. A quorum has q = ceil((n + f + 1) / 2) votes,
+so two quorums share an honest node, and two sets of q - f honest voters intersect (2(q - f) > n - f).
+
+Rules of an honest replica:
 
 R1  It NOTARIZE-votes at most one digest per (view, height), and only in its current view, not after its NULLIFY there.
-R2  Parent in the same view: it voted for the parent itself or holds the parent's notarization. Parent in an older view:
-    only as its first vote of the view, and only under R3.
-R3  A block at (v', h) may extend a notarized P = (u, h - 1), u < v', when a quorum gave up every height >= h of view u,
+R2  It votes for a block whose parent is in the same view only if it voted for the parent or holds its notarization. It
+    votes for a block whose parent is in an older view only as its first vote of the view, and only under R3.
+R3  A block at (v', h) may extend a notarized P = (u, h - 1), u < v', if a quorum gave up every height >= h of view u,
     and for every view w, u < w < v', a quorum gave up every height of w above the last decided one.
 R4  It FINALIZE-votes (v, h) only on a notarization, only in its current view v and not after its NULLIFY there.
-R5  NULLIFY(v, N) is sent once a view, N = 1 + the highest height it FINALIZE-voted in v, or 0 without one. Who leaves
-    a view for any other reason sends it too.
-R6  Where a descendant is finalized, an ancestor is decided already: it FINALIZE-votes the ancestor, whatever its
-    view, so that every height gets a certificate of its own. That only confirms what is true.
-R7  Every vote is on disk before it leaves, and binds after a restart; but for a leader's vote in its proposal:
-R8  A leader has its view on disk before it proposes in it, and gives it up when it restarts there: it never proposes
-    or NOTARIZE-votes there again, so what it forgot it cannot contradict.
+R5  It sends NULLIFY(v, N) once per view, with N = 1 + the highest height that it FINALIZE-voted in v, or 0 if there is
+    none. It also sends it when it leaves a view for any other reason.
+R6  If a descendant is finalized, its ancestors are already decided. The replica FINALIZE-votes each ancestor, whatever
+    its view, so that every height gets its own certificate. Such a vote only confirms a decision.
+R7  Every vote is on disk before it is sent, and remains binding after a restart. The exception is the leader's vote in
+    its proposal, which R8 covers.
+R8  A leader has its view on disk before it proposes in it, and gives up that view after a restart. It never proposes or
+    NOTARIZE-votes there again, so it cannot contradict a vote that it has forgotten.
 
 Invariants, and why they hold:
 
 I1  One notarized digest per (view, height): two quorums share an honest node, which by R1 voted once. Likewise no other
     digest there can have q - f honest votes.
 I2  The notarized blocks of a view are one chain with one start: two blocks with parents outside the view would both
-    need q - f honest voters, one of whom would have cast two "first votes" (R2). Each block below a notarized one has
-    q - f honest votes itself (voters hold its notarization or voted for it).
+    need q - f honest voters, one of whom would have cast two "first votes" (R2). Each block below a notarized one has q
+    - f honest votes itself (voters hold its notarization or voted for it).
 I3  A finalized B = (v, h) is in the chain of every notarized B' = (v', h') with v' > v, or v' = v and h' > h. Same
-    view: I2. Later view, by induction over (v', h'): the parent P = (u, h' - 1) of B' was checked by an honest voter.
-    u > v or u = v': induction. u = v: the NULLIFY quorum of R3 shares an honest node with B's FINALIZE quorum; by R5
-    its N > h, by R3 N <= h', so P is at height >= h in view v: I2. u < v: R3 wants a quorum with N <= c + 1 for v,
-    where c is a height decided in a view <= u; a finalized block of view v stands above c, so an honest common member
-    that FINALIZE-voted (v, h) has N > h >= c + 1: impossible.
+    view: I2. Later view, by induction over (v', h'): the parent P = (u, h' - 1) of B' was checked by an honest voter. u
+    > v or u = v': induction. u = v: the NULLIFY quorum of R3 shares an honest node with B's FINALIZE quorum; by R5 its
+    N > h, by R3 N <= h', so P is at height >= h in view v: I2. u < v: R3 requires a quorum with N <= c + 1 for v, where
+    c is a height decided in a view <= u; a finalized block of view v lies above c, so an honest common member that
+    FINALIZE-voted (v, h) has N > h >= c + 1: impossible.
 I4  No two finalized digests at one height: both are notarized, and by I3 one is in the other's chain.
-I5  Progress: let H be the highest N of the honest for view v. Its sender holds the notarization of (v, H - 1) (R4) and
-    sends it along. The q lowest N are at most H, so the next leader can extend it, or an older view where H = 0.
+I5  Progress: let H be the highest N that an honest node sent for view v. That node holds the notarization of (v, H - 1)
+    (R4) and sends it too. The q lowest N are at most H, so the next leader can extend that block, or an older view if H
+    = 0.
 
-The parts: `BftState` is what a replica knows and is bound to, and all others work on it; `BftViews` watches the leader
-and leaves its view, `BftVoting` proposes, votes and makes certificates, `BftDeciding` gives out what these decide, and
-`Proofs` keeps what shows who lies. Here is the interface.
+This module is the interface. `BftState` holds the state that all parts share, `BftViews` monitors the leader and
+changes views, `BftVoting` proposes, votes and builds certificates, `BftDeciding` commits the blocks that they decide,
+and `Proofs` stores evidence against Byzantine nodes.
 
 The tests: `test_r1_...` to `test_r7_...` of `tests/unit/net/consensus/simplex/test_core.py` and, for R8,
-`test_a_leader_that_restarts_gives_up_the_view_that_it_proposed_in`; the simulation checks I4 and the certificates after
+`test_a_leader_that_restarts_gives_up_the_view_that_it_proposed_in`. The simulation checks I4 and the certificates after
 every event, and I5 once the faults stop; `tests/simulation/scripts/bft_*.txt` play the attacks on a view change.
-
-`net.consensus.simplex.fast_path` is the same with one round of votes, for 4 or 5 nodes.
+`net.consensus.simplex.fast_path` is a variant with one round of votes, for 4 or 5 nodes.
 """
 
 from __future__ import annotations
@@ -83,7 +86,7 @@ from net.storage.records import Record
 
 
 class BftCore:
-    """One replica's Byzantine state machine, of an epoch's log or of the witness log beside an AUTO epoch."""
+    """One replica's Byzantine state machine, for an epoch's main log or for an AUTO epoch's witness log."""
 
     state_type: type[BftState] = BftState
     views_type: type[BftViews] = BftViews
@@ -102,13 +105,14 @@ class BftCore:
         voting: bool = True,
         matters: Callable[[bytes], bool] = lambda payload: True,
     ) -> None:
-        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership names.
-        `matters`: see `net.consensus.replica.core.Replica`.
+        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership lists.
+
+        For `matters`, see `net.consensus.replica.core.Replica`.
         """
         self.state = state = self.state_type(node, epoch, witness, verifier, settings, validate, voting)
         self._settings = settings
         self._matters = matters
-        # Who misses what it submitted says so every progress timeout.
+        # A submitter resends an uncommitted content once per progress timeout, so the delay must be shorter.
         self._decided = Decided(0.75 * settings.progress_timeout_s)
         self._beats = 0
         self._out = out = Outbox(state.peers)
@@ -125,7 +129,7 @@ class BftCore:
     def _on_certificate(self, slot: Slot, certificate: Certificate, now: float) -> None:
         self._deciding.on_certificate(slot, certificate, now)
 
-    # -- what the replica asks ----------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------------
 
     @property
     def node(self) -> int:
@@ -141,7 +145,7 @@ class BftCore:
 
     @property
     def elections(self) -> int:
-        """Views that began since this node started."""
+        """Number of view changes since this core was created."""
         return self.state.elections
 
     # Release 0.1 had these on the core itself.
@@ -152,12 +156,12 @@ class BftCore:
     nullified = property(attrgetter("state.nullified"))
 
     def take_rare_beat(self) -> bool:
-        """True every tenth call: how often one that does not lead says how far it is."""
+        """Return True on every tenth call, the rate at which a non-leader sends heartbeats."""
         self._beats += 1
         return self._beats % 10 == 0
 
     def heard_from(self, peer: int, height: int, now: float) -> None:
-        """A sign of life that says how far `peer` is."""
+        """Record a heartbeat in which `peer` reported its committed `height`."""
         self.state.peer_heights[peer] = height
         if peer == self.state.leader:
             self._views.heard_leader(now)
@@ -174,7 +178,7 @@ class BftCore:
         return self._take(now)
 
     def step(self, sender: int, message: ConsensusMessage, now: float) -> list[Effect]:
-        """Raises `TypeError` for a message of another protocol, `SafetyViolation` where more than f nodes lie."""
+        """Handle a message. Raise `TypeError` if it is of another protocol, `SafetyViolation` if over f nodes lie."""
         state = self.state
         if state.sealed:
             return []
@@ -201,9 +205,10 @@ class BftCore:
         return self._take(now)
 
     def propose_contents(self, contents: Iterable[Content], now: float) -> list[Effect]:
-        """Leader: propose these, as the window allows; past the bound the rest is left to be handed over again.
+        """As the leader, queue `contents` and propose as many as the window allows.
 
-        `Refused` are those that no honest replica votes for.
+        Invalid contents are reported as `Refused`. Those beyond the queue's limit are dropped, and their submitters
+        resend them.
         """
         state = self.state
         for content in contents:
@@ -217,11 +222,11 @@ class BftCore:
         return self._take(now)
 
     def on_forward(self, sender: int, contents: Sequence[Content], now: float) -> list[Effect]:
-        """Contents of another node: a leader proposes what is not in flight yet; others watch that it is proposed.
+        """Handle forwarded contents: the leader proposes those not yet in flight, and other nodes check that it does.
 
-        What is decided already is neither, or two nodes that take each other for the leader would pass it on for ever;
-        but see `net.consensus.submissions` for equal bytes that are meant once more. This node itself knows what it
-        misses.
+        Committed contents from peers are ignored, or two nodes that each consider the other the leader would forward
+        them forever. Deliberate repeats are an exception (`net.consensus.submissions`), as are this node's own
+        contents.
         """
         state = self.state
         if sender != state.node:
@@ -233,31 +238,29 @@ class BftCore:
             return self.propose_contents([content for content in contents if content not in flying], now)
         fresh = [content for content in contents if content not in state.wanted and self._may_be_wanted(*content)]
         for content in fresh:
-            # The sender may have left out the leader, to cost it its view.
+            # The sender may have skipped the leader on purpose, to make it lose its view.
             self._out.send(state.leader, Forward(state.epoch.number, content[0], (content[1],)))
         self.want(fresh, now)
         return self._take(now)
 
     def want(self, contents: Iterable[Content], now: float) -> None:
-        """These must be decided in time, or the leader loses its view."""
+        """Expect `contents` to be committed in time; if they are not, this node gives up the leader's view."""
         wanted = self.state.wanted
         for content in contents:
             room = len(wanted) < self._settings.pending_limit
-            # A forward that was long under way asks for what is decided already.
+            # A delayed forward may request a content that is already committed.
             if room and content not in self._decided and self._may_be_wanted(*content):
                 wanted[content] = None
         self._views.watch(now)
 
     def _may_be_wanted(self, kind: EntryKind, payload: bytes) -> bool:
-        """Whether an honest leader, who is no less far than this node, proposes it: one that does not must not lose its
-        view for that.
-        """
+        """Return whether an honest, up-to-date leader would propose the content, so that omitting it is a fault."""
         if kind is EntryKind.DATA and not self._matters(payload):
             return False
         return self.state.accepts(kind, payload, self.state.highest_height + 1)
 
     def resign(self, now: float) -> list[Effect]:
-        """Leader: give up the view. The others join a leader's own NULLIFY at once, without waiting for a timeout."""
+        """As the leader, give up the view. Peers follow a leader's own NULLIFY at once, without a timeout."""
         if self.state.leader == self.state.node:
             self._views.nullify(now)
         return self._take(now)
@@ -278,20 +281,20 @@ class BftCore:
         if self.state.sealed:
             return None
         if self._deciding.check_at is not None:
-            return self._deciding.check_at  # due since it was set
+            return self._deciding.check_at  # always due: it is set to the current time
         due, relay_at = self._views.next_deadline(), self._voting.relay_at
         return due if relay_at is None or (due is not None and due < relay_at) else relay_at
 
     def install(self, committed: Committed, now: float) -> list[Effect]:
-        """Take the next decided entry from a peer; the replica has verified its certificate."""
+        """Install the next committed entry from a peer. The caller must have verified its certificate."""
         self._deciding.install(committed, now)
         return self._take(now)
 
     def install_snapshot(self, index: int, term: int, digest: bytes, now: float) -> list[Effect]:
-        """The log goes on behind a certified checkpoint at `index`, whose last entry is of view `term`.
+        """Continue the log from a certified checkpoint at `index`, whose last entry is from view `term`.
 
-        No effect at or below the decided height. Emits no Commit: the caller restores the state, and rewrites the
-        durable log (`live_records`) before the node sends anything more.
+        Does nothing if `index` is already committed. Emits no Commit: the caller must restore the state and rewrite the
+        durable log (`live_records`) before the node sends another message.
         """
         self._deciding.install_snapshot(index, term, digest, now)
         return self._take(now)
@@ -303,16 +306,16 @@ class BftCore:
     # -- recovery -----------------------------------------------------------------------------------------------------
 
     def restore(self, record: Record) -> Sequence[Committed]:
-        """Before `start`: take a record of this node's log; what it shows to be decided."""
+        """Replay a record of the durable log, before `start`, and return the entries that it commits."""
         decided = self.state.restore(record)
         for committed in decided:
             self._deciding.remember(committed)
         return decided
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
-        """Before `start`: the log of this epoch goes on behind a checkpoint whose last entry is of view `term`."""
+        """Continue the log from a checkpoint whose last entry is from view `term`. Call this before `start`."""
         self.state.restore_snapshot(index, term, digest)
 
     def live_records(self) -> tuple[bytes, ...]:
-        """What this core still needs of the durable log, as records to stand behind a checkpoint."""
+        """Return the records that this core still needs in the durable log after a checkpoint."""
         return self.state.live_records()

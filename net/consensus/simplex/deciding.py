@@ -1,4 +1,4 @@
-"""Byzantine agreement: what certificates of all sources decide (R6 of `net.consensus.simplex.core`)."""
+"""Byzantine agreement: committing the blocks that certificates decide (R6 of `net.consensus.simplex.core`)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class SafetyViolation(RuntimeError):
 
 
 class BftDeciding:
-    """Takes certificates, which this node made or others passed on, and gives out what they decide."""
+    """Processes certificates, built locally or received from peers, and commits the blocks that they decide."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class BftDeciding:
         known: Decided,
         out: Outbox,
     ) -> None:
-        """`known` is told of all contents that are decided."""
+        """Every committed content is added to `known`."""
         self._state = state
         self._views = views
         self._voting = voting
@@ -48,12 +48,12 @@ class BftDeciding:
         self._out = out
         self._unchecked: list[tuple[int, Certificate]] = []
         self.check_at: float | None = None
-        """When finalizations that wait are checked."""
+        """When to verify the deferred finalizations; None if there are none."""
 
     # -- certificates -------------------------------------------------------------------------------------------------
 
     def on_certificate(self, slot: Slot, certificate: Certificate, now: float) -> None:
-        """One that is checked, or was made here."""
+        """Process a certificate that has been verified or was built by this node."""
         if certificate.phase is Phase.NOTARIZE:
             self._on_notarization(slot, certificate, now)
         else:
@@ -64,7 +64,7 @@ class BftDeciding:
         slot.notarization = certificate
         state.notarized[certificate.digest] = certificate
         if slot.view > state.view:
-            # A quorum works in that view: it was entered rightly.
+            # A quorum voted in that view, which proves that it was entered legitimately.
             self._views.enter(slot.view, now)
         if slot.view == state.view and not state.nullified:
             self._voting.finalize(slot, certificate.digest, now)
@@ -87,7 +87,7 @@ class BftDeciding:
     # -- deciding -----------------------------------------------------------------------------------------------------
 
     def try_commit(self, now: float) -> None:
-        """Decide what is finalized, as far as its blocks are here."""
+        """Commit the finalized blocks in order, up to the first one whose certificate or content is missing."""
         state = self._state
         decided = False
         while not state.sealed and (certificate := state.finalized.get(state.committed_height + 1)) is not None:
@@ -112,7 +112,7 @@ class BftDeciding:
             self._confirm_ancestors(now)
 
     def _confirm_ancestors(self, now: float) -> None:
-        """R6: what is below a finalized block is decided; vote for it so that it gets its own certificate."""
+        """FINALIZE-vote the ancestors of the lowest finalized block, so that each gets its own certificate (R6)."""
         state = self._state
         certificate = state.finalized[min(state.finalized)]
         digest = certificate.digest
@@ -122,7 +122,7 @@ class BftDeciding:
             digest = block.parent
 
     def _decide(self, committed: Committed, block: Block | None) -> None:
-        """The next height is decided: give it out."""
+        """Commit the entry at the next height."""
         state = self._state
         self._out.add(Commit((committed,)))
         for content in contents_of(committed.entry.kind, committed.entry.payload) if state.wanted else ():
@@ -131,7 +131,7 @@ class BftDeciding:
         state.settle(committed, block)
 
     def remember(self, committed: Committed) -> None:
-        """Not for a witness: each is used once, so what is ordered twice needs two."""
+        """Record the contents for duplicate detection, except in a witness log, where a repeat needs a new witness."""
         if not self._state.witness:
             self._known.add(contents_of(committed.entry.kind, committed.entry.payload))
 
@@ -147,9 +147,9 @@ class BftDeciding:
     # -- catching up --------------------------------------------------------------------------------------------------
 
     def install(self, committed: Committed, now: float) -> None:
-        """Take the next decided entry from a peer; the replica has verified its certificate.
+        """Install the next committed entry from a peer. The caller must have verified its certificate.
 
-        No more of it: a Byzantine epoch has no witnesses, so what the peer gives for one proves nothing.
+        A witness that the peer attached is discarded, because a Byzantine epoch has no witnesses.
         """
         state = self._state
         if committed.entry.index != state.committed_height + 1 or state.sealed:
@@ -161,17 +161,17 @@ class BftDeciding:
         self._after_decision(now)
 
     def install_snapshot(self, index: int, term: int, digest: bytes, now: float) -> None:
-        """The log goes on behind a checkpoint; see `BftCore.install_snapshot`."""
+        """Continue the log from a checkpoint; see `BftCore.install_snapshot`."""
         state = self._state
         if index > state.committed_height and not state.sealed:
             state.move_base_to(index, term, digest)
-            # What became of it is not known here: who still misses it asks again.
+            # The checkpoint may cover the expected contents. Submitters resend those that are still missing.
             state.wanted.clear()
             state.far_behind = False
             self._after_decision(now)
 
     def skip_ahead(self, now: float) -> None:
-        """The witness log carries no state: a finalization is enough to go on from, without what is below it."""
+        """Skip to the highest finalized height of a witness log, which has no state and so needs no earlier blocks."""
         state = self._state
         certificate = state.finalized[max(state.finalized)]
         self._out.persist(CertificateRecord(certificate, True))
@@ -179,13 +179,16 @@ class BftDeciding:
         state.wanted.clear()
         state.far_behind = False
         self._after_decision(now)
-        # Who waits for a witness among the skipped must ask again.
+        # This makes the AUTO queue request its missing witnesses again, as they may have been skipped.
         self._out.add(LeaderChanged(state.leader, state.view))
 
-    # -- certificates that others pass on -----------------------------------------------------------------------------
+    # -- certificates from peers --------------------------------------------------------------------------------------
 
     def on_notice(self, sender: int, certificate: Certificate, now: float) -> None:
-        """A finalization waits until this turn's votes are out: the leader waits for those, nobody for its checking."""
+        """Handle a peer's certificate. The leader's finalizations are verified only after this turn's votes are sent.
+
+        The leader is waiting for those votes, whereas nobody waits for the verification.
+        """
         state = self._state
         if certificate.phase in DECIDING and sender == state.leader and len(self._unchecked) < _UNCHECKED_MAX:
             self._unchecked.append((sender, certificate))
@@ -194,14 +197,14 @@ class BftDeciding:
             self._on_passed_on(sender, certificate, now)
 
     def check_finalizations(self, now: float) -> None:
-        """Take those that waited."""
+        """Verify and process the finalizations that `on_notice` deferred."""
         self.check_at = None
         unchecked, self._unchecked = self._unchecked, []
         for sender, certificate in unchecked:
             self._on_passed_on(sender, certificate, now)
 
     def _on_passed_on(self, sender: int, certificate: Certificate, now: float) -> None:
-        """A notarization or finalization passed on. Its `parent` is not signed, so only the block's own counts."""
+        """Verify and process a peer's notarization or finalization. Its unsigned `parent` field is not trusted."""
         state = self._state
         if (
             certificate.context != state.context
@@ -232,16 +235,16 @@ class BftDeciding:
         self._voting.vote_where_possible(now)
 
     def _is_mislabelled(self, certificate: Certificate) -> bool:
-        """Whether the epoch or mode, which nobody signs, contradict the context, which all sign and which covers both.
+        """Return whether the certificate's unsigned epoch or mode contradicts the signed context, which covers both.
 
-        No honest node sends that on; a record of another epoch would keep this node from starting again.
+        No honest node sends such a certificate, and a stored record of another epoch would prevent a restart.
         """
         return certificate.epoch != self._state.epoch.number or certificate.mode is not Mode.BFT
 
     def _as_signed(self, certificate: Certificate) -> Certificate:
-        """`certificate` without what nobody signed or checked: it goes on disk, into the history and to others.
+        """Return `certificate` without unsigned or unverified data, so that it is safe to store and forward.
 
-        The parent is the block's own, none where the block is not here yet; signatures past the quorum are left out.
+        The parent is taken from the block, or zeroed if the block is missing. Signatures beyond the quorum are dropped.
         """
         state = self._state
         block = state.blocks.get(certificate.digest)
@@ -250,7 +253,7 @@ class BftDeciding:
         return certificate if certificate.parent == parent else replace(certificate, parent=parent)
 
     def _verified_votes(self, slot: Slot | None, certificate: Certificate) -> Mapping[int, bytes]:
-        """Signatures of the same statement that this node has checked already, or made, by voter."""
+        """Return the already verified or own signatures of the certificate's statement, by voter."""
         if slot is None:
             return {}
         return slot.tally(certificate.phase).signatures.get(certificate.digest, {})

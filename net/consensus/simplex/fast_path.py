@@ -1,59 +1,63 @@
 """The fast path of the Byzantine mode: one round of votes, so a block is decided two message delays after its proposal.
 
-That n >= 5f - 1 nodes allow it is shown by Kuznetsov, Tonkikh and Zhang (arXiv 2102.12825) and by Abraham, Nayak, Ren
-and Xiang, "Good-case Latency of Byzantine Broadcast" (2021): a leader that is proven to have signed two things is one
-liar less among the others. Here it carries the stable leader and the chained blocks of `net.consensus.simplex.core`,
-whose rules R7 and R8 hold as they are; the others become:
+Kuznetsov, Tonkikh and Zhang (arXiv 2102.12825) and Abraham, Nayak, Ren and Xiang ("Good-case Latency of Byzantine
+Broadcast", 2021) show that n >= 5f - 1 nodes allow this: if the leader provably equivocated, there is one Byzantine
+node fewer among the others. This version keeps the stable leader, the chained blocks and rules R7 and R8 of
+`net.consensus.simplex.core`. The other rules become:
 
-F1  A proposal is signed as NOTARIZE by its leader, and that is no vote: the leader FAST-votes when its vote is on disk,
-    like all. A replica FAST-votes at most one digest per (view, height), only in its current view, not after its
-    NULLIFY there, at ever higher heights, only blocks that carry their leader's signature and content that it accepts.
-F2  Parent in the same view: its own vote before, or the decided tip where a FAST certificate of this view is known for
-    it. Parent in an older view: only as its first vote of the view, and only under F5. The chain of what it votes for
-    leads to its decided tip.
-F3  q = n - f FAST votes are a certificate: they decide the block and all below it. Where an ancestor has no certificate
-    of its own, it is FINALIZE-voted (R6); a FINALIZE vote confirms a decision and does nothing else.
-F4  NULLIFY(v, N, d) is sent once a view, by everybody who leaves it, and reports the sender's last vote there: height N
-    and digest d; N = 0 without one; d = 0 where N is decided at the sender. Voters of chained blocks vote for chains,
-    so the block d names all that the sender voted for in v and that is not decided.
-F5  The first block of view v' may extend P = (u, ·), u < v', where the receiver's votes show for every view w, u < w <
-    v', that it may be left, and for u that P may be extended; a view below that of the decided tip needs no look. Of
-    view w count the NULLIFY votes whose reports it can judge: it holds every block from d down to its decided tip,
-    signed by their leaders and acceptable, and the first one in w stood rightly itself (F5 again, for older views).
-    What lies at or below the decided height, or conflicts with the decided chain, counts as nothing. From any q of
-    them:
-    (a) all reports lie on one chain: its top may be extended; the view may be left where nothing is reported;
-    (b) two reports do not: the leader of w signed both, so it lies, and its own vote must not be among the q. X is the
-        highest block in at least n - 3f + 1 of the reported chains (2f where n = 5f - 1). A reported top whose chain
-        holds X, or X itself, may be extended; where there is no X, any reported top, and the view may be left.
-F6  The NULLIFY votes of others and the blocks that a first vote stands on are on disk with it, and are said again to
-    all: a report that nobody can judge any more would be a vote missing for ever. A liar may give each replica another
-    NULLIFY vote: an honest one stands on what the liar gave it, or what another passed on, and both are kept.
+F1  The leader signs its proposal as NOTARIZE, which is not a vote: like every replica, it FAST-votes once its vote is
+    on disk. A replica FAST-votes at most one digest per (view, height), only in its current view, not after its NULLIFY
+    there, at increasing heights, and only for blocks with their leader's signature and content that it accepts.
+F2  A parent in the same view must be the block of the replica's previous vote, or the decided tip if a FAST certificate
+    of this view is known for it. A parent in an older view is allowed only for its first vote of the view, and only
+    under F5. The chain of every block that it votes for leads to its decided tip.
+F3  q = n - f FAST votes are a certificate: they decide the block and all below it. An ancestor without its own
+    certificate is FINALIZE-voted (R6); a FINALIZE vote only confirms a decision.
+F4  Every replica that leaves a view sends NULLIFY(v, N, d) once. It reports the sender's last vote there: height N and
+    digest d; N = 0 if there is none; d = 0 if N is decided at the sender. Blocks are chained, so block d identifies all
+    of the sender's undecided votes in v.
+F5  The first block of view v' may extend P = (u, ·), u < v', if the votes that the receiver holds show that every view
+    w, u < w < v', may be skipped, and that P may be extended in view u. Views below that of the decided tip need no
+    check. For view w, only the NULLIFY votes whose reports the receiver can verify count: it holds every block from d
+    down to its decided tip, each signed by its leader and acceptable, and the first one in w was itself valid (F5
+    again, for older views). Blocks at or below the decided height, or in conflict with the decided chain, count as
+    nothing. For any q of these votes:
+    (a) if all reports lie on one chain, its top may be extended; the view may be skipped if nothing is reported;
+    (b) if two reports do not, the leader of w signed both, so it is Byzantine, and its own vote must not be among the
+        q. X is the highest block in at least n - 3f + 1 of the reported chains (2f if n = 5f - 1). A reported top whose
+        chain holds X, or X itself, may be extended. If there is no X, any reported top may be extended, and the view
+        may be skipped.
+F6  The peers' NULLIFY votes and the blocks that justify a first vote are stored on disk with it and rebroadcast: a
+    report that nobody can verify would be a permanently missing vote. A Byzantine node may send each replica a
+    different NULLIFY vote. An honest replica may rely on the one it received directly or on a relayed one, so both are
+    kept.
 
 Invariants ("certified" means by FAST votes, at any time):
 
-I1  The certified blocks of one view are one chain. Two of them share n - 3f >= 1 honest voters. Such a one voted the
-    lower first (F1), and each vote above it, by F2 and induction over the height, stands on the vote before or on a
-    certified block of the view that is the lower one or above it.
+I1  The certified blocks of one view are one chain. Two of them share n - 3f >= 1 honest voters. Such a voter voted for
+    the lower block first (F1). By F2 and induction over the height, each of its higher votes extends its previous vote,
+    or a certified block of the view that is the lower block or above it.
 I2  The report of an honest voter of a certified block names a chain that holds it, or says that its height is decided:
     as in I1; restarts keep the votes (R7), the leader's too, since its vote follows its sync (F1).
 I3  A certified B = (v, h) is in the chain of every block that an honest replica votes for in a later view v', by
-    induction over the time of that vote. It is enough to look at a first vote of v' by k, with decided tip T = (x, c),
+    induction over the time of that vote. It is enough to consider a first vote of v' by k, with decided tip T = (x, c),
     an ancestor of a certified Z = (z, ·) whose votes are older. B and T are on one chain: z > v: induction. z = v: I1.
-    z < v: x <= v, so k counts q NULLIFY votes of v, one of an honest voter of B that voted before; induction for its
-    vote. If h <= c, done; then also if x > v, since views do not fall along a chain. Otherwise k counted view v, or the
-    start in a view above v of a block that it extends, under F5: (a) q reports share at least n - 3f honest voters of
-    B, so the longest holds B and the view is not left. (b) without the leader at most f - 1 of the q lie, so at least
-    (n - 2f + 1) + (n - 2f) - (n - f) = n - 3f + 1 are of honest voters of B: X holds B. Any other block has at most 2f
-    - 1 reports, fewer, as n >= 5f - 1; two blocks with that many reports share a reporter and so are on one chain.
+    z < v: x <= v, so k counts q NULLIFY votes of v, one of them from an honest voter of B that voted earlier; induction
+    for its vote. If h <= c, done; likewise if x > v, since views do not decrease along a chain. Otherwise k checked
+    view v, or the start in a view above v of a block that it extends, under F5: (a) q reports include at least n - 3f
+    honest voters of B, so the longest holds B and the view is not skipped. (b) Without the leader at most f - 1 of the
+    q are Byzantine, so at least (n - 2f + 1) + (n - 2f) - (n - f) = n - 3f + 1 come from honest voters of B: X holds B.
+    Any other block has at most 2f - 1 reports, which is fewer, as n >= 5f - 1; two blocks with enough reports share a
+    reporter and so are on one chain.
 I4  Two decided blocks are on one chain: I1, I3.
-I5  Progress: all honest replicas leave a view with NULLIFY, n - f in all, enough for (a) and, where the leader lies,
-    for (b). Their blocks, what they have decided, and what their votes stand on (F6) can be had from them, so in the
-    end every honest replica can judge every honest report, and what the leader of a view may extend the others may.
+I5  Progress: all n - f honest replicas leave a view with NULLIFY, which is enough for (a) and, if the leader is
+    Byzantine, for (b). Their blocks, their decisions and the justification of their votes (F6) can be fetched from
+    them. So eventually every honest replica can verify every honest report, and accepts any parent that the leader of a
+    view may extend.
 
-The tests: `test_f1_...` to `test_f6_...` of `tests/unit/net/consensus/simplex/test_fast_path.py`; the simulation checks
-after every event that no two blocks of a height have the FAST votes that certify them or are decided, and I5 once the
-faults stop; `tests/simulation/scripts/bft_fast_*.txt` play the good case and the attack that F5 (b) is against.
+The tests: `test_f1_...` to `test_f6_...` of `tests/unit/net/consensus/simplex/test_fast_path.py`. The simulation checks
+after every event that no two blocks of one height are certified or decided, and I5 once the faults stop;
+`tests/simulation/scripts/bft_fast_*.txt` play the good case and the attack that F5 (b) prevents.
 """
 
 from __future__ import annotations
@@ -79,10 +83,10 @@ Chain = tuple[bytes, ...]
 
 
 def extendable(reports: Mapping[int, Sequence[Chain]], leader: int, quorum: int, enough: int) -> set[bytes | None]:
-    """What a later view may extend of a view that `leader` led (F5): digests; None where it may be left as it is.
+    """Return the digests that a later view may extend in a view led by `leader` (F5). None means it may be skipped.
 
-    `reports` maps each node to the chains that its NULLIFY votes report (several: it lies, and any one of them may be
-    what others stand on); `enough` is n - 3f + 1.
+    `reports` maps each node to the chains that its NULLIFY votes report. A Byzantine node may have several, and peers
+    may rely on any of them. `enough` is n - 3f + 1.
     """
     found: set[bytes | None] = set()
     for chosen in combinations(sorted(reports), quorum):
@@ -105,12 +109,12 @@ def _after_equivocation(chains: Sequence[Chain], enough: int) -> set[bytes | Non
 
 
 class FastBftState(BftState):
-    """What a replica is bound to on the fast path."""
+    """A replica's state and voting commitments under the fast path's rules."""
 
     vote_phase = Phase.FAST
 
     def bind(self, slot: Slot, phase: Phase, digest: bytes) -> None:
-        """F1, F4: `finalize_top` is the height of the last FAST vote in the view."""
+        """Record this node's own vote. Here `finalize_top` is the height of the view's last FAST vote (F1, F4)."""
         if phase is not Phase.FAST:
             slot.finalize_voted = digest
             return
@@ -130,7 +134,7 @@ class FastBftState(BftState):
         return votes > self.faults or reported or any(block.parent == digest for block in self.blocks.values())
 
     def may_extend(self, block: Block) -> bool:
-        """F2 and F5."""
+        """Return whether rules F2 and F5 allow a vote for `block`, given its parent."""
         height, parent = block.entry.index, block.parent
         if height <= self.finalize_top:
             return False
@@ -152,7 +156,7 @@ class FastBftState(BftState):
         return block is not None and block.parent == self.committed_digest
 
     def start_parent(self) -> tuple[int, bytes] | None:
-        """What the first block of this view extends (F5); None while that is not known."""
+        """Return the height and digest that this view's first block extends (F5), or None if not yet known."""
         grounds = Grounds(self)
         for view in range(self.view - 1, max(self.committed_view, self.first_view) - 1, -1):
             parents = grounds.extendable(view)
@@ -166,7 +170,7 @@ class FastBftState(BftState):
     # -- recovery -----------------------------------------------------------------------------------------------------
 
     def nullify_record(self, vote: Vote) -> NullifyRecord:
-        """F6: what `vote`, of whoever cast it, is kept as."""
+        """Return the durable log record for any node's NULLIFY `vote` (F6)."""
         number = self.epoch.number
         return NullifyRecord(number, self.witness, vote.view, vote.height, vote.digest, vote.voter, vote.signature)
 
@@ -190,19 +194,19 @@ class FastBftState(BftState):
 
 
 class FastBftViews(BftViews):
-    """Leaves a view with a report of what it voted for there."""
+    """View changes on the fast path, where a NULLIFY vote reports the sender's last vote in the view."""
 
     _state: FastBftState
 
     def _report(self) -> tuple[int, bytes]:
-        """F4."""
+        """Return the height and digest of this node's last vote in the current view (F4)."""
         state = self._state
         height = max(0, state.finalize_top)
         slot = state.slots.get((state.view, height))
         return height, NO_DIGEST if slot is None or slot.voted is None else slot.voted
 
     def _cast_nullify(self, view: int, height: int, digest: bytes) -> None:
-        """F4: of a view below the decided one the vote is forgotten, and may have said more than is known now."""
+        """Cast a NULLIFY vote (F4), except below the decided view: a forgotten vote there may have reported more."""
         if view >= self._state.committed_view:
             super()._cast_nullify(view, height, digest)
 
@@ -213,12 +217,12 @@ class FastBftViews(BftViews):
             self.answer_laggard(sender, vote.view, now)
 
     def _keep_nullify(self, vote: Vote) -> None:
-        """F6: what votes stand on is kept, as far as it may be needed to show it to others."""
+        """Store and persist a peer's NULLIFY vote, which may be needed to justify this node's votes (F6)."""
         super()._keep_nullify(vote)
         self._out.persist(self._state.nullify_record(vote))
 
     def _on_second_nullify(self, sender: int, vote: Vote, now: float) -> None:
-        """F6: kept where another than the liar passes it on, who may stand on it."""
+        """Store a Byzantine voter's second NULLIFY if another node relayed it, as that node may rely on it (F6)."""
         state = self._state
         if sender != vote.voter and state.nullifications.add_other(vote, _OTHERS_PER_NODE * len(state.nodes)):
             self._out.persist(state.nullify_record(vote))
@@ -226,15 +230,18 @@ class FastBftViews(BftViews):
 
 
 class FastBftVoting(BftVoting):
-    """One round of votes: what the leader signs is no vote, and a FAST certificate decides."""
+    """Voting on the fast path: a proposal's signature is not a vote, and one FAST certificate decides a block."""
 
     def _vote_for_own(self, slot: Slot, block: Block, signature: bytes, now: float) -> None:
-        """F1: the signature on the proposal left before the sync; the vote follows it."""
+        """Vote for this leader's own block. Unlike the proposal, the vote is sent only after a sync (F1)."""
         slot.notarize.add(self._state.node, block.digest, signature)
         self._vote(slot, block, now)
 
     def on_propose(self, sender: int, message: Propose, now: float) -> Slot | None:
-        """Every block that is kept carries its leader's signature: a second one of a slot where somebody names it."""
+        """Store a proposal that its leader signed, and return its slot; return None if it is not stored.
+
+        A second proposal for the same slot is stored only if a certificate, a vote or another block refers to it.
+        """
         state = self._state
         view, height, leader = message.view, message.height, message.leader
         if leader != state.leader_of(view) or not self._views.in_range(sender, view, height, now):
@@ -264,7 +271,7 @@ class FastBftVoting(BftVoting):
     def _cast(
         self, slot: Slot, phase: Phase, digest: bytes, signature: bytes, block: Block | None, sync: bool = True
     ) -> None:
-        """F6: with the first vote of a view what it stands on is on disk."""
+        """Record a vote. With the first vote of a view, also persist the blocks that justify it (F6)."""
         state = self._state
         if phase is Phase.FAST and slot.view == state.view and not state.voted_in_view:
             for each in state.blocks.values():
@@ -274,7 +281,7 @@ class FastBftVoting(BftVoting):
         super()._cast(slot, phase, digest, signature, block, sync)
 
     def check_quorums(self, slot: Slot, now: float) -> None:
-        """F3."""
+        """Build and process a certificate if `slot` has a quorum of FAST or FINALIZE votes (F3)."""
         for phase in (Phase.FAST, Phase.FINALIZE):
             if slot.finalization is None and (made := self._state.certificate(slot, phase, slot.tally(phase))):
                 self._relay(made, now)
@@ -282,10 +289,10 @@ class FastBftVoting(BftVoting):
 
 
 class FastBftCore(BftCore):
-    """A replica of an epoch in which the fast path is on.
+    """The Byzantine core for an epoch that uses the fast path.
 
-    It is the same machine under the rules F1 to F6, so each part is a variant of its own: what the rules leave as it is
-    must not be written, and proven, twice.
+    Each part subclasses its ordinary counterpart and overrides only what rules F1 to F6 change, so that the rest is
+    written and proved once.
     """
 
     state_type = FastBftState
@@ -294,7 +301,7 @@ class FastBftCore(BftCore):
     voting_type = FastBftVoting
 
     def start(self, now: float) -> list[Effect]:
-        """What was fetched from a peer may be of a later view than this node's own votes on disk."""
+        """Start the core in the last committed entry's view, if that is later than this node's own stored votes."""
         self.state.restore_view(self.state.committed_view)
         return super().start(now)
 
@@ -304,14 +311,14 @@ def _state_of(core: FastBftCore | BftState) -> BftState:
 
 
 class Grounds:
-    """What a replica's NULLIFY votes and blocks, as they are now, entitle a view to (F5)."""
+    """Evaluates rule F5: which parents a view may start from, given a replica's current NULLIFY votes and blocks."""
 
     def __init__(self, core: FastBftCore | BftState) -> None:
         self._state = _state_of(core)
         self._extendable: dict[int, set[bytes | None]] = {}
 
     def may_start(self, view: int, parent: bytes) -> bool:
-        """Whether the first block of `view` may extend `parent`."""
+        """Return whether the first block of `view` may extend `parent`."""
         state = self._state
         last = max(state.committed_view, state.first_view)
         if parent != state.committed_digest:
@@ -322,7 +329,7 @@ class Grounds:
         return all(None in self.extendable(each) for each in range(last, view))
 
     def extendable(self, view: int) -> set[bytes | None]:
-        """What a later view may extend of `view`; None: it may be left."""
+        """Return the digests in `view` that a later view may extend. None among them means it may be skipped."""
         if view not in self._extendable:
             state = self._state
             reports: defaultdict[int, list[Chain]] = defaultdict(list)
@@ -333,7 +340,7 @@ class Grounds:
         return self._extendable[view]
 
     def _chain(self, vote: Vote) -> Chain | None:
-        """What `vote` reports above the decided height; None where this replica cannot judge it, or it is a lie."""
+        """Return the chain that `vote` reports above the decided height, or None if it is unverifiable or invalid."""
         state = self._state
         if vote.height <= state.committed_height:
             return ()
@@ -365,6 +372,6 @@ class Grounds:
 
 
 def enough_reports(core: FastBftCore | BftState) -> int:
-    """How many others report, at the least, what may be decided in a view whose leader is proven to lie."""
+    """Return n - 3f + 1: the fewest reports that a possibly decided block has if its leader equivocated (F5)."""
     state = _state_of(core)
     return len(state.nodes) - 3 * state.faults + 1

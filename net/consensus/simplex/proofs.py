@@ -1,4 +1,4 @@
-"""What a replica can prove about liars, and passes on."""
+"""Collects proofs that a node signed contradictory votes, and relays them to the peers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from net.messages import EvidenceNotice, Phase
 
 
 class Proofs:
-    """The contradictions that this node knows of, one of a kind."""
+    """Tracks the known proofs of contradictory votes, one per culprit and reason."""
 
     def __init__(self, state: BftState, verifier: Verifier, out: Outbox) -> None:
         self._state = state
@@ -20,7 +20,7 @@ class Proofs:
         self._reasons: dict[int, set[str]] = {}
 
     def add(self, contradiction: Contradiction) -> None:
-        """Keep a checked proof, and pass it on once: the liar may have told each of us something else."""
+        """Report a verified proof and broadcast it once, since other replicas may have seen only one of the votes."""
         reasons = self._reasons.setdefault(contradiction.culprit, set())
         if len(reasons) >= PROOFS_PER_CULPRIT_MAX or contradiction.reason in reasons:
             return
@@ -31,10 +31,10 @@ class Proofs:
         self._out.send_all([notice])
 
     def on_notice(self, sender: int, notice: EvidenceNotice) -> None:
-        """A peer passes on a proof."""
+        """Verify and record a proof that a peer relayed."""
         state = self._state
         if state.vote_phase is Phase.FAST and notice.first.phase is not notice.second.phase:
-            # On the fast path a FINALIZE vote confirms what is decided (F3), in a view that was given up too.
+            # On the fast path a FINALIZE vote only confirms a decision (F3), so it is valid even in an abandoned view.
             return
         contradiction = Contradiction(state.context, notice.first, notice.second)
         reasons = self._reasons.get(contradiction.culprit, ())

@@ -1,8 +1,6 @@
-"""What one replica of the Byzantine protocol knows and is bound to; rules R2, R3 and R7 of
-`net.consensus.simplex.core`.
+"""The state of one Byzantine replica, with rules R2, R3 and R7 of `net.consensus.simplex.core`.
 
-All its parts work on this. Everything here is a pure function of the state: it sends nothing, signs nothing and keeps
-no time.
+All parts of the core share this state. Nothing here sends messages, signs or reads the time.
 """
 
 from __future__ import annotations
@@ -30,19 +28,19 @@ from net.storage.records import (
 
 RECENT_BLOCKS = 256
 PAST_SLOTS = 64
-"""Decided slots in which a late vote is still compared with what its voter said before."""
+"""Number of decided slots that are kept to check late votes for equivocation."""
 PROPOSED_BYTES_MAX = 64 << 20
 """Limit on the undecided blocks of each leader, so that a faulty one cannot use up the others' space."""
 SMALL_PAYLOAD_BYTES = 4_096
-"""Blocks of so little are bounded by their number alone."""
+"""Blocks up to this size are exempt from `PROPOSED_BYTES_MAX`; only their number is limited."""
 _ORDERED = (EntryKind.DATA, EntryKind.BATCH, EntryKind.SWITCH, EntryKind.MEMBERSHIP)
 
 
 class BftState:
-    """The slots, blocks and votes above the last decided height, and this replica's own promises."""
+    """The slots, blocks and votes above the last decided height, including this replica's own binding votes."""
 
     vote_phase = Phase.NOTARIZE
-    """What a replica votes on a proposal."""
+    """The phase in which a replica votes on a proposal."""
 
     def __init__(
         self,
@@ -64,7 +62,7 @@ class BftState:
         self.quorum = byzantine_quorum(len(self.nodes))
         self.faults = byzantine_faults(len(self.nodes))
         hint = epoch.leader_hint if epoch.leader_hint in self.nodes else self.nodes[0]
-        # Views count from 1; the first is the one that the node which led before leads.
+        # Views count from 1. The first view is chosen so that the previous epoch's leader leads it.
         self.first_view = self.nodes.index(hint) or len(self.nodes)
         self.view = self.first_view
         self.elections = 0
@@ -87,9 +85,9 @@ class BftState:
         self.far_behind = False
         self.led_before_restart: int | None = None
         self.queue: deque[Content] = deque()
-        """What this node is to propose while it leads."""
+        """The contents that this node, as the leader, has yet to propose."""
         self.wanted: dict[Content, None] = {}
-        """What must be decided in time, or the leader loses its view."""
+        """The contents that must be committed in time, or this node gives up the leader's view."""
         self._verifier = verifier
         self._settings = settings
         self._validate = validate
@@ -111,7 +109,7 @@ class BftState:
 
     @property
     def is_behind(self) -> bool:
-        """Whether something is finalized that this node cannot decide for want of its content."""
+        """Whether this node must catch up: it lacks a finalized block, or has seen heights far above its own."""
         return not self.sealed and (self.far_behind or bool(self.finalized))
 
     @property
@@ -121,7 +119,7 @@ class BftState:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether something is under way that the leader must bring to an end."""
+        """Whether there is pending work that the leader must complete before the progress timeout."""
         if self.sealed:
             return False
         if self.wanted or self.queue or self.finalized:
@@ -131,10 +129,10 @@ class BftState:
         return any(slot.view == self.view and self._is_under_way(slot) for slot in self.slots.values())
 
     def enter_view(self, view: int) -> None:
-        """The later `view` begins."""
+        """Advance to the later `view`."""
         self.restore_view(view)
         self.elections += 1
-        # Those who submitted it hand it over again, once the new view has decided something.
+        # Submitters resend their contents once the new view has committed an entry.
         self.queue.clear()
         self.wanted.clear()
 
@@ -143,8 +141,9 @@ class BftState:
         self.wanted = {content: None for content in self.wanted if self.accepts(*content)}
 
     def accepts(self, kind: EntryKind, payload: bytes, height: int | None = None) -> bool:
-        """Whether this node would vote for it: as an entry of `height`, the lowest that it may come to stand at, where
-        that is known. A witness log has heights of its own, which are no log indices.
+        """Return whether this node would vote for the content. `height` is its lowest possible index, if known.
+
+        The height is ignored in a witness log, whose heights are not log indices.
         """
         if kind is EntryKind.NOOP:
             return payload == b""
@@ -153,7 +152,7 @@ class BftState:
         return kind in _ORDERED and self._validate(kind, payload, None if self.witness else height)
 
     def start_parent(self) -> tuple[int, bytes] | None:
-        """Height and digest of what the first block of this view must extend (R3); None while that is not known."""
+        """Return the height and digest that this view's first block must extend (R3), or None if not yet known."""
         view = self.view - 1
         while view > self.committed_view:
             lowest = self.nullifications.lowest_height(view)
@@ -178,7 +177,7 @@ class BftState:
         return tip if tip[0] + 1 >= lowest else None
 
     def may_extend(self, block: Block) -> bool:
-        """R2 and R3: whether `block` of the current view stands on a parent that it may stand on."""
+        """Return whether rules R2 and R3 allow `block`, of the current view, to extend its parent."""
         height, parent = block.entry.index, block.parent
         if height == self.committed_height + 1 and parent == self.committed_digest:
             parent_view = self.committed_view
@@ -193,7 +192,7 @@ class BftState:
                 return False
         if parent_view == self.view:
             return True
-        # A parent of a view below the last decided block's does not stand on that block.
+        # A parent from a view below that of the last decided block cannot descend from that block.
         if self.voted_in_view or not self.committed_view <= parent_view < self.view:
             return False
         if parent_view >= self.first_view and not self.nullifications.gives_up(parent_view, height):
@@ -202,14 +201,15 @@ class BftState:
         return all(self.nullifications.gives_up(view, self.committed_height + 1) for view in between)
 
     def is_sought(self, slot: Slot, digest: bytes) -> bool:
-        """Whether certificates or honest votes name this block: then its digest proves it, whoever sent it."""
+        """Return whether a certificate or f + 1 votes refer to this block, so that its digest authenticates it."""
         certified = [cert.digest for cert in (slot.notarization, slot.finalization) if cert is not None]
         votes = len(slot.notarize.signatures.get(digest, ())) + len(slot.finalize.signatures.get(digest, ()))
         return digest in certified or votes > self.faults
 
     def has_room(self, proposal: Propose) -> bool:
-        """Whether an unproven block is worth keeping. Of the views ahead each leader has one; what is dropped here and
-        decided by others is fetched by its digest.
+        """Return whether there is room to store a block that is not yet certified.
+
+        Each leader may use one future view. A block that is dropped here but decided by others is fetched later.
         """
         if proposal.view > self.view + len(self.nodes):
             return False
@@ -219,9 +219,9 @@ class BftState:
         return not kept or sum(kept) + len(proposal.payload) <= PROPOSED_BYTES_MAX
 
     def _is_under_way(self, slot: Slot) -> bool:
-        """Whether something in `slot` must come to an end: its leader or an honest node has spoken for it.
+        """Return whether `slot` must be completed, because its leader or an honest node has voted in it.
 
-        Votes of no more than f nodes may all be lies, and would cost an honest leader its view.
+        Up to f votes could all be Byzantine, and must not cost an honest leader its view.
         """
         if slot.voted is not None or slot.notarization is not None or slot.finalization is not None:
             return True
@@ -264,7 +264,7 @@ class BftState:
         return slot
 
     def settle(self, committed: Committed, block: Block | None) -> None:
-        """The next height is decided: forget what that makes obsolete. A switch seals the log."""
+        """Advance past a committed entry and discard obsolete state. An entry that ends the epoch seals the log."""
         entry = committed.entry
         self.move_base(committed.certificate)
         if block is not None:
@@ -276,7 +276,7 @@ class BftState:
 
     @staticmethod
     def ends_epoch(entry: Entry) -> bool:
-        """Whether nothing may be ordered behind `entry`. What was decided was acceptable to an honest quorum."""
+        """Return whether `entry` ends its epoch. The kind is enough, since a quorum validates any committed entry."""
         return entry.kind in ENDS_EPOCH
 
     def move_base(self, certificate: Certificate) -> None:
@@ -297,15 +297,15 @@ class BftState:
     # -- snapshots and recovery ------------------------------------------------------------------------------------
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
-        """Before `start`: the log of this epoch goes on behind a checkpoint whose last entry is of view `term`."""
+        """Continue the log from a checkpoint whose last entry is from view `term`. Call this before `start`."""
         if index > self.committed_height:
             self.move_base_to(index, term, digest)
             self.restore_view(term)
 
     def live_records(self) -> tuple[bytes, ...]:
-        """What this core still needs of the durable log, as records to stand behind a checkpoint: its promises (R7).
+        """Return the records that this core still needs in the durable log after a checkpoint: its votes (R7).
 
-        Read back in this order, after the records of what is decided, they make a core that contradicts none of them.
+        Replaying them in order, after the committed entries, rebuilds a core that contradicts none of those votes.
         """
         number, witness = self.epoch.number, self.witness
         records: list[Record] = [ViewRecord(number, witness, self.view, self.finalize_top, self.voted_in_view)]
@@ -334,7 +334,7 @@ class BftState:
         ]
 
     def restore(self, record: Record) -> Sequence[Committed]:
-        """Take a record of this node's log; what it shows to be decided."""
+        """Replay a record of the durable log, and return the entries that it commits."""
         match record:
             case BlockRecord(_, _, parent, entry, signature):
                 digest = entry_digest(parent, entry)
@@ -363,7 +363,7 @@ class BftState:
         return BlockRecord(self.epoch.number, self.witness, block.parent, block.entry)
 
     def _restored_block(self, entry: Entry, parent: bytes, digest: bytes, signature: bytes) -> Block:
-        # Only the leader's own blocks can be proposed again: others' signatures are kept on the fast path only.
+        # Only this node's own blocks can be proposed again: other leaders' signatures are stored on the fast path only.
         leader = self.leader_of(entry.term)
         message = Propose(
             self.epoch.number, entry.term, entry.index, parent, entry.kind, entry.payload, leader, signature

@@ -27,7 +27,7 @@ VIEWS_AHEAD = 64
 
 
 class BftViews:
-    """Watches the leader, and leaves its view."""
+    """Monitors the leader with timeouts, and carries out view changes."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class BftViews:
         out: Outbox,
         go_on: Callable[[float], None],
     ) -> None:
-        """`go_on(now)` votes and proposes: another view runs, or more is known of why it may begin where it does."""
+        """`go_on(now)` resumes voting and proposing. It is called after a view change or a new NULLIFY vote."""
         self._state = state
         self._proofs = proofs
         self._sign = sign
@@ -60,11 +60,11 @@ class BftViews:
     # -- timers -------------------------------------------------------------------------------------------------------
 
     def _stretch(self) -> float:
-        """Timeouts double with every view that decided nothing, so that some view is long enough at last."""
+        """Return the timeout multiplier. It doubles with each view without a commit, until a view lasts long enough."""
         return float(2 ** min(self._barren_views, 6))
 
     def _stuck_at(self) -> float | None:
-        """When what is under way has taken too long."""
+        """Return when the pending work times out, or None if nothing is pending."""
         if self._waiting_since is None:
             return None
         settings = self._settings
@@ -72,10 +72,10 @@ class BftViews:
         return self._waiting_since + patience
 
     def _ignored_at(self) -> float | None:
-        """When the oldest of what is wanted has waited too long, whatever else was decided meanwhile.
+        """Return when the oldest expected content times out, regardless of other commits; None if there is none.
 
-        Each one has this time from when those before it are decided (PBFT §4.4): so a long queue costs an honest
-        leader nothing. The time doubles with every view in a row that was left for this.
+        Each content's timer starts when those before it are committed (PBFT §4.4), so a long queue does not penalise an
+        honest leader. The timeout doubles with each consecutive view that was abandoned for this reason.
         """
         if self._oldest is None:
             return None
@@ -84,7 +84,7 @@ class BftViews:
         return self._oldest_since + min(settings.progress_timeout_s * stretch, settings.progress_timeout_max_s)
 
     def _silent_at(self) -> float | None:
-        """When the leader has not been heard for too long; this node hears itself."""
+        """Return when the leader's silence times out, or None if this node is the leader."""
         if self._state.leader == self._state.node:
             return None
         settings = self._settings
@@ -92,17 +92,17 @@ class BftViews:
         return self._leader_heard_at + timeout
 
     def heard_leader(self, now: float) -> None:
-        """A sign of life."""
+        """Record a message from the leader."""
         self._leader_heard_at = now
 
     def decided(self) -> None:
-        """Something was decided: this view is long enough."""
+        """Reset the progress timers and their backoff after a commit."""
         self._barren_views = 0
         self._waiting_since = None
         self._resend_at = None
 
     def watch(self, now: float) -> None:
-        """Timers run while something is under way, and only then."""
+        """Start the progress and resend timers if work is pending; otherwise stop them."""
         if self._state.is_waiting or self._state.nullified:
             if self._waiting_since is None:
                 self._waiting_since = now
@@ -119,35 +119,35 @@ class BftViews:
             return
         idle_s = now - self._oldest_since if self._oldest is None else 0.0
         if idle_s > self._settings.progress_timeout_max_s or self._oldest is not None:
-            # Nobody was ignored for long, or who was is no longer.
+            # Reset the backoff: nothing has been pending for a long time, or the oldest content is done.
             self._ignoring_views = 0
         self._oldest, self._oldest_since = oldest, now
 
     def _deadlines(self) -> list[float]:
-        """When this node loses its patience with the leader."""
+        """Return the times at which this node will give up the current view."""
         if not self._state.voting or self._state.nullified:
             return []
         return [each for each in (self._silent_at(), self._stuck_at(), self._ignored_at()) if each is not None]
 
     def next_deadline(self) -> float | None:
-        """When `tick` or `repeats` is wanted next."""
+        """Return the time at which `tick` or `repeats` must be called next."""
         due = self._deadlines()
         if self._resend_at is not None:
             due.append(self._resend_at)
         return min(due, default=None)
 
     def tick(self, now: float) -> None:
-        """Give up the view of a leader that is silent, brings nothing to an end, or leaves out what is wanted."""
+        """Give up the view if its leader is silent, makes no progress, or omits an expected content."""
         ignored_at = self._ignored_at()
         if ignored_at is not None and now >= ignored_at:
-            # What was right when it came may be wrong by now, and then no leader proposes it.
+            # A content that was valid on arrival may be invalid by now, and then no leader would propose it.
             self._state.forget_unwanted()
             self._watch_oldest(now)
         if any(now >= each for each in self._deadlines()):
             self.nullify(now)
 
     def repeats(self, now: float) -> bool:
-        """Say again what may have been lost, where it is time; whether it was."""
+        """Rebroadcast messages that may have been lost if the resend timer is due, and return whether it was."""
         if self._resend_at is None or now < self._resend_at:
             return False
         self._resend_at = now + self._settings.resend_interval_s
@@ -157,7 +157,7 @@ class BftViews:
     # -- giving up a view ---------------------------------------------------------------------------------------------
 
     def nullify(self, now: float) -> None:
-        """R5."""
+        """Give up the current view by casting a NULLIFY vote (R5), unless this node already has or may not vote."""
         state = self._state
         if state.nullified or state.sealed or not state.voting:
             return
@@ -165,7 +165,7 @@ class BftViews:
         self._check_nullified(now)
 
     def _report(self) -> tuple[int, bytes]:
-        """The height and digest of this node's NULLIFY vote in the current view."""
+        """Return the height and digest for this node's NULLIFY vote in the current view."""
         return self._state.finalize_top + 1, NO_DIGEST
 
     def _cast_nullify(self, view: int, height: int, digest: bytes) -> None:
@@ -179,7 +179,7 @@ class BftViews:
         self._out.send_all(nullify_messages(state, vote))
 
     def on_nullify(self, sender: int, vote: Vote, now: float) -> None:
-        """A vote to give up a view, of whoever signed it, passed on by `sender`."""
+        """Handle a NULLIFY vote, which `sender` either cast or relayed."""
         state = self._state
         if vote.view < state.committed_view or vote.view > state.view + VIEWS_AHEAD:
             self.answer_laggard(sender, vote.view, now)
@@ -206,10 +206,10 @@ class BftViews:
         self._state.nullifications.add(vote)
 
     def _on_second_nullify(self, sender: int, vote: Vote, now: float) -> None:
-        """A voter's second NULLIFY of one view counts for nothing."""
+        """Ignore a voter's second NULLIFY in one view. The fast path overrides this."""
 
     def _check_nullified(self, now: float) -> None:
-        """f + 1 votes hold an honest one, and a leader may give itself up: join. A quorum of votes: the next view."""
+        """Enter the next view on a quorum of NULLIFY votes. Cast one too if the leader or f + 1 nodes have."""
         state = self._state
         highest = state.nullifications.highest_view_with(state.quorum)
         if highest is not None and highest >= state.view:
@@ -220,11 +220,11 @@ class BftViews:
             self.nullify(now)
 
     def enter(self, view: int, now: float) -> None:
-        """Leave every view below `view`; no effect where that is done."""
+        """Advance to `view`, nullifying the views that are left; do nothing if it has already been reached."""
         state = self._state
         if view <= state.view:
             return
-        # Without the votes of those that skip a view, a liar's vote could leave the next leader without grounds.
+        # Nullify skipped views too, or a Byzantine vote could leave the next leader unable to justify its first block.
         for left in range(max(state.view, view - VIEWS_AHEAD), view):
             if state.voting and state.nullifications.of(left, state.node) is None:
                 self._cast_nullify(left, *(self._report() if left == state.view else (0, NO_DIGEST)))
@@ -242,7 +242,7 @@ class BftViews:
     # -- peers that lag -----------------------------------------------------------------------------------------------
 
     def in_range(self, sender: int, view: int, height: int, now: float) -> bool:
-        """Whether a slot is worth keeping (a liar must not fill the memory); peers that lag get an answer."""
+        """Return whether a slot is close enough to store, which bounds memory. Also help `sender` if it lags."""
         state = self._state
         if height <= state.committed_height:
             if height < state.committed_height or view < state.view:
@@ -256,7 +256,7 @@ class BftViews:
         return state.first_view <= view <= state.view + VIEWS_AHEAD and view >= state.committed_view
 
     def answer_laggard(self, peer: int, view: int, now: float) -> None:
-        """Send what lets a peer leave an old view or height."""
+        """Send a lagging peer the messages that it needs to leave an old view or height, at a limited rate."""
         if now < self._answered_at.get(peer, float("-inf")) + self._settings.resend_interval_s / 2:
             return
         self._answered_at[peer] = now
@@ -264,21 +264,21 @@ class BftViews:
             self._out.send(peer, message)
 
 
-# What a replica of the Byzantine protocol says again, because it may have been lost and still matters.
+# Messages that a replica resends, because they may have been lost and are still needed.
 
 _HEIGHTS = 16
-"""How many heights, blocks and views one repetition covers."""
+"""Maximum number of heights, blocks or views that one resend covers."""
 
 
 def nullify_messages(state: BftState, vote: Vote) -> Iterator[ConsensusMessage]:
-    """This node's NULLIFY, and the notarization that the next leader may have to extend because of it (I5)."""
+    """Yield this node's NULLIFY `vote` and the notarization that the next leader may have to extend (I5)."""
     yield vote
     slot = state.slots.get((vote.view, vote.height - 1))
     if slot is not None and slot.notarization is not None:
         yield CertificateNotice(state.epoch.number, slot.notarization)
     block = state.blocks.get(vote.digest)
     for _ in range(_HEIGHTS):
-        # The fast path: what the vote reports, from the top down.
+        # Fast path only: the blocks that the vote reports, highest first.
         if block is None:
             break
         yield block.proposal
@@ -286,7 +286,7 @@ def nullify_messages(state: BftState, vote: Vote) -> Iterator[ConsensusMessage]:
 
 
 def for_everybody(state: BftState) -> Iterator[ConsensusMessage]:
-    """Own votes and certificates above the decided height, own NULLIFY votes, requests for blocks that never came."""
+    """Yield the messages to rebroadcast: own undecided votes, certificates, and requests for missing blocks."""
     first = max(state.committed_view, state.view - _HEIGHTS) if state.committed_view < state.view else state.view
     for view in range(first, state.view + 1):
         own = state.nullifications.of(view, state.node)
@@ -304,7 +304,7 @@ def for_everybody(state: BftState) -> Iterator[ConsensusMessage]:
 
 
 def for_laggard(state: BftState, view: int) -> Iterator[ConsensusMessage]:
-    """What lets a peer leave an old view or height."""
+    """Yield the certificate and NULLIFY votes that a peer in `view` needs to leave an old view or height."""
     if state.last_certificate is not None:
         yield CertificateNotice(state.epoch.number, state.last_certificate)
     for old in range(max(view, state.committed_view), state.view):
@@ -312,7 +312,7 @@ def for_laggard(state: BftState, view: int) -> Iterator[ConsensusMessage]:
 
 
 def for_fetch(state: BftState, request: FetchBlock) -> Iterator[ConsensusMessage]:
-    """The block that a peer asks for, with its proof where it is decided."""
+    """Yield the block that a peer requests, preceded by its certificate if it is committed."""
     block = state.blocks.get(request.digest)
     recent = state.recent.get(request.height)
     if block is not None:
@@ -341,7 +341,7 @@ def _slot_messages(state: BftState, slot: Slot) -> Iterator[ConsensusMessage]:
 
 
 def _grounds(state: BftState) -> Iterator[ConsensusMessage]:
-    """The votes and the notarization that entitle the first block of this leader's view (R3)."""
+    """Yield the NULLIFY votes and the notarization that justify the first block of the current view (R3)."""
     for view in range(max(state.committed_view, state.first_view), state.view):
         yield from state.nullifications.every(view)
     older = [certificate for certificate in state.notarized.values() if certificate.term < state.view]
@@ -350,7 +350,7 @@ def _grounds(state: BftState) -> Iterator[ConsensusMessage]:
 
 
 def _missing_blocks(state: BftState) -> list[tuple[int, bytes]]:
-    """Height and digest of blocks that certificates, votes or children name, and that never came; lowest first."""
+    """Return the (height, digest) of missing blocks that certificates, votes or children refer to, lowest first."""
     sought: dict[bytes, int] = {}
     for slot in state.slots.values():
         for certificate in (slot.notarization, slot.finalization):

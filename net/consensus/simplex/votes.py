@@ -1,4 +1,4 @@
-"""Votes of the Byzantine protocol: tallies per slot, and the record of who gave up which view from which height."""
+"""Votes of the Byzantine protocol: tallies per slot, NULLIFY votes per view, and proofs of contradictory votes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from net.messages import Certificate, Entry, Phase, Propose, Vote
 
 @dataclass(slots=True)
 class Block:
-    """A proposed block: its content, its parent's digest, and the proposal to pass on."""
+    """A proposed block: its entry, its parent's digest, and the original proposal for relaying."""
 
     entry: Entry
     parent: bytes
@@ -31,7 +31,7 @@ class Tally:
     accused: set[int] = field(default_factory=set)
 
     def add(self, voter: int, digest: bytes, signature: bytes) -> int:
-        """Count a vote; how many the digest now has."""
+        """Count a vote, and return the number of votes for `digest`."""
         self.digest_of[voter] = digest
         votes = self.signatures.setdefault(digest, {})
         votes[voter] = signature
@@ -40,7 +40,10 @@ class Tally:
 
 @dataclass(slots=True)
 class Slot:
-    """One height of one view. `voted` and `finalize_voted` are this node's own votes: they never change."""
+    """The votes and certificates for one height in one view.
+
+    `voted` and `finalize_voted` are the digests that this node voted for; once set, they never change.
+    """
 
     view: int
     height: int
@@ -52,16 +55,16 @@ class Slot:
     finalization: Certificate | None = None
     fast: Tally = field(default_factory=Tally)
     late: dict[tuple[Phase, int], Vote] = field(default_factory=dict)
-    """Each voter's first vote past the quorum, unverified: with a second one it proves a lie."""
+    """Each voter's first vote that arrived after the quorum, unverified. It is kept to detect equivocation."""
 
     def tally(self, phase: Phase) -> Tally:
-        """The votes of NOTARIZE, FINALIZE or FAST."""
+        """Return the tally for `phase`: NOTARIZE, FINALIZE or FAST."""
         if phase is Phase.NOTARIZE:
             return self.notarize
         return self.finalize if phase is Phase.FINALIZE else self.fast
 
     def other_vote(self, vote: Vote) -> Vote | None:
-        """A vote of the same voter and phase for another digest; None where none is kept."""
+        """Return a stored vote with the same voter and phase as `vote` but a different digest, or None."""
         tally = self.tally(vote.phase)
         counted = tally.digest_of.get(vote.voter)
         if counted is not None and counted != vote.digest:
@@ -71,7 +74,7 @@ class Slot:
 
 
 NO_SLOT: Final = Slot(-1, -1)
-"""To look into where there is none; nothing is ever put into it."""
+"""An empty placeholder for lookups of a missing slot. It must never be modified."""
 
 
 class Nullifications:
@@ -92,7 +95,7 @@ class Nullifications:
         return list(self._votes.get(view, {}).values())
 
     def add_other(self, vote: Vote, most: int) -> bool:
-        """Keep a vote of one who signed another in that view: somebody may stand on it. At most `most` a view."""
+        """Store an equivocating voter's extra vote, which a peer may rely on; return False if known or over `most`."""
         others = self._others.setdefault(vote.view, [])
         if vote in others or len(others) >= most:
             return False
@@ -100,7 +103,7 @@ class Nullifications:
         return True
 
     def every(self, view: int) -> list[Vote]:
-        """All votes of `view`, a liar's second ones included."""
+        """Return all votes of `view`, including the extra votes of equivocating nodes."""
         return [*self._votes.get(view, {}).values(), *self._others.get(view, ())]
 
     @property
@@ -108,23 +111,23 @@ class Nullifications:
         return sorted(self._votes)
 
     def reports(self) -> list[Vote]:
-        """The votes that name a block (`net.consensus.simplex.fast_path`)."""
+        """Return the votes that refer to a block (`net.consensus.simplex.fast_path`)."""
         return [vote for view in self._votes for vote in self.every(view) if any(vote.digest)]
 
     def all_of(self, voter: int) -> list[Vote]:
-        """The votes of `voter` in every view that is kept."""
+        """Return the votes of `voter` in all retained views."""
         return [votes[voter] for votes in self._votes.values() if voter in votes]
 
     def count(self, view: int) -> int:
         return len(self._votes.get(view, {}))
 
     def lowest_height(self, view: int) -> int | None:
-        """The lowest height from which on a quorum gave up `view`; None without a quorum."""
+        """Return the lowest height from which a quorum gave up `view`, or None without a quorum."""
         heights = sorted(vote.height for vote in self._votes.get(view, {}).values())
         return heights[self._quorum - 1] if len(heights) >= self._quorum else None
 
     def gives_up(self, view: int, height: int) -> bool:
-        """Whether a quorum gave up every height from `height` on in `view`: nothing there can be finalized any more."""
+        """Return whether a quorum gave up all heights from `height` on in `view`, so none of them can be finalized."""
         lowest = self.lowest_height(view)
         return lowest is not None and lowest <= height
 
@@ -138,22 +141,21 @@ class Nullifications:
             self._others.pop(old, None)
 
 
-# Proof that a node lied: two votes, both signed by it, that no honest node signs both of.
-#
-# Anybody who has the node's public key can check it, now or later: a proof carries the context that its votes were
-# signed in, and needs no trust in who passed it on.
+# Proof of equivocation: two votes by one node, of which an honest node would sign at most one.
+# Anybody with the node's public key can verify it at any time. A proof includes the context in which its votes were
+# signed, so the node that relays it need not be trusted.
 
 PROOFS_PER_CULPRIT_MAX = 16
-"""More of one epoch are worth nobody's time: it is known to lie."""
+"""Limit on the proofs kept per culprit and epoch; more would add nothing."""
 
 
 class EvidenceError(ValueError):
-    """The votes prove nothing; the text says why."""
+    """The votes do not prove equivocation; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Contradiction:
-    """`first` and `second` are votes of one node, signed in the epoch that `context` names."""
+    """Two contradictory votes by one node, signed in the epoch that `context` identifies."""
 
     context: bytes
     first: Vote
@@ -165,17 +167,17 @@ class Contradiction:
 
     @property
     def reason(self) -> str:
-        """In words."""
+        """A human-readable description of the contradiction."""
         first = self.first
         if first.phase is Phase.NULLIFY:
             return f"signed two NULLIFY votes in view {first.view}"
         return f"signed two {first.phase.name} votes in view {first.view} at height {first.height}"
 
     def check(self, verifier: Verifier) -> None:
-        """Raise `EvidenceError` unless both votes are signed and contradict each other (rules R1 and R5 of
-        `net.consensus.simplex.core`).
+        """Raise `EvidenceError` unless both votes are validly signed and contradict each other.
 
-        A FINALIZE vote in a view that its voter gave up proves nothing: what is decided already it may confirm (R6).
+        See rules R1 and R5 of `net.consensus.simplex.core`. A FINALIZE vote in a view that its voter gave up is no
+        contradiction, because a node may confirm a block that is already decided (R6).
         """
         first, second = self.first, self.second
         if first.voter != second.voter or first.view != second.view:
@@ -192,13 +194,13 @@ class Contradiction:
                 raise EvidenceError(f"invalid evidence of double voting: a vote is not signed by node {vote.voter}")
 
     def encode(self) -> bytes:
-        """The bytes to keep."""
+        """Serialise the proof for storage."""
         packed: bytes = msgpack.packb((1, self.context, _fields(self.first), _fields(self.second)))
         return packed
 
 
 def decode_contradiction(data: bytes) -> Contradiction:
-    """Undo `Contradiction.encode`; raises `EvidenceError`."""
+    """Decode the result of `Contradiction.encode`; raise `EvidenceError` if it is malformed."""
     try:
         version, context, first, second = msgpack.unpackb(data, use_list=False)
         if version != 1 or type(context) is not bytes:

@@ -1,5 +1,4 @@
-"""Byzantine agreement: proposing, voting and making certificates (R1, R2, R4, R7 and R8 of
-`net.consensus.simplex.core`)."""
+"""Byzantine agreement: proposals, votes and certificates (R1, R2, R4, R7 and R8 of `net.consensus.simplex.core`)."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ from net.storage.records import CertificateRecord, ViewRecord, VoteRecord
 
 
 class BftVoting:
-    """Proposes and votes, and makes certificates of the votes of all."""
+    """Proposes blocks, casts this node's votes, and builds certificates from the votes of all nodes."""
 
     def __init__(
         self,
@@ -40,7 +39,7 @@ class BftVoting:
         out: Outbox,
         on_certificate: Callable[[Slot, Certificate, float], None],
     ) -> None:
-        """`on_certificate(slot, certificate, now)` is told of each that is made here."""
+        """`on_certificate(slot, certificate, now)` is called for each certificate that this node builds."""
         self._state = state
         self._views = views
         self._proofs = proofs
@@ -52,7 +51,7 @@ class BftVoting:
         self._held_back: list[Certificate] = []
         self._leads_on_disk = -1
         self.relay_at: float | None = None
-        """When certificates that wait for a proposal to ride with go alone."""
+        """When to send the held certificates on their own, if no proposal has been sent by then."""
 
     def go_on(self, now: float) -> None:
         """Vote and propose, as far as the rules allow now."""
@@ -62,7 +61,7 @@ class BftVoting:
     # -- proposing ----------------------------------------------------------------------------------------------------
 
     def propose_where_possible(self, now: float) -> None:
-        """Propose what waits where this node leads, as far as the window allows."""
+        """As the leader, propose the queued contents, as far as the window allows."""
         state = self._state
         if state.leader != state.node or state.nullified or state.sealed or not state.voting:
             return
@@ -72,7 +71,7 @@ class BftVoting:
                 return
             state.tip = start
             if not state.in_first_view and state.committed_view < state.view:
-                # A blank block of the own view decides, with itself, what was notarized before.
+                # Committing an empty block in this view also commits the blocks notarized in earlier views.
                 self._propose_block(EntryKind.NOOP, b"", now)
         while state.queue and state.tip[0] < state.committed_height + self._settings.bft_window:
             parent = state.blocks.get(state.tip[1])
@@ -81,7 +80,7 @@ class BftVoting:
             self._propose_block(*self._next_content(), now)
 
     def _next_content(self) -> Content:
-        """The oldest of what waits, or a batch of the oldest; the witness log certifies payloads one by one."""
+        """Pop the oldest queued content, or a batch of the oldest. The witness log never batches."""
         state = self._state
         most = 1 if state.witness else self._settings.batch_payloads
         waiting = [state.queue[at] for at in range(min(most, len(state.queue)))]
@@ -111,15 +110,17 @@ class BftVoting:
         self._vote_for_own(slot, block, signature, now)
 
     def _vote_for_own(self, slot: Slot, block: Block, signature: bytes, now: float) -> None:
-        """The leader's signature on the proposal is its NOTARIZE vote. It leaves, and counts, before it is on disk: a
-        leader that forgot it leads no more (R8). It gets there with the leader's FINALIZE vote at the latest.
+        """Count the leader's signature on its proposal as its NOTARIZE vote, without waiting for a sync.
+
+        This is safe because a restarted leader gives up its view (R8). The vote is synced with the leader's FINALIZE
+        vote at the latest.
         """
         state = self._state
         self._cast(slot, Phase.NOTARIZE, block.digest, signature, block, sync=False)
         self._count(slot, Phase.NOTARIZE, block.digest, state.node, signature, now)
 
     def on_propose(self, sender: int, message: Propose, now: float) -> Slot | None:
-        """A block comes, from its leader or passed on; its slot where it is kept, for certificates may wait for it."""
+        """Store a direct or relayed proposal and return its slot, or return None if the proposal is dropped."""
         state = self._state
         if message.leader != state.leader_of(message.view) or not self._views.in_range(
             sender, message.view, message.height, now
@@ -129,7 +130,7 @@ class BftVoting:
         digest = entry_digest(message.parent, entry)
         if digest in state.blocks:
             return None
-        # A slot comes into being with the first thing in it that is proven: strangers' bytes leave no trace.
+        # Create the slot only after verification, so that unauthenticated messages use no memory.
         known = state.slots.get((message.view, message.height), NO_SLOT)
         sought = state.is_sought(known, digest)
         if not sought and not state.has_room(message):
@@ -143,7 +144,7 @@ class BftVoting:
         slot = state.slot(message.view, message.height)
         other = slot.notarize.digest_of.get(message.leader, digest) != digest
         if other and not sought:
-            # A second proposal is kept only where others have voted for it, so that a liar cannot fill the memory.
+            # Keep a second proposal only if others voted for it, so that a Byzantine leader cannot fill the memory.
             self._accuse(slot, Phase.NOTARIZE, message.leader, digest, message.signature, now)
             return None
         state.blocks[digest] = Block(entry, message.parent, digest, message)
@@ -184,7 +185,7 @@ class BftVoting:
         self._count(slot, state.vote_phase, block.digest, state.node, signature, now)
 
     def finalize(self, slot: Slot, digest: bytes, now: float) -> None:
-        """FINALIZE-vote, where that was not done and is of use."""
+        """FINALIZE-vote for `digest`, unless this node already has, may not vote, or the slot is finalized."""
         state = self._state
         if slot.finalization is not None or slot.finalize_voted is not None or not state.voting:
             return
@@ -198,7 +199,7 @@ class BftVoting:
     def _cast(
         self, slot: Slot, phase: Phase, digest: bytes, signature: bytes, block: Block | None, sync: bool = True
     ) -> None:
-        """Bind this node to a vote: remember it and put it on disk, before it leaves (R7)."""
+        """Record this node's vote and persist it, which must happen before it is sent (R7)."""
         state = self._state
         if block is not None and not block.persisted:
             block.persisted = True
@@ -208,10 +209,10 @@ class BftVoting:
         self._out.persist(vote, sync)
 
     def _tell_vote(self, phase: Phase, view: int, height: int, digest: bytes, signature: bytes) -> None:
-        """A vote leaves: to the leader who makes certificates of it, or to everybody.
+        """Send a vote to the leader, which builds the certificate, or to all peers if votes are not relayed.
 
-        That is a matter of progress alone: a certificate proves itself, and what a leader keeps to itself everybody
-        says again to all (`for_everybody`), before the view's patience ends.
+        The choice affects only liveness. A certificate is self-verifying, and if the leader withholds it, every node
+        rebroadcasts its vote (`for_everybody`) before the view times out.
         """
         state = self._state
         vote = Vote(state.epoch.number, phase, view, height, digest, state.node, signature)
@@ -221,9 +222,9 @@ class BftVoting:
             self._out.send(state.leader, vote)
 
     def _relay(self, certificate: Certificate, now: float) -> None:
-        """This node leads and has made a certificate of the votes that it got; everybody waits for it.
+        """As the leader, broadcast a certificate built from the replicas' votes.
 
-        A finalization rides with the next proposal, and goes alone where none comes soon.
+        A notarization is sent at once. A finalization is sent with the next proposal, or alone after a short delay.
         """
         state = self._state
         if not self._settings.relay_votes or state.leader != state.node or certificate.term != state.view:
@@ -235,7 +236,7 @@ class BftVoting:
             self.relay_at = now + self._settings.commit_push_delay_s
 
     def relay_held_back(self) -> None:
-        """Send the certificates that waited to all."""
+        """Broadcast the held certificates."""
         state = self._state
         self.relay_at = None
         held, self._held_back = self._held_back, []
@@ -243,7 +244,7 @@ class BftVoting:
             self._out.send_all([CertificateNotice(state.epoch.number, certificate)])
 
     def on_vote(self, sender: int, vote: Vote, now: float) -> None:
-        """A vote of whoever signed it, passed on by `sender`."""
+        """Handle a vote, which `sender` either cast or relayed."""
         state = self._state
         if not self._verifier.knows(vote.voter):
             return
@@ -259,7 +260,7 @@ class BftVoting:
         done = known.notarization if vote.phase is Phase.NOTARIZE else known.finalization
         before = known.tally(vote.phase).digest_of.get(vote.voter)
         if before == vote.digest or (before is None and done is not None and done.digest == vote.digest):
-            # Votes past the quorum stay unverified.
+            # Votes that arrive after the quorum are not verified.
             self._keep_late(known, sender, vote)
             return
         said = signed_bytes(state.context, vote.phase, vote.view, vote.height, vote.digest)
@@ -276,8 +277,9 @@ class BftVoting:
         self._count(slot, vote.phase, vote.digest, vote.voter, vote.signature, now)
 
     def _keep_late(self, slot: Slot | None, sender: int, vote: Vote) -> None:
-        """A vote that changes nothing any more still shows a lie where its voter signed another one: else whoever votes
-        last may sign what it likes. It is verified only then, and only what comes from the voter itself is kept.
+        """Check a vote that is no longer needed for equivocation; otherwise the last voter could sign anything.
+
+        Only votes sent by the voter itself are kept, and they are verified only if they conflict with another vote.
         """
         state = self._state
         if slot is None or sender != vote.voter:
@@ -295,7 +297,7 @@ class BftVoting:
         self._proofs.add(contradiction)
 
     def _accuse(self, slot: Slot, phase: Phase, culprit: int, digest: bytes, signature: bytes, now: float) -> None:
-        """Two signed votes of one node in one slot: proof that it lies. A lying leader loses its view."""
+        """Record the proof that `culprit` signed two digests in one slot. If it is the leader, give up its view."""
         state = self._state
         tally = slot.tally(phase)
         if culprit in tally.accused:
@@ -317,7 +319,7 @@ class BftVoting:
             self.check_quorums(slot, now)
 
     def check_quorums(self, slot: Slot, now: float) -> None:
-        """Form the certificates that the slot's votes allow; the block must be known, for its parent."""
+        """Build the certificates for which `slot` has a quorum. The block must be known, since they name its parent."""
         state = self._state
         if slot.notarization is None and (made := state.certificate(slot, Phase.NOTARIZE, slot.notarize)):
             self._relay(made, now)
