@@ -1,4 +1,4 @@
-"""How nodes agree: messages, codecs, QUIC transport, Raft, Byzantine consensus, identity. Knows no trading."""
+"""Messages, codecs, QUIC transport, Raft, Byzantine consensus and identity. Independent of trading."""
 
 from net.former_names import ELSEWHERE, MOVED, install
 

@@ -21,7 +21,7 @@ KIB: Final = 1 << 10
 MIB: Final = 1 << 20
 NESTING_MAX: Final = 64
 DIGITS_MAX: Final = 100
-"""Digits of an integer: enough for 256 bits, and few enough that conversion to a float cannot overflow."""
+"""Maximum digits of an integer: enough for 256 bits, and few enough that conversion to a float cannot overflow."""
 PIPE_WAIT_S: Final = 10.0
 """Time within which a pipe or a device must reach its end."""
 

@@ -1,8 +1,8 @@
-"""Keeps programs working that were written against release 0.1: import paths, moved methods and argument order.
+"""Compatibility with programs written for release 0.1: import paths, moved methods and argument order.
 
-A program written against that release imports `core.live` or `net.raft`. One finder, asked only after Python's own,
-knows where each module went, and answers with the very same module object. Where a module was divided, or a name had
-to change because two modules became one, the old path is a small module that hands on each name from where it is now.
+Such a program imports `core.live` or `net.raft`. An import finder, which runs after Python's own, maps each old path to
+the current module and returns the same module object. If a module was split, or a name changed because two modules were
+merged, the old path is a small module that forwards each name to its current location.
 """
 
 from __future__ import annotations
@@ -81,14 +81,14 @@ MOVED: Final = {
     "net.udp": "net.transport.udp",
     "net.wire.entry_columns": "net.wire.capnp_columns",
 }
-"""Old path of a module, and its path of today."""
+"""The current path of each moved module, keyed by its old path."""
 
 ELSEWHERE: Final[dict[str, dict[str, str]]] = {
     "net.link": {
         "Refusal": "net.transport.link.HandshakeRefusal",
     },
     "net.bft": {"SafetyViolation": "net.consensus.simplex.deciding.SafetyViolation"},
-    # Ancestors of the two cores, which are made of parts today: whoever asks whether a core is one still hears yes.
+    # The former base classes map to the cores themselves, so that `isinstance` checks on a core still succeed.
     "net.bft_state": {"BftState": "net.consensus.simplex.core.BftCore"},
     "net.bft_views": {"BftViews": "net.consensus.simplex.core.BftCore"},
     "net.bft_voting": {"BftVoting": "net.consensus.simplex.core.BftCore"},
@@ -96,7 +96,7 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
     "net.raft_leader": {"RaftLeader": "net.consensus.raft.core.RaftCore"},
     "net.raft_state": {"RaftState": "net.consensus.raft.core.RaftCore"},
 }
-"""Names that went elsewhere than their module."""
+"""Names that did not move with their module: the current dotted path, keyed by old module path and name."""
 
 
 class _Forwarding(ModuleType):
@@ -107,11 +107,12 @@ class _Forwarding(ModuleType):
 
 
 class FormerNames:
-    """A finder and loader (`importlib.abc`) for the modules of one table."""
+    """An import finder and loader (`importlib.abc`) for one table of moved modules."""
 
     def __init__(self, moved: Mapping[str, str], elsewhere: Mapping[str, Mapping[str, str]]) -> None:
-        """moved: a module's old path and its new one. elsewhere: of an old path, the names that its new module does not
-        have under that name, each with its module and name of today.
+        """`moved` maps old module paths to current ones.
+
+        `elsewhere` maps an old module path to the names that the current module lacks, each with its full current path.
         """
         self._moved = moved
         self._elsewhere = elsewhere
@@ -129,7 +130,7 @@ class FormerNames:
         return ModuleSpec(name, self, origin=origin, is_package=name in self._packages)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """The module of today; or one that forwards, where names went elsewhere or old paths lie below it."""
+        """Return the current module, or a forwarding module if names moved elsewhere or the old path is a package."""
         if spec.name in self._elsewhere or spec.name in self._packages:
             forwarding = _Forwarding(spec.name)
             forwarding.__dict__["__getattr__"] = forward(self._moved[spec.name], self._elsewhere.get(spec.name))
@@ -139,19 +140,19 @@ class FormerNames:
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Nothing is left to run. The import system has just put the old path's spec on the module: undo that."""
+        """Restore the module's own `__spec__`, which the import system has replaced with that of the old path."""
         spec = module.__spec__
         if spec is not None and spec.name in self._own_specs:
             module.__spec__ = self._own_specs.pop(spec.name)
 
     def get_code(self, name: str) -> CodeType | None:
-        """For `python -m` with an old path."""
+        """Return the current module's code, so that `python -m` works with an old path."""
         spec = find_spec(self._moved[name])
         return None if spec is None or spec.loader is None else spec.loader.get_code(spec.name)  # type: ignore[attr-defined]
 
 
 def forward(module: str, elsewhere: Mapping[str, str] | None = None) -> Callable[[str], Any]:
-    """A module's `__getattr__` (PEP 562) that hands on the names of `module`, loaded when the first is asked for."""
+    """Return a module `__getattr__` (PEP 562) that forwards names to `module`, which is imported on first use."""
     others: Final = elsewhere or {}
 
     def look_up(name: str) -> Any:
@@ -164,7 +165,7 @@ def forward(module: str, elsewhere: Mapping[str, str] | None = None) -> Callable
 
 
 def install(moved: Mapping[str, str], elsewhere: Mapping[str, Mapping[str, str]]) -> None:
-    """Have imports of this process find these, behind everything that Python finds by itself."""
+    """Make the old paths in these tables importable, with lower priority than Python's own finders."""
     sys.meta_path.append(FormerNames(moved, elsewhere))
 
 

@@ -1,8 +1,8 @@
-"""Dataclasses that are frozen for the type checker alone.
+"""Dataclasses that are frozen only for the type checker.
 
-Python makes an instance of a frozen dataclass five times as slowly as one of another: it checks each field that it
-sets. A swarm makes thousands in a cycle. So the modules whose classes are made most take `dataclass` from here: mypy
-refuses an assignment to a field as before, and at run time there is no check.
+Creating an instance of a frozen dataclass is five times slower than of a plain one, because Python checks each field as
+it is set, and a swarm creates thousands per cycle. Modules with frequently created classes therefore import `dataclass`
+from here: mypy still rejects an assignment to a field, but there is no check at run time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Who a process is: one Ed25519 key, and the roster of everybody's public keys.
+"""Process identities: one Ed25519 key per process, and the roster of all members' public keys.
 
-The same key signs votes (PyNaCl signs in 20 µs and verifies in 54, qh3 in half of that) and carries the self-signed
-certificate of TLS 1.3 (cryptography, which aioquic wants). A certificate proves nothing here but the possession of the
-key: peers are pinned by public key, never by name, date or issuer.
+The same key signs votes and the self-signed TLS 1.3 certificate. Votes use PyNaCl (20 µs to sign, 54 µs to verify) or
+qh3 (half of that); the certificate uses `cryptography`, which aioquic requires. A certificate proves only possession of
+the key: peers are pinned by public key, never by name, date or issuer.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ from net.storage.files import sync_file, sync_folder
 
 ROLES: Final = ("node", "gateway", "operator", "observer")
 MONITOR_ROLES: Final = ("operator", "observer")
-"""Who only dials: an operator may change the swarm, an observer looks on."""
+"""The roles that connect to others but never listen. An operator may change the swarm; an observer only watches."""
 
 PUBLIC_KEY_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
 ID_MAX: Final = 2**32 - 1
 ROSTER_BYTES_MAX: Final = 256 * KIB
-"""About 1,500 members."""
+"""Size limit of a roster file, enough for about 1,500 members."""
 KEY_FILE_BYTES_MAX: Final = 64 * KIB
 SEATS: Final = 8
-"""Links that one operator's or observer's key may have to a member at once, such as a monitor and a command."""
+"""Simultaneous links ("seats") that one operator or observer may have to a member, such as a monitor and a command."""
 SEAT_STRIDE: Final = 2**20
-"""The link in seat k has the id of its key's member plus k times this."""
+"""Offset between the peer ids of seats: the link in seat k has the id `member id + k * SEAT_STRIDE`."""
 
 
 def member_id(peer: int) -> int:
@@ -57,27 +57,27 @@ def member_id(peer: int) -> int:
 
 
 class IdentityError(ValueError):
-    """A key file or roster is unusable; the text says which, why, and what to do."""
+    """A key file or roster is unusable; the message says which, why, and what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """This process: its id in the roster and its signing key (Ed25519, RFC 8032)."""
+    """This process's roster id and signing key (Ed25519, RFC 8032)."""
 
     id: int
     signing_key: SigningKey
 
     @classmethod
     def generate(cls, identity_id: int) -> Identity:
-        """A fresh key from the operating system's randomness, kept nowhere."""
+        """Return an identity with a new random key, which is not saved."""
         return cls(identity_id, SigningKey.generate())
 
     @classmethod
     def load_or_create(cls, path: Path, identity_id: int) -> Identity:
-        """The key in `path` (PEM, PKCS #8), made on the first start with mode 0600.
+        """Load the key in `path` (PEM, PKCS #8), creating the file with mode 0600 if it does not exist.
 
-        Two processes that start at once agree on one key: the file appears whole or not at all, and the first wins.
-        Raises IdentityError when the file is readable by others or holds no Ed25519 key.
+        The file is created atomically and never replaced, so two processes that start at once get the same key. Raises
+        IdentityError if the file is accessible to other users or holds no Ed25519 key.
         """
         if not path.exists():
             _create_key_file(path, SigningKey.generate())
@@ -85,16 +85,16 @@ class Identity:
 
     @classmethod
     def load(cls, path: Path, identity_id: int) -> Identity:
-        """Return the key in `path`. Raises IdentityError as `load_or_create`, and if there is no such file."""
+        """Load the key in `path`. Raise IdentityError if the file is missing, unprotected or holds no Ed25519 key."""
         return cls(identity_id, _read_key_file(path))
 
     @property
     def public_key(self) -> bytes:
-        """32 bytes."""
+        """The 32-byte Ed25519 public key."""
         return bytes(self.signing_key.verify_key)
 
     def sign(self, data: bytes) -> bytes:
-        """64 bytes: the Ed25519 signature of `data`."""
+        """Return the 64-byte Ed25519 signature of `data`."""
         return quick_signature(bytes(self.signing_key), data) or self.signing_key.sign(data).signature
 
     def __repr__(self) -> str:
@@ -102,9 +102,9 @@ class Identity:
 
 
 def verify_signature(public_key: bytes, data: bytes, signature: bytes) -> bool:
-    """Whether `signature` (64 bytes) over `data` was made by the owner of `public_key` (32 bytes).
+    """Return whether `signature` (64 bytes) over `data` was made by the owner of `public_key` (32 bytes).
 
-    Anything of another length is simply not valid.
+    A key or signature of any other length gives False.
     """
     if len(public_key) != PUBLIC_KEY_BYTES or len(signature) != SIGNATURE_BYTES:
         return False
@@ -117,20 +117,19 @@ def verify_signature(public_key: bytes, data: bytes, signature: bytes) -> bool:
     return True
 
 
-# Signatures by qh3's library, where the extra `fast` is installed: in half the time of libsodium, or less.
-#
-# Both make the same signatures. But they disagree about a few that only a liar makes, and replicas must agree about
-# each certificate. So libsodium has the last word: it accepts whatever is accepted here, and what is not accepted here
-# it judges itself.
+# Signatures with qh3, if the extra `fast` is installed. It takes at most half the time of libsodium.
+# Both libraries produce the same signatures, but they disagree on the validity of a few maliciously crafted ones, and
+# replicas must agree on every certificate. So libsodium is authoritative: qh3 accepts only signatures that libsodium
+# would accept too, and all others are passed to libsodium.
 
 QH3_SERIES: Final = "2.1."
-"""Versions of qh3 whose private parts this module and `net/transport/qh3_connection.py` know: the extra `fast`."""
+"""The qh3 versions (extra `fast`) whose private API this module and `net/transport/qh3_connection.py` support."""
 
 _KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
 _SEED_HEAD: Final = bytes.fromhex("302e020100300506032b657004220420")
-"""What comes before the 32 bytes of a public and of a private key in their files (RFC 8410)."""
+"""The DER prefixes that precede the 32 bytes of a public key and of a private key (RFC 8410)."""
 _ED25519: Final = 0x0807
-"""This kind of signature in TLS (RFC 8446 §4.2.3)."""
+"""The TLS signature scheme code of Ed25519 (RFC 8446 §4.2.3)."""
 _PRIME: Final = 2**255 - 19
 _ORDER_8: Final = 0x05FC536D880238B13933C6D305ACDFD5F098EFF289F4C345B027B2C28F95E826
 _SMALL_ORDER: Final = frozenset((0, 1, _PRIME - 1, _ORDER_8, _PRIME - _ORDER_8))
@@ -139,7 +138,7 @@ _SMALL_ORDER: Final = frozenset((0, 1, _PRIME - 1, _ORDER_8, _PRIME - _ORDER_8))
 
 @cache
 def _library() -> ModuleType | None:
-    """Loaded when it is first wanted: that takes 40 ms."""
+    """Import qh3's crypto module on first use, which takes 40 ms; return None without a supported version."""
     try:
         known = version("qh3").startswith(QH3_SERIES)
     except PackageNotFoundError:
@@ -148,7 +147,7 @@ def _library() -> ModuleType | None:
 
 
 def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
-    """Whether `signature` (64 bytes) over `data` is valid beyond doubt. False says nothing."""
+    """Return True if qh3 shows that `signature` (64 bytes) over `data` is valid. False is inconclusive."""
     library: Any = _library()
     if library is None or not (_is_beyond_doubt(signature[:32]) and _is_beyond_doubt(public_key)):
         return False
@@ -160,13 +159,13 @@ def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
 
 
 def _is_beyond_doubt(point: bytes) -> bool:
-    """Whether libsodium takes this point (32 bytes) in a key or a signature."""
+    """Return whether libsodium accepts this 32-byte curve point in a key or a signature."""
     y = int.from_bytes(point, "little") & (1 << 255) - 1
     return y < _PRIME and y not in _SMALL_ORDER
 
 
 def quick_signature(seed: bytes, data: bytes) -> bytes | None:
-    """The signature over `data` by the private key of `seed` (32 bytes); None where qh3 is not installed."""
+    """Sign `data` with qh3, using the private key of the 32-byte `seed`; return None if qh3 is not installed."""
     key = _private_key(seed)
     return None if key is None else key.sign(data)
 
@@ -178,7 +177,7 @@ def _private_key(seed: bytes) -> Any:
 
 
 def self_signed_certificate(identity: Identity) -> tuple[x509.Certificate, Ed25519PrivateKey]:
-    """A certificate over the identity's own key, with that key as TLS wants it."""
+    """Return a self-signed X.509 certificate for the identity's key, and that key in the form that TLS needs."""
     key = Ed25519PrivateKey.from_private_bytes(bytes(identity.signing_key))
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"tradetui {identity.id}")])
     now = datetime.datetime.now(datetime.UTC)
@@ -197,29 +196,29 @@ def self_signed_certificate(identity: Identity) -> tuple[x509.Certificate, Ed255
 
 @dataclass(frozen=True, slots=True)
 class RosterEntry:
-    """One member. `address` is where it listens, None for one that only dials (a monitor)."""
+    """One member of the roster. `address` is where it listens; None for a member that does not, such as a monitor."""
 
     id: int
     name: str
     role: str
-    """`node`, `gateway`, `operator` or `observer`."""
+    """One of `node`, `gateway`, `operator` and `observer`."""
     public_key: bytes
     address: tuple[str, int] | None = None
     expires_s: float | None = None
-    """Unix time after which the entry no longer counts; None: never."""
+    """Unix time at which the entry expires; None: never."""
 
     def expired(self, now_s: float | None = None) -> bool:
-        """Whether the entry has run out at `now_s` (Unix time, the clock's when None)."""
+        """Return whether the entry has expired at Unix time `now_s`, which defaults to the current time."""
         return self.expires_s is not None and (time.time() if now_s is None else now_s) >= self.expires_s
 
 
 class Roster:
-    """Every member by id. Ids and keys are unique."""
+    """The members of a swarm by id. Ids and public keys are unique."""
 
     __slots__ = ("_by_id",)
 
     def __init__(self, entries: Iterable[RosterEntry]) -> None:
-        """Raises IdentityError for a bad or doubled entry, naming it."""
+        """Raise IdentityError, naming the entry, if an entry is invalid or repeats an id or a key."""
         self._by_id: dict[int, RosterEntry] = {}
         owner: dict[bytes, RosterEntry] = {}
         for entry in entries:
@@ -250,7 +249,7 @@ class Roster:
         return hash(tuple(self._by_id.values()))
 
     def get(self, identity_id: int) -> RosterEntry | None:
-        """Return the member with this id, or None. A seat's id gives its member's entry under that id."""
+        """Return the member with this id, or None. For a seat's id, return its member's entry with that id."""
         entry = self._by_id.get(identity_id)
         if entry is None and 0 < identity_id < SEATS * SEAT_STRIDE:
             owner = self._by_id.get(member_id(identity_id))
@@ -259,15 +258,16 @@ class Roster:
         return entry
 
     def of_role(self, role: str) -> tuple[RosterEntry, ...]:
-        """The members of one role, by id."""
+        """Return the members with `role`, sorted by id."""
         return tuple(self._by_id[i] for i in sorted(self._by_id) if self._by_id[i].role == role)
 
     @classmethod
     def load(cls, path: Path) -> Roster:
-        """Read a TOML roster: one `[[member]]` table each with `id name role public_key address expires`.
+        """Read a TOML roster, which has one `[[member]]` table per member.
 
-        `public_key` is 64 hexadecimal digits, `address` is `host:port` (IPv6 in brackets) and may be missing,
-        `expires` is an optional TOML date-time with offset. Raises IdentityError that names file and member.
+        A table has `id`, `name`, `role` and `public_key` (64 hexadecimal digits), and optionally `address`
+        (`host:port`, IPv6 in brackets) and `expires` (a date-time with offset). Raises IdentityError naming the file
+        and the member.
         """
         try:
             document = parse_toml(read_text(path, ROSTER_BYTES_MAX, "a roster"), path)
@@ -286,7 +286,7 @@ class Roster:
             raise IdentityError(f"{path}: {shorten(error, 300)}") from error
 
     def save(self, path: Path) -> None:
-        """Write the roster as TOML; the file is replaced whole or left as it was."""
+        """Write the roster to `path` as TOML, atomically."""
         text = "\n".join(_entry_as_toml(entry) for entry in self)
         if len(text.encode()) > ROSTER_BYTES_MAX:
             raise IdentityError(f"{path} would be larger than {size_text(ROSTER_BYTES_MAX)}, the limit for a roster")
@@ -307,7 +307,7 @@ def _create_key_file(path: Path, key: SigningKey) -> None:
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
         _write_synced(temporary, pem, 0o600)
-        # A link fails where the name exists, a rename would replace the key that another process just made.
+        # A link fails if the file exists; a rename would replace a key that another process has just created.
         with contextlib.suppress(FileExistsError):
             os.link(temporary, path)
     finally:
@@ -404,7 +404,7 @@ def _entry_from_table(table: Any) -> RosterEntry:
 
 
 def parse_address(text: str) -> tuple[str, int]:
-    """`host:port`, or `[IPv6]:port`. Raises IdentityError."""
+    """Parse `host:port` or `[IPv6]:port` into (host, port); raise IdentityError if it is malformed."""
     host, colon, port = text.rpartition(":")
     host = host[1:-1] if host.startswith("[") and host.endswith("]") else host
     if not colon or not host or not (port.isascii() and port.isdigit()) or len(port) > 20 or int(port) > 65535:

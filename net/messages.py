@@ -1,8 +1,8 @@
 """Every message that crosses the network, as frozen dataclasses.
 
-Field names follow the papers: Raft from Ongaro and Ousterhout, "In Search of an Understandable Consensus
-Algorithm" (2014), figure 2; the Byzantine messages from Chan and Pass, "Simplex Consensus" (eprint 2023/463).
-Codecs (`net.wire`) turn these into bytes and back; all codecs yield equal objects.
+Field names follow the papers: Raft from Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm"
+(2014), figure 2; the Byzantine messages from Chan and Pass, "Simplex Consensus" (eprint 2023/463). The codecs in
+`net.wire` encode and decode them, and all codecs yield equal objects.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from net.frozen import dataclass
 
 
 class Mode(IntEnum):
-    """Which protocol orders the log of an epoch."""
+    """The consensus protocol that orders the log in an epoch."""
 
     BFT = 1
     RAFT = 2
@@ -22,42 +22,42 @@ class Mode(IntEnum):
 
 
 class EntryKind(IntEnum):
-    """What an entry of the replicated log is."""
+    """The type of an entry in the replicated log."""
 
     DATA = 0
     NOOP = 1
     """Raft §8: a new leader commits a blank entry of its own term."""
     SWITCH = 2
-    """Ends the epoch; the payload names the next mode, by an operator's word (`net.consensus.epoch`)."""
+    """Ends the epoch; the payload names the next mode and is signed by an operator (`net.consensus.epoch`)."""
     WITNESSED = 3
-    """AUTO: a critical entry wrapped with its Byzantine certificate. Only on the wire; commits come unwrapped."""
+    """AUTO: a critical entry wrapped with its Byzantine certificate. It is unwrapped before the application sees it."""
     BATCH = 4
-    """Several DATA payloads that one round decides (`net.consensus.payload_batch`)."""
+    """Several DATA payloads that are committed in one round (`net.consensus.payload_batch`)."""
     MEMBERSHIP = 5
     """Ends the epoch; the payload names the next epoch's members (`net.consensus.epoch`)."""
 
 
 ENDS_EPOCH = (EntryKind.SWITCH, EntryKind.MEMBERSHIP)
-"""Signed for the epoch that such an entry ends, so it counts once."""
+"""The entry kinds that end an epoch. Such an entry is signed for that epoch, so it cannot be replayed."""
 
 
 class Phase(IntEnum):
-    """What a Byzantine vote says."""
+    """The type of a Byzantine vote."""
 
     NOTARIZE = 1
     FINALIZE = 2
     NULLIFY = 3
     FAST = 4
-    """Fast path (`net.consensus.simplex.fast_path`): notarizes and finalizes at once, a quorum decides."""
+    """Fast path (`net.consensus.simplex.fast_path`): a single vote that both notarizes and finalizes."""
 
 
 DECIDING = (Phase.FINALIZE, Phase.FAST)
-"""A quorum of either proves a decision: the signed bytes name the phase, and FAST is signed only on the fast path."""
+"""The phases in which a quorum proves a commit. Signatures cover the phase, and only the fast path signs FAST."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One slot of the replicated log. `term` is the Raft term or the Byzantine view that proposed it."""
+    """One entry of the replicated log. `term` is the Raft term or Byzantine view in which it was proposed."""
 
     index: int
     term: int
@@ -69,9 +69,9 @@ class Entry:
 class Certificate:
     """Proof that an entry is committed.
 
-    BFT: a quorum of FINALIZE signatures. Raft: one signature, the leader's word (`signers` holds that one id).
-    `context` is the epoch's digest (it covers epoch number, mode, base index and the hash of the sealed prefix), so a
-    signature of one epoch never counts in another.
+    In BFT mode it holds a quorum of FINALIZE or FAST signatures; under Raft, only the leader's signature. `context` is
+    the epoch's digest, which covers its number, mode, base index and the hash of all earlier entries, so a signature
+    from one epoch is never valid in another.
     """
 
     mode: Mode
@@ -98,7 +98,10 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """`transfer`: the leader itself asked for this election (thesis §3.10), so hearing it lately is no objection."""
+    """Raft's vote request. `transfer` means that the leader requested this election (thesis §3.10).
+
+    Voters then grant their vote even if they have heard from the leader recently.
+    """
 
     epoch: int
     term: int
@@ -127,19 +130,19 @@ class AppendEntries:
     prev_log_term: int
     leader_commit: int
     round: int
-    """The leader's count of its rounds of messages; the reply repeats it and so dates the lease (thesis §6.4).
+    """The number of the leader's round of messages. The reply echoes it, which extends the lease (thesis §6.4).
 
-    0: a commit index alone, which wants no reply.
+    Round 0 marks a message that only pushes the commit index and needs no reply.
     """
     entries: tuple[Entry, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class AppendEntriesReply:
-    """`conflict_index` is where the leader should back up to (§5.3, end); 0 on success.
+    """A follower's reply to AppendEntries. `conflict_index` is where the leader should resume (§5.3); 0 on success.
 
-    `voting` is False where the reply counts in no quorum: a learner's, or a voter's whose disk is not the one that the
-    membership names. It still tells the leader what to send next.
+    `voting` is False if the reply counts in no quorum, because it comes from a learner or from a voter whose disk is
+    not the one that the membership lists. The leader still uses it to choose what to send next.
     """
 
     epoch: int
@@ -163,7 +166,7 @@ class TimeoutNow:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndex:
-    """A follower asks its leader from which index on a read is linearizable (thesis §6.4)."""
+    """A follower's request for the index from which a read is linearizable (thesis §6.4)."""
 
     epoch: int
     request_id: int
@@ -171,7 +174,7 @@ class ReadIndex:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexReply:
-    """`granted` is False where the asked node does not lead or cannot know that it still does."""
+    """The response to `ReadIndex`. `granted` is False if the node is not the leader or cannot confirm that it is."""
 
     epoch: int
     request_id: int
@@ -208,7 +211,7 @@ class Vote:
 
 @dataclass(frozen=True, slots=True)
 class CertificateNotice:
-    """A certificate passed on, so that everybody who lags can leave the view."""
+    """A relayed certificate, which lets replicas that missed its votes advance to its height or view."""
 
     epoch: int
     certificate: Certificate
@@ -216,7 +219,7 @@ class CertificateNotice:
 
 @dataclass(frozen=True, slots=True)
 class FetchEntries:
-    """Ask a peer for committed entries from `first_index` on."""
+    """A request for up to `limit` committed entries from `first_index` on."""
 
     epoch: int
     first_index: int
@@ -225,7 +228,7 @@ class FetchEntries:
 
 @dataclass(frozen=True, slots=True)
 class CommittedEntries:
-    """The answer to `FetchEntries`; `commit_index` is the sender's."""
+    """The response to `FetchEntries`, or a heartbeat if it has no entries. `commit_index` is the sender's."""
 
     epoch: int
     commit_index: int
@@ -234,7 +237,7 @@ class CommittedEntries:
 
 @dataclass(frozen=True, slots=True)
 class FetchBlock:
-    """Ask for the block with this digest (a vote or certificate named it, its proposal never came)."""
+    """A request for a block that a vote or certificate refers to, but whose proposal has not arrived."""
 
     epoch: int
     height: int
@@ -252,8 +255,7 @@ class Forward:
 
 @dataclass(frozen=True, slots=True)
 class CheckpointVote:
-    """A signed statement: the log up to `index`, and the state behind it, have this digest
-    (`net.consensus.replica.checkpoint`)."""
+    """A voter's signature on the digest of its checkpoint after entry `index` (`net.consensus.replica.checkpoint`)."""
 
     epoch: int
     index: int
@@ -274,7 +276,7 @@ class CheckpointCertificate:
 
 @dataclass(frozen=True, slots=True)
 class FetchSnapshot:
-    """Ask for the encoded checkpoint of `index` from byte `offset` on."""
+    """A request for the encoded checkpoint at `index`, from byte `offset` on."""
 
     epoch: int
     index: int
@@ -285,7 +287,7 @@ class FetchSnapshot:
 class SnapshotChunk:
     """A piece of an encoded checkpoint of `total_bytes` bytes (Raft §7); every chunk carries the certificate.
 
-    Whoever is asked for what its log no longer holds sends the first, the receiver fetches the others.
+    A node sends the first chunk when a peer needs entries that it has compacted away. The peer requests the others.
     """
 
     epoch: int
@@ -297,9 +299,9 @@ class SnapshotChunk:
 
 @dataclass(frozen=True, slots=True)
 class EvidenceNotice:
-    """Two signed votes of one node that contradict each other (`net.consensus.simplex.votes`), passed on to all.
+    """A broadcast proof that one node signed two contradictory votes (`net.consensus.simplex.votes`).
 
-    `witness`: of the log beside an AUTO epoch.
+    `witness` is True if the votes belong to an AUTO epoch's witness log.
     """
 
     epoch: int
@@ -310,7 +312,7 @@ class EvidenceNotice:
 
 @dataclass(frozen=True, slots=True)
 class GossipVersion:
-    """How new `key` of `origin` is at the sender."""
+    """The version that the sender holds of `origin`'s value for `key`."""
 
     origin: int
     key: int
@@ -330,7 +332,7 @@ class GossipEntry:
 
 @dataclass(frozen=True, slots=True)
 class GossipDigest:
-    """Anti-entropy: what the sender has. The receiver answers with what is newer, and asks for what it lacks."""
+    """The versions that the sender holds. The receiver responds with its newer values and requests those it lacks."""
 
     versions: tuple[GossipVersion, ...]
 
@@ -344,7 +346,7 @@ class GossipDelta:
 
 
 class Channel(IntEnum):
-    """Application channels; `net` carries their bodies without reading them."""
+    """The channels of application messages, whose bodies `net` carries without reading them."""
 
     OPINION = 1
     ORDER = 2
@@ -354,11 +356,11 @@ class Channel(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """A message of the layer above.
+    """A message of the application layer.
 
-    `request_id` pairs a reply with its request (0: expects none). `records` is a packed record array whose dtype is
-    registered in `net.wire.layouts` under `layout` (layout 0: no records); maps codecs expand it row by row, column
-    codecs carry the bytes as they are. `body` is opaque.
+    `request_id` pairs a response with its request (0: no response is expected). `records` is a packed record array
+    whose dtype is registered in `net.wire.layouts` under `layout` (0: no records). Map codecs expand it row by row;
+    column codecs carry the bytes unchanged. `body` is opaque.
     """
 
     channel: Channel

@@ -1,1 +1,1 @@
-"""Clusters of real replicas in virtual time, where one seed decides everything that goes wrong."""
+"""Simulated clusters of real replicas in virtual time, with all faults determined by one seed."""

@@ -1,4 +1,4 @@
-"""Lying nodes: a replica of our own whose messages an adversary rewrites, with its real keys."""
+"""Simulated Byzantine nodes ("liars"): real replicas whose messages an adversary rewrites and signs with their keys."""
 
 from __future__ import annotations
 
@@ -32,15 +32,17 @@ from net.simulation.malformed import false_switches, malformed
 
 _WITNESSING = (Propose, Vote, CertificateNotice, FetchBlock, EvidenceNotice, Forward)
 _SWITCHES = 0.05
-"""How often a lying leader proposes one that no operator signed."""
+"""Probability that a Byzantine leader replaces a proposal with a mode switch that no operator signed."""
 _FORGERIES = 0.05
-"""How often a message goes with a forged switch, of whoever does nothing else."""
+"""Probability that a `SwitchForger` sends a forged mode switch along with a message."""
 
 
 class Adversary:
-    """Each liar draws a strategy per message: say nothing, say two things, sign falsehoods, repeat old messages, start
-    a view behind what is notarized, give up what it finalized, offer a checkpoint that nobody else signed, propose a
-    switch that no operator signed, and say what has no honest form (`net.simulation.malformed`).
+    """Controls the Byzantine nodes, choosing a random attack for each message that they send.
+
+    The attacks: drop the message, equivocate, sign false votes, replay old messages, start a view from an outdated
+    block, give up a view that it has voted in, offer a checkpoint that nobody else signed, propose a switch that no
+    operator signed, and send malformed messages (`net.simulation.malformed`).
     """
 
     def __init__(self, liars: tuple[int, ...], n: int, fast_path: bool = False) -> None:
@@ -55,7 +57,7 @@ class Adversary:
         self._epoch = first_epoch(Mode.BFT, 0, all_voters(roster_of(n)))
 
     def overhear(self, message: ConsensusMessage) -> None:
-        """The liars know every proposal, and the beginning of the newest snapshot that was sent."""
+        """Observe any node's message, remembering all proposals and the first chunk of the latest snapshot."""
         if isinstance(message, SnapshotChunk) and message.offset == 0:
             self._chunk = message
         if isinstance(message, Propose):
@@ -65,11 +67,11 @@ class Adversary:
                 self._blocks.append(block)
 
     def hears(self, message: ConsensusMessage) -> bool:
-        """Whether the liars' replicas get `message`."""
+        """Return whether `message` is delivered to the Byzantine nodes' replicas."""
         return True
 
     def rewrite(self, sender: int, to: int, message: ConsensusMessage, random: Random) -> list[ConsensusMessage]:
-        """What `sender` really sends to `to` in place of `message`."""
+        """Return the messages that the Byzantine `sender` sends to `to` in place of `message`."""
         if len(self._said) < 200:
             self._said.append(message)
         odd = malformed(to, message, self.n, self._chunk, random)
@@ -97,7 +99,7 @@ class Adversary:
         return [message]
 
     def _other_proposal(self, sender: int, to: int, message: Propose) -> ConsensusMessage:
-        """Another block for the other half of the nodes, rightly signed."""
+        """Return a validly signed proposal that has a different payload for odd-numbered recipients."""
         payload = message.payload + b" twin" if to % 2 and message.kind is EntryKind.DATA else message.payload
         entry = Entry(message.height, message.view, message.kind, payload)
         digest = entry_digest(message.parent, entry)
@@ -105,7 +107,7 @@ class Adversary:
         return replace(message, payload=payload, signature=signer(sender)(said))
 
     def _older_start(self, sender: int, message: Propose, random: Random) -> ConsensusMessage:
-        """Start the view, for everybody alike, from a block that may be older than what is finalized."""
+        """Return a first proposal of the view, the same for all nodes, whose parent may precede a finalized block."""
         key = (message.view, message.height)
         if key not in self._starts:
             height, parent = random.choice([*self._blocks[-3:], (message.height - 1, message.parent)])
@@ -116,7 +118,7 @@ class Adversary:
         return self._starts[key]
 
     def _false_switch(self, sender: int, message: Propose, random: Random) -> Propose | None:
-        """Now and then a switch in place of what should be proposed: rightly signed by its leader, the same for all."""
+        """Occasionally return a proposal of a forged switch to replace `message`, the same for all nodes; else None."""
         key = (message.view, message.height)
         if key not in self._switches:
             switch = None
@@ -150,11 +152,11 @@ class Adversary:
             said = signed_bytes(context, vote.phase, vote.view, vote.height, digest)
             return [replace(vote, digest=digest, signature=sign(said)), vote]
         if draw < 0.65:
-            # Give up a view that it goes on voting in.
+            # Give up the view, but keep voting in it.
             said = signed_bytes(context, Phase.NULLIFY, vote.view, 0, GENESIS_DIGEST)
             return [Vote(vote.epoch, Phase.NULLIFY, vote.view, 0, GENESIS_DIGEST, sender, sign(said)), vote]
         if draw < 0.75 and vote.phase is Phase.NOTARIZE:
-            # Vote to finalize what is not notarized yet.
+            # Vote to finalize a block that is not notarized yet.
             said = signed_bytes(context, Phase.FINALIZE, vote.view, vote.height, vote.digest)
             return [vote, replace(vote, phase=Phase.FINALIZE, signature=sign(said))]
         return [vote]
@@ -169,7 +171,7 @@ class Adversary:
         return replace(message, commit_index=message.commit_index + 3, entries=entries)
 
     def _false_snapshot(self, sender: int, vote: CheckpointVote) -> ConsensusMessage:
-        """A state ahead of everybody that only the liar signed."""
+        """Return a checkpoint that is ahead of all nodes and signed only by `sender`."""
         index = vote.index + 3
         checkpoint = Checkpoint(self._epoch, index, bytes(32), 1, 0, (), b"a state that never was")
         signed = sign_checkpoint(checkpoint, sender, signer(sender))
@@ -179,11 +181,11 @@ class Adversary:
 
 
 CENSORED = b"censored"
-"""How payloads begin that a `Censor` wants nobody to decide."""
+"""The prefix of the payloads that a `Censor` tries to keep out of the log."""
 
 
 class Censor(Adversary):
-    """Keeps to the protocol, and to nobody's knowledge takes no forward of certain payloads."""
+    """An adversary that follows the protocol, but silently drops forwards of payloads that start with `CENSORED`."""
 
     def hears(self, message: ConsensusMessage) -> bool:
         payloads = message.payloads if isinstance(message, Forward) else ()
@@ -194,7 +196,7 @@ class Censor(Adversary):
 
 
 class WitnessAdversary(Adversary):
-    """Lies in the Byzantine log beside an AUTO epoch, and in what it forwards; whoever lies to Raft can halt it."""
+    """An adversary that attacks only AUTO's witness log and forwards, since Raft tolerates no Byzantine messages."""
 
     def rewrite(self, sender: int, to: int, message: ConsensusMessage, random: Random) -> list[ConsensusMessage]:
         if not isinstance(message, _WITNESSING):
@@ -206,8 +208,9 @@ class WitnessAdversary(Adversary):
 
 
 class SwitchForger(Adversary):
-    """Keeps to the protocols, whichever runs, and forwards switches without right: overheard ones once more, whatever
-    epoch runs by then, and altered.
+    """An adversary that follows the protocols, but also forwards unauthorised mode switches.
+
+    It replays observed switches in whichever epoch is running, either unchanged or altered.
     """
 
     def __init__(self, liars: tuple[int, ...], n: int) -> None:
@@ -215,7 +218,7 @@ class SwitchForger(Adversary):
         self._orders: list[bytes] = []
 
     def overhear(self, message: ConsensusMessage) -> None:
-        """Every switch that is forwarded, proposed or appended; newest last."""
+        """Remember the last few switches that were forwarded, proposed or appended, newest last."""
         said: list[tuple[EntryKind, bytes]] = []
         if isinstance(message, Forward):
             said = [(message.kind, payload) for payload in message.payloads]
@@ -230,7 +233,7 @@ class SwitchForger(Adversary):
     def rewrite(self, sender: int, to: int, message: ConsensusMessage, random: Random) -> list[ConsensusMessage]:
         if random.random() > _FORGERIES:
             return [message]
-        # What is false already is left so: with another change it might become what the operator signed.
+        # Never alter a forgery again: a second change might restore what the operator signed.
         forged = self._altered(random.choice(self._orders), random) if self._orders else None
         payload = random.choice(false_switches(self.n)) if forged is None else forged
         return [message, Forward(message.epoch, EntryKind.SWITCH, (payload,))]

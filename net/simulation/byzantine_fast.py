@@ -1,4 +1,4 @@
-"""Lying nodes where the fast path is on: they equivocate for whole chains, vote for both halves, and misreport."""
+"""Byzantine nodes for the fast path: they equivocate on whole chains, vote for both, and misreport their votes."""
 
 from __future__ import annotations
 
@@ -27,20 +27,22 @@ _PLACES_KEPT = 48
 
 
 class FastAdversary(Adversary):
-    """Beside what every liar does: it keeps two chains for the two halves of the nodes and votes in both, tells each
-    node another last vote when it gives up a view, and shows a certificate that it helped to make to one node only: at
-    once, or when the view was left, so that what was decided and left behind comes to light.
+    """An `Adversary` with further attacks on the fast path.
+
+    It keeps two chains for the two halves of the cluster and votes in both. When it gives up a view, it reports a
+    different last vote to each node. It reveals a certificate that includes its vote to only one node, at once or after
+    the view has ended, which exposes a decided block that the view change has lost.
     """
 
     def __init__(self, liars: tuple[int, ...], n: int) -> None:
         super().__init__(liars, n, fast_path=True)
         self._twin_of: dict[bytes, bytes] = {}
         self._digests: dict[Place, dict[bytes, bytes]] = {}
-        """The blocks of each place, by digest, with their parents."""
+        """The parent of each proposed block, keyed by (view, height) and then by the block's digest."""
         self._heard: defaultdict[tuple[int, int, bytes], dict[int, bytes]] = defaultdict(dict)
 
     def overhear(self, message: ConsensusMessage) -> None:
-        """The liars know every proposal and every vote."""
+        """Observe any node's message, also remembering all proposals and FAST votes by view and height."""
         super().overhear(message)
         if isinstance(message, Propose):
             entry = Entry(message.height, message.view, message.kind, message.payload)
@@ -61,7 +63,7 @@ class FastAdversary(Adversary):
         return out
 
     def _other_proposal(self, sender: int, to: int, message: Propose) -> ConsensusMessage:
-        """A chain of its own for the other half of the nodes."""
+        """Return `message` for even-numbered nodes, and the matching block of a second chain for odd-numbered ones."""
         if not to % 2:
             return message
         parent = self._twin_of.get(message.parent, message.parent)
@@ -81,13 +83,13 @@ class FastAdversary(Adversary):
             return [vote] if draw > 0.85 else super()._votes(sender, to, vote, draw)
         if vote.phase is Phase.NULLIFY:
             return [self._misreport(sender, to, vote, draw)]
-        # A vote for whatever may be on its way at this place.
+        # Vote for the twin block, or for every known proposal at this view and height.
         known = [*self._digests.get((vote.view, vote.height), {}), vote.digest]
         wanted = [self._twin_of.get(vote.digest, vote.digest)] if draw < 0.5 and to % 2 else dict.fromkeys(known)
         return [replace(vote, digest=each, signature=self._signed(sender, Phase.FAST, vote, each)) for each in wanted]
 
     def _misreport(self, sender: int, to: int, vote: Vote, draw: float) -> Vote:
-        """Nothing, or one of the blocks of the view: its own or the other chain's, the highest or one below."""
+        """Return a NULLIFY that falsely reports no vote, or a vote for any block of the view in either chain."""
         told = (0, GENESIS_DIGEST)
         places = sorted(place for place in self._digests if place[0] == vote.view)
         if places and draw > 0.35:
@@ -101,7 +103,7 @@ class FastAdversary(Adversary):
         return replace(vote, height=height, digest=digest, signature=signer(sender)(said))
 
     def _secret(self, sender: int, to: int, late: bool) -> CertificateNotice | None:
-        """A certificate with its own vote, for one node of four. `late`: of a view that is over."""
+        """Return a certificate, completed with `sender`'s vote, that only `to` is sent. `late`: from an ended view."""
         quorum = byzantine_quorum(self.n)
         latest = max((view for view, _ in self._digests), default=0)
         for (view, height), digests in reversed(self._digests.items()):

@@ -1,9 +1,8 @@
 """A cluster of replicas in virtual time: one seed decides every delay, loss, crash and partition.
 
-The disk of a node is a list of records. A kill leaves at least those that were written, a power cut at least those that
-were synced. Effects are applied as `net.consensus.replica.shell` applies them, and a process may be killed between any
-two of them. After every event the invariants of
-`net.consensus.replica.core` are checked against all that any node ever decided.
+A node's disk is a list of records. A kill preserves at least the written records, a power cut at least the synced ones.
+Effects are applied as in `net.consensus.replica.shell`, and a process may be killed between any two of them. After
+every event, the invariants of `net.consensus.replica.core` are checked against all entries that any node has committed.
 """
 
 from __future__ import annotations
@@ -46,24 +45,24 @@ MAX_EVENTS = 300_000
 
 @dataclass(slots=True)
 class Faults:
-    """Chances per message, and delays in seconds."""
+    """Network and disk faults: probabilities per message, and delays in seconds."""
 
     sync_max_s: float = 0.0
-    """A sync takes up to this long; what was sent behind it waits."""
+    """Longest duration of a sync, which delays the messages sent after it."""
 
     loss: float = 0.0
     duplicate: float = 0.0
     delay_min_s: float = 0.0005
     delay_max_s: float = 0.003
     late: float = 0.0
-    """The chance that a message is delayed up to `late_s` more (reordering)."""
+    """Probability that a message is delayed by up to `late_s` more, which reorders messages."""
     late_s: float = 0.3
     no_room: float = 0.0
-    """The chance that the disk has no room for a log that is to be cut."""
+    """Probability that a log compaction fails because the disk is full."""
 
 
 class Cluster(Truth):
-    """`n` replicas, a network and a clock."""
+    """A simulated cluster of `n` replicas, with a faulty network and a virtual clock."""
 
     def __init__(
         self,
@@ -82,9 +81,11 @@ class Cluster(Truth):
         twins: Iterable[int] = (),
         first: int | None = None,
     ) -> None:
-        """`byzantine` nodes speak through the `adversary`; `twins` are two honest replicas with one identity each, who
-        each talk to a part of the cluster (Bano et al. 2022), which makes that identity Byzantine too. Only the `first`
-        nodes are members from the beginning, by default all; the others wait until they are admitted.
+        """Create and start the nodes.
+
+        The `adversary` rewrites the messages of the `byzantine` nodes. Each node in `twins` runs as two honest replicas
+        with one identity, each connected to part of the cluster, which makes that identity Byzantine too (Bano et al.
+        2022). Only the first `first` nodes (by default all) are initial members; the others wait to be admitted.
         """
         super().__init__((*byzantine, *twins), critical)
         self.n = n
@@ -103,7 +104,7 @@ class Cluster(Truth):
         self._roster = roster_of(n if first is None else first)
         self._joining = frozenset(range(len(self._roster), n))
         self.rules_known: dict[int, int] = {}
-        """The newest rules that each node has said it knows; all nodes have heard the same."""
+        """The newest log version that each node has reported; all nodes share this table."""
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._sequence = 0
         self._cut: set[tuple[int, int]] = set()
@@ -130,7 +131,7 @@ class Cluster(Truth):
         heapq.heappush(self._queue, (time, self._sequence, action))
 
     def run(self, until: float, stop: Callable[[], bool] | None = None) -> bool:
-        """Let events happen up to virtual time `until`; True as soon as `stop()` holds."""
+        """Run events up to virtual time `until`. Return True as soon as `stop()` holds, otherwise False."""
         while self._queue and self._queue[0][0] <= until:
             if stop is not None and stop():
                 return True
@@ -159,8 +160,7 @@ class Cluster(Truth):
         node.incarnation += 1
         node.dies_at = None
         if not node.disk.records:
-            # As `net.consensus.replica.incarnation` does; where the node ran before, it is another disk than the one
-            # that voted.
+            # As in `net.consensus.replica.incarnation`: an empty disk on a node that ran before is a new disk.
             incarnation = self.random.randbytes(16) if node.disk.used else b""
             node.disk.records.append(encode_record(IncarnationRecord(incarnation)))
         node.disk.used = True
@@ -186,24 +186,24 @@ class Cluster(Truth):
         self._arm(node)
 
     def clock(self, node: SimulatedNode) -> float:
-        """What the clock of `node` shows."""
+        """Return the current time on `node`'s own clock, which may be skewed and drift."""
         return node.skew_s + node.rate * self.now
 
     def crash(self, node_id: int) -> None:
-        """A node loses its power: what it had not synced is lost, from a random record on."""
+        """Cut a node's power: its unsynced records are lost, from a random one on."""
         for node in self._everybody():
             if node.id == node_id:
                 self._crash(node)
 
     def kill(self, node_id: int, share: float) -> None:
-        """Kill the process in the middle of its next turn, behind so large a share of it. The page cache survives."""
+        """Kill the process in its next turn, after the fraction `share` of its effects. The page cache survives."""
         for node in self._everybody():
             if node.id == node_id and node.replica is not None:
                 node.dies_at = share
 
     def _crash(self, node: SimulatedNode) -> None:
         disk = node.disk
-        # Also where it was killed before: then the page cache goes now.
+        # This also applies to a node that was already killed: it now loses its page cache.
         kept = self.random.randint(disk.synced, len(disk.records))
         if self._keep_unsynced:
             kept = len(disk.records)
@@ -224,20 +224,20 @@ class Cluster(Truth):
         node.disk.keep(self.random.randint(node.disk.written, len(node.disk.records)))
 
     def wipe(self, node_id: int) -> None:
-        """Kill a node and take its disk away."""
+        """Crash a node and replace its disk with an empty one."""
         self.crash(node_id)
         self.nodes[node_id].disk = Disk(used=True)
         self.counts["lost disk"] += 1
         self.note(f"node {node_id} loses its disk")
 
     def pause(self, node_id: int, seconds: float) -> None:
-        """The process stands still; what arrives waits."""
+        """Freeze a node's process for `seconds`; incoming messages are delayed until it resumes."""
         self.counts["pause"] += 1
         self.nodes[node_id].paused_until = self.now + seconds
         self.note(f"node {node_id} stands still for {seconds:.2f} s")
 
     def transfer(self, to: int) -> None:
-        """The leader hands over to `to`, where it leads by Raft and `to` is another voter."""
+        """Make the leader transfer leadership to `to`; do nothing unless it is a Raft leader and `to` another voter."""
         leader = self.leader
         replica = self.nodes[leader].replica if leader is not None else None
         if leader is None or replica is None:
@@ -250,7 +250,7 @@ class Cluster(Truth):
         self._arm(self.nodes[leader])
 
     def read(self, node_id: int) -> None:
-        """Ask `node_id` for a linearizable read: it may answer nothing older than what anybody has decided by now."""
+        """Request a linearizable read from `node_id`; the result must cover every entry committed so far."""
         node = self.nodes[node_id]
         if node.replica is None or node.id in self.byzantine:
             return
@@ -261,7 +261,7 @@ class Cluster(Truth):
 
     @property
     def exiled(self) -> list[int]:
-        """Voters that lost their disk and are not readmitted yet, as any node knows."""
+        """The nodes that are down or may not vote in the newest known epoch, such as voters that lost their disk."""
         newest = max(
             (node.replica for node in self.nodes if node.replica is not None), key=lambda replica: replica.epoch
         )
@@ -273,7 +273,10 @@ class Cluster(Truth):
 
     @property
     def all_know_all_disks(self) -> bool:
-        """Whether a further disk may be lost: a readmission that one node alone knows may be lost with that node."""
+        """Whether all nodes are up and know each other's current disks, so that another disk may be wiped safely.
+
+        A readmission that only one node knows of could be lost with that node's disk.
+        """
         replicas = [node.replica for node in self.nodes if node.replica is not None]
         return len(replicas) == self.n and all(
             each.membership.entitles(other.node, other.incarnation) for each in replicas for other in replicas
@@ -282,9 +285,9 @@ class Cluster(Truth):
     def change_members(
         self, node_id: int, change: Callable[[Membership], Membership], rules: int | None = None
     ) -> None:
-        """The operator asks `node_id` for another membership, or for later rules; the node may refuse.
+        """As the operator, ask `node_id` to change the membership or the log version; the node may refuse.
 
-        Raises `MembershipError` for what the operator's program does not sign.
+        Raises `MembershipError` if `sign_change` refuses to sign the change.
         """
         node = self.nodes[node_id]
         if node.replica is None:
@@ -301,7 +304,7 @@ class Cluster(Truth):
         self._arm(node)
 
     def cut(self, one: Iterable[int], other: Iterable[int], one_way: bool = False) -> None:
-        """Partition: no message passes between the two sides, or none from `one` to the `other`."""
+        """Block all messages between the nodes in `one` and `other`; with `one_way`, only those from `one`."""
         other = list(other)
         self.counts["one-way partition" if one_way else "partition"] += 1
         for left in one:
@@ -331,7 +334,7 @@ class Cluster(Truth):
             self._arm(node)
 
     def switch(self, node_id: int, mode: Mode) -> None:
-        """The operator asks `node_id` for another mode; what its epoch cannot become is refused."""
+        """As the operator, ask `node_id` to switch to `mode`. An invalid switch is only noted in the trace."""
         node = self.nodes[node_id]
         if node.replica is None or mode is node.replica.mode:
             return
@@ -348,7 +351,7 @@ class Cluster(Truth):
 
     @property
     def leader(self) -> int | None:
-        """A live node that holds itself for the leader; the one of the newest epoch and term."""
+        """The live node that considers itself the leader in the newest epoch and term, or None."""
         leaders = [
             (node.replica.epoch, node.replica.term, node.id)
             for node in self.nodes
@@ -363,7 +366,7 @@ class Cluster(Truth):
     # -- effects ---------------------------------------------------------------------------------------------------
 
     def _written(self, node: SimulatedNode, effects: list[Effect]) -> list[Effect]:
-        """`effects`, whose records are in the process's buffer."""
+        """Apply the `Persist` and `RewriteLog` effects to the node's disk, and return `effects` unchanged."""
         for effect in effects:
             if isinstance(effect, Persist):
                 node.disk.records.append(effect.record)
@@ -396,7 +399,7 @@ class Cluster(Truth):
                 self._decide(node, effect)
             elif isinstance(effect, TakeCheckpoint):
                 assert node.replica is not None
-                # What the checkpoint sets off comes after all of this turn.
+                # The checkpoint's effects are applied after all other effects of this turn.
                 state = self._state_of(node, effect.index)
                 effects += self._written(node, node.replica.checkpoint_taken(effect.index, state, self.clock(node)))
             elif isinstance(effect, RestoreState):
@@ -413,11 +416,11 @@ class Cluster(Truth):
         self._check_leader(node)
 
     def _side(self, node_id: int) -> int:
-        """Which twin of another identity `node_id` talks to at present."""
+        """Return which twin (0 or 1) of a duplicated identity `node_id` is currently connected to."""
         return (node_id + self._twin_phase) % 2
 
     def shuffle_twins(self) -> None:
-        """The parts of the cluster that twins talk to change."""
+        """Swap the parts of the cluster that the twins are connected to."""
         self._twin_phase += 1
 
     def _send(self, node: SimulatedNode, to: int, message: ConsensusMessage, waits_s: float) -> None:
@@ -480,21 +483,21 @@ class Cluster(Truth):
     def _tick(self, node: SimulatedNode, incarnation: int, due: float) -> None:
         if node.replica is None or node.incarnation != incarnation:
             return
-        # An earlier deadline took this one's place, which stays in the queue: were it to arm again, each such change
-        # would begin one more chain of ticks that never ends.
+        # Ignore a tick that an earlier deadline has superseded. If it armed the timer again, each such change would
+        # start another endless chain of ticks.
         if node.armed_at != due:
             return
         node.armed_at = None
         deadline = node.replica.next_deadline()
-        # A clock that was turned to the cluster's and back may miss the deadline by the last bit.
+        # Converting between node time and cluster time may miss the deadline by a rounding error.
         if deadline is not None and deadline <= self.clock(node) + 1e-9 and node.paused_until <= self.now:
             self.apply(node, node.replica.tick(max(deadline, self.clock(node))))
         self._arm(node)
 
-    # -- what tests ask --------------------------------------------------------------------------------------------
+    # -- queries for tests -----------------------------------------------------------------------------------------
 
     def all_decided(self, payloads: Iterable[bytes]) -> bool:
-        """Whether every live honest node has decided every one of `payloads`, and all are equally far."""
+        """Return whether every honest node is up and has committed the whole log, including all of `payloads`."""
         wanted = set(payloads)
         if any(node.replica is None or len(node.decided) != len(self._truth) for node in self.honest):
             return False

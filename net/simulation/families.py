@@ -65,12 +65,12 @@ BROKEN = (
     AttributeError,
     struct.error,
 )
-"""What a violation may show as: an invariant, or a core that finds itself where it can never be."""
+"""The exceptions that count as a violation: a broken invariant, or a core that reaches an impossible state."""
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A seed that failed, the end of what happened, and the fewest steps that still fail."""
+    """A failed seed, with its error, the end of its trace, and a reduced list of steps that still fails."""
 
     kind: str
     seed: int
@@ -81,7 +81,7 @@ class Violation:
 
 @dataclass(slots=True)
 class Tally:
-    """What a stretch of seeds came to."""
+    """The combined results of a range of seeds."""
 
     seeds: int = 0
     events: int = 0
@@ -92,7 +92,7 @@ class Tally:
     violations: list[Violation] = field(default_factory=list)
 
     def add(self, other: Tally) -> None:
-        """Count another stretch in."""
+        """Add the results of another range of seeds."""
         self.events_min = min(self.events_min or other.events_min, other.events_min or self.events_min)
         self.seeds += other.seeds
         self.events += other.events

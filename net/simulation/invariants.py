@@ -1,4 +1,4 @@
-"""What a cluster must never do, checked after every event against all that any node ever decided."""
+"""The safety invariants of a simulated cluster, checked after every event against all committed entries."""
 
 from __future__ import annotations
 
@@ -16,50 +16,50 @@ from net.messages import Committed, Mode, Vote
 
 
 class InvariantBroken(AssertionError):
-    """The cluster did what it must never do."""
+    """The simulated cluster violated a safety or liveness invariant."""
 
 
 @dataclass(slots=True)
 class Disk:
-    """A log's records, and how far they got: a kill takes those that were not written, a power cut those not synced.
+    """A simulated log file. A kill loses the records that are not written, and a power cut those that are not synced.
 
-    `used` is a marker that is kept elsewhere, and outlives the records.
+    `used` models the marker file that is stored elsewhere and survives the loss of the records.
     """
 
     records: list[bytes] = field(default_factory=list)
     synced: int = 0
-    """How many are surely on the platter."""
+    """Number of records that would survive a power cut."""
     used: bool = False
     written: int = 0
-    """How many the page cache has."""
+    """Number of records that have reached the page cache."""
     dirty: bool = False
-    """Whether a sync has anything to do, as the log that asks for it knows."""
+    """Whether the log believes that it has unsynced records; if not, `sync` does nothing."""
 
     def write(self) -> None:
-        """Everything is in the page cache."""
+        """Write all records to the page cache."""
         self.dirty = self.dirty or self.written != len(self.records)
         self.written = len(self.records)
 
     def sync(self) -> None:
-        """Everything is on the platter, but for what the log takes to be there already."""
+        """Write all records, and make them durable unless the log believes that they already are."""
         self.write()
         if self.dirty:
             self.synced, self.dirty = len(self.records), False
 
     def read_back(self) -> list[bytes]:
-        """What a process finds that starts; as `net.storage.log` does it, on the platter before anybody sees it."""
+        """Return the records for a starting process, syncing them first as `net.storage.log` does."""
         self.dirty = True
         self.sync()
         return list(self.records)
 
     def rewrite(self, records: Iterable[bytes]) -> None:
-        """The log becomes `records`, whole."""
+        """Atomically replace the log with `records`."""
         self.records = list(records)
         self.synced = self.written = len(self.records)
         self.dirty = False
 
     def keep(self, count: int) -> None:
-        """The process is gone, and so is what follows the first `count` records."""
+        """Drop all but the first `count` records, when the process dies."""
         del self.records[count:]
         self.written = len(self.records)
         self.synced = min(self.synced, self.written)
@@ -80,34 +80,34 @@ class SimulatedNode:
     skew_s: float = 0.0
     rate: float = 1.0
     side: int | None = None
-    """Twins: which of the two replicas of this identity it is."""
+    """For twins, which of the identity's two replicas this is (0 or 1); otherwise None."""
     paused_until: float = 0.0
     armed_at: float | None = None
     dies_at: float | None = None
-    """How much of its next turn it carries out before it is killed: a share of the effects."""
+    """If set, the fraction of its next turn's effects that the node applies before it is killed."""
     replica: Replica | None = None
     incarnation: int = 0
     decided: list[Committed] = field(default_factory=list)
     denied: set[int] = field(default_factory=set)
     evidence: list[Evidence] = field(default_factory=list)
     refused: list[bytes] = field(default_factory=list)
-    """What it submitted and was given back."""
+    """The payloads that this node submitted and that were refused."""
     epochs: list[tuple[int, Mode, int]] = field(default_factory=list)
 
 
 Critical = Callable[[bytes, int], bool]
-"""What AUTO lets take effect with a witness only; the number of entries applied before stands for the state."""
+"""A check of whether a payload needs a witness in AUTO. The number of applied entries stands in for the state."""
 
 
 class Truth:
-    """Everything that was decided, and what must hold of it."""
+    """The reference log of every entry that any honest node has committed, with the invariant checks against it."""
 
     def __init__(self, byzantine: Iterable[int], critical: Critical) -> None:
         self.byzantine = frozenset(byzantine)
         self.now = 0.0
         self.trace: list[str] = []
         self.counts: Counter[str] = Counter()
-        """How often each fault, change and restore really happened."""
+        """How often each kind of fault, change and restore actually occurred."""
         self._critical = critical
         self._verifiers: dict[int, Verifier] = {}
         self._truth: list[Committed] = []
@@ -116,28 +116,28 @@ class Truth:
         self._certified: set[bytes] = set()
         self._reads: dict[int, int] = {}
         self._modes: dict[int, Mode] = {}
-        """By epoch."""
+        """The mode of each epoch, by epoch number."""
         self._switches: set[tuple[int, Mode]] = set()
-        """The epochs that the operator signed an end for, each with the mode that was to follow."""
+        """The (epoch, next mode) pairs for which the operator has signed a switch."""
         self._fast_votes: dict[tuple[int, int], dict[tuple[int, bytes], set[int]]] = {}
-        """By epoch and height: who FAST-voted which view and digest."""
+        """The honest FAST voters, keyed by (epoch, height) and then by (view, digest)."""
 
     def note(self, text: str) -> None:
         self.trace.append(f"{self.now:9.4f} {text}")
 
     @property
     def truth(self) -> list[Committed]:
-        """Everything that anybody decided, in order."""
+        """Every entry that any honest node has committed, in order."""
         return self._truth
 
     def payloads(self) -> list[bytes]:
-        """Every payload that was decided, in order."""
+        """Return all committed payloads in order."""
         return [payload for each in self._truth for payload in payloads_of(each.entry)]
 
     def check_fast_vote(self, vote: Vote, n: int) -> None:
-        """What a certificate of the fast path may exist for, known to anybody or not, is what is decided.
+        """Record a FAST vote, and check that no two blocks of one height are committed or could be certified.
 
-        `vote` is one of a Byzantine epoch's own log, by an honest node; the liars may add theirs at any time.
+        `vote` is an honest node's vote in a Byzantine epoch's main log. Byzantine nodes may add theirs at any time.
         """
         votes = self._fast_votes.setdefault((vote.epoch, vote.height), {})
         voters = votes.setdefault((vote.view, vote.digest), set())
@@ -158,11 +158,11 @@ class Truth:
             )
 
     def switch_signed(self, epoch: int, mode: Mode) -> None:
-        """The operator signed that one of `mode` may follow `epoch`."""
+        """Record that the operator signed a switch from `epoch` to `mode`."""
         self._switches.add((epoch, mode))
 
     def check_epoch(self, node: SimulatedNode, started: EpochStarted) -> None:
-        """All nodes see the same epochs, and another mode only where the operator signed for just that."""
+        """Check that all nodes agree on the epoch's mode, and that the operator signed any change of mode."""
         if node.id in self.byzantine:
             return
         number, mode = started.epoch, started.mode
@@ -174,7 +174,7 @@ class Truth:
             raise InvariantBroken(f"node {node.id} begins epoch {number} as {mode.name}, and no operator signed that")
 
     def check_evidence(self, node: SimulatedNode, effect: Evidence) -> None:
-        """No honest node is proven to lie."""
+        """Record evidence, and check that no honest node holds a proof against another honest node."""
         node.evidence.append(effect)
         if node.id not in self.byzantine and effect.culprit not in self.byzantine and effect.proof:
             raise InvariantBroken(f"node {node.id} accuses the honest node {effect.culprit}: {effect.reason}")
@@ -187,7 +187,7 @@ class Truth:
         return self._state(index)
 
     def _state(self, index: int) -> bytes:
-        """The state machine: the digest of all decided entries, and which were denied."""
+        """Return the simulated state after entry `index`: the log's hash chain and the indices of denied entries."""
         denied = [at for at in range(1, index + 1) if self._truth_denied[at]]
         return self._truth[index - 1].certificate.digest + repr(denied).encode()
 
@@ -210,9 +210,9 @@ class Truth:
                 raise InvariantBroken(f"node {node.id} decides {index} after {len(node.decided)}")
             node.decided.append(committed)
             bare = committed.certificate.mode is Mode.AUTO and committed.witness is None
-            # As the state machine above a replica does, each entry behind the one before it.
+            # Like a real state machine, judge each entry by the state after the previous one.
             denied = index in effect.denied or (bare and self._critical(committed.entry.payload, index - 1))
-            # What is critical behind nothing is so behind anything: an honest leader waits for its witness.
+            # A payload that is critical in the empty state is always critical, so an honest leader awaits its witness.
             if bare and not self.byzantine and self._critical(committed.entry.payload, 0):
                 raise InvariantBroken(f"entry {index} is critical and was ordered without a witness")
             if denied:
@@ -244,7 +244,7 @@ class Truth:
                     self._certified.add(mark)
 
     def _check_read(self, node: SimulatedNode, effect: ReadReady) -> None:
-        """Linearizability (thesis §6.4): a read sees everything that was decided anywhere when it was asked."""
+        """Check linearizability (thesis §6.4): a read must cover every entry committed before it was requested."""
         wanted = self._reads.pop(effect.request_id, None)
         if wanted is None or effect.index is None:
             return

@@ -13,11 +13,11 @@ from net.messages import Mode
 _KEYS = [SigningKey(bytes([number]) * 32) for number in range(1, 17)]
 OPERATOR = 1000
 OPERATOR_KEY = 15
-"""The operator's id, and which of the simulated keys is its own."""
+"""The index of the operator's key among the simulated keys; `OPERATOR` is its member id."""
 
 
 def signer(node: int) -> Callable[[bytes], bytes]:
-    """Node `node`'s Ed25519 signature."""
+    """Return a function that signs a message with the Ed25519 key of `node`."""
 
     def sign(message: bytes) -> bytes:
         return _KEYS[node].sign(message).signature
@@ -33,9 +33,9 @@ AUTHORITIES = {OPERATOR: roster_of(OPERATOR_KEY + 1)[OPERATOR_KEY]}
 
 
 def context_of(epoch: int, fast_path: bool = False, witness: bool = False) -> bytes:
-    """The context of the first Byzantine epoch of a simulated cluster; adversaries lie only there.
+    """Return the signing context of a simulated cluster's first Byzantine epoch, the only one that adversaries attack.
 
-    `witness`: of the side log of a cluster that begins in AUTO.
+    With `witness`, return the witness log's context for a cluster that starts in AUTO mode.
     """
     if epoch != 1:
         raise ValueError(f"adversaries know the context of epoch 1 only, not {epoch}")

@@ -24,15 +24,15 @@ from net.messages import (
 from net.simulation.keys import OPERATOR, OPERATOR_KEY, roster_of, signer
 
 _FORWARDS, _CHUNKS, _OTHERS = 0.02, 0.05, 0.15
-"""How often a message gives way to, or goes with, one of these: the first two beside any, others beside their kind."""
+"""Probabilities of a malformed forward and of an altered chunk (per message), and of corrupting the message itself."""
 
 
 def malformed(
     to: int, message: ConsensusMessage, n: int, chunk: SnapshotChunk | None, random: Random
 ) -> ConsensusMessage | None:
-    """Now and then something in place of, or beside, what a liar has to say to `to`.
+    """Occasionally return a malformed message for a Byzantine node to send to `to`; otherwise None.
 
-    `chunk` is one of an honest node: a liar's own state is certified by nobody, so it has none to send.
+    `chunk` comes from an honest node, because a Byzantine node has no certified checkpoint of its own.
     """
     if random.random() < _FORWARDS:
         return _forward(message.epoch, n, random)
@@ -51,7 +51,7 @@ def malformed(
 
 
 def _altered_chunk(chunk: SnapshotChunk, random: Random) -> SnapshotChunk:
-    """The right certificate, and what it does not cover: where the bytes belong, how many there are, which."""
+    """Return `chunk` with its valid certificate, but with corrupt data, offset or total size, which are unsigned."""
     match random.randrange(3):
         case 0:
             return replace(chunk, data=bytes(len(chunk.data)))
@@ -62,7 +62,7 @@ def _altered_chunk(chunk: SnapshotChunk, random: Random) -> SnapshotChunk:
 
 
 def _altered(certificate: Certificate, random: Random) -> Certificate:
-    """A true certificate under what its signatures do not cover, or with more of them than anybody checks."""
+    """Return a valid certificate with an unsigned field altered, or with a bogus signature beyond the quorum."""
     match random.randrange(4):
         case 0:
             return replace(certificate, epoch=random.choice((0, certificate.epoch + 1, 99)))
@@ -79,7 +79,7 @@ def _altered(certificate: Certificate, random: Random) -> Certificate:
 
 
 def _altered_history(message: CommittedEntries, random: Random) -> CommittedEntries:
-    """True entries with altered proofs, or with witnesses that nobody asked for."""
+    """Return `message` with its valid entries, but with altered certificates or spurious witnesses."""
     if random.random() < 0.5:
         entries = tuple(replace(each, certificate=_altered(each.certificate, random)) for each in message.entries)
     else:
@@ -88,14 +88,14 @@ def _altered_history(message: CommittedEntries, random: Random) -> CommittedEntr
 
 
 def _in_another_name(to: int, vote: Vote, n: int, random: Random) -> Vote:
-    """A vote of a node that said nothing of the kind: here, in a slot that is not begun, or in another view."""
+    """Return a forged vote in another node's name, for the same slot, a later height or the next view."""
     voter = random.choice([node for node in range(n) if node != to])
     height, view = vote.height + random.choice((0, 0, 5)), vote.view + random.choice((0, 0, 1))
     return replace(vote, voter=voter, height=height, view=view, signature=random.choice((bytes(64), vote.signature)))
 
 
 def _forward(epoch: int, n: int, random: Random) -> Forward:
-    """A switch or a change of membership that can begin no epoch, in the forms in which it is hard to see."""
+    """Return a forward of an invalid mode switch or membership change, with a defect that is easy to overlook."""
     if random.random() < 0.5:
         return Forward(epoch, EntryKind.SWITCH, (random.choice(false_switches(n)),))
     members = encode_membership(all_voters(roster_of(n)))
@@ -106,7 +106,7 @@ def _forward(epoch: int, n: int, random: Random) -> Forward:
 
 @cache
 def false_switches(n: int) -> tuple[bytes, ...]:
-    """Switches to Raft that end not the first epoch of `n` nodes: of no form, and those that no operator signed so."""
+    """Return invalid payloads of a switch to Raft from the first epoch of `n` nodes: forged ones and malformed ones."""
     epoch, sign = first_epoch(Mode.BFT, 0, all_voters(roster_of(n))), signer(OPERATOR_KEY)
     order = sign_switch(epoch, Mode.RAFT, OPERATOR, sign)
     later = make_epoch(3, Mode.BFT, 40, bytes(32), 0, epoch.membership)

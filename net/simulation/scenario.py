@@ -1,7 +1,6 @@
-"""Random scenarios: what happens to a cluster, drawn from one seed, so that a failing seed can be replayed and shrunk.
+"""Random fault scenarios for a cluster, generated from one seed so that a failure can be replayed and shrunk.
 
-A scenario is a list of steps, each at its time. Leaving steps out changes nothing about the others, which is how a
-failing one is made small.
+A scenario is a list of timed steps. Omitting a step does not change the others, which makes shrinking possible.
 """
 
 from __future__ import annotations
@@ -33,12 +32,12 @@ PROGRESS_LIMIT_S = 40.0
 REPLACING_INTERVAL_S = 0.3
 ROUND_S = 6.0
 CRITICAL_STRETCH = 16
-"""Entries."""
+"""Length, in entries, of the ranges of the log in which `is_critical` treats every payload as critical."""
 ROUND_STEPS = 40
 READ_STEPS = 16
 DEPOSED_BY = ("isolated", "mute", "pair", "transfer")
-"""How a leader is deposed behind its back: nobody hears it, nor it them; nobody hears it; one node and it do not hear
-each other; it hands over, and is cut off."""
+"""Ways to depose a leader without its knowledge: cut all its links, cut only its outgoing links, cut its link to one
+node, or start a leadership transfer and then cut all its links."""
 STALE_READS = 75
 STALE_READ_INTERVAL_S = 0.02
 
@@ -51,7 +50,7 @@ STALE_READ_INTERVAL_S = 0.02
 )
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """What sort of cluster: its first mode, what changes while it runs, and who lies."""
+    """A type of simulated cluster: its size, initial mode, run-time changes and Byzantine nodes."""
 
     nodes: int
     mode: Mode
@@ -61,18 +60,18 @@ class Kind:
     members: bool = False
     twins: int = 0
     fast: bool = False
-    """The fast path is on."""
+    """Whether the fast path is on."""
     censors: bool = False
-    """The liars do nothing but leave certain payloads out."""
+    """Whether the lying nodes only censor certain payloads."""
     spares: int = 0
-    """So many of the nodes are no members at first; one after another they take the places of those that are."""
+    """Number of nodes that start as non-members and replace the members one after another."""
     reads: bool = False
-    """Little happens but that leaders are deposed behind their backs, one at a time, and asked for reads."""
+    """Whether the scenario concentrates on reads from leaders that have been deposed without their knowledge."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One thing that is done to the cluster at a time. `values` depend on the action."""
+    """One action on the cluster at virtual time `at`. The meaning of `values` depends on the action."""
 
     at: float
     action: str
@@ -84,14 +83,16 @@ class Step:
 
 
 def is_critical(payload: bytes, applied: int) -> bool:
-    """What AUTO lets take effect with a witness only: by its name, and in some stretches of the log everything, as
-    large orders do when the exposure is near its limit. A switch needs no witness: an operator signed it.
+    """Return whether `payload` needs a witness in AUTO after `applied` entries.
+
+    Payloads that start with "critical" always do. In every third range of the log all payloads do, which imitates
+    orders near the exposure limit.
     """
     return payload.startswith(b"critical") or applied // CRITICAL_STRETCH % 3 == 1
 
 
 def random_faults(random: Random) -> Faults:
-    """Chances and delays of one stretch of a scenario."""
+    """Return random fault probabilities and delays for one phase of a scenario."""
     return Faults(
         loss=random.choice((0.0, 0.02, 0.1, 0.3)),
         duplicate=random.choice((0.0, 0.05, 0.2)),
@@ -104,7 +105,7 @@ def random_faults(random: Random) -> Faults:
 
 
 def random_steps(random: Random, kind: Kind, first_s: float, number: int) -> list[Step]:
-    """The steps of one round of `ROUND_S` seconds; `number` keeps the payloads of rounds apart."""
+    """Return random steps for one round of `ROUND_S` seconds; the round's `number` makes its payloads unique."""
     changing = 4 if kind.members else 0
     weights = {
         "propose": 10,
@@ -176,7 +177,7 @@ def _adversary(kind: Kind, liars: tuple[int, ...]) -> Adversary:
 
 
 class Scenario:
-    """One cluster, the steps done to it, and what must hold in the end."""
+    """Applies random fault steps to one cluster, and then checks that it recovers."""
 
     def __init__(self, seed: int, kind: Kind, replica_class: type[Replica] = Replica) -> None:
         self.seed = seed
@@ -203,9 +204,9 @@ class Scenario:
         self._faults_end = False
 
     def run(self, events: int = 0, steps: Sequence[Step] | None = None) -> Cluster:
-        """Rounds of faults until `events` have happened, or just `steps`; then heal, and demand progress.
+        """Run rounds of faults until `events` events have occurred, or only `steps`; then heal and require progress.
 
-        Raises `InvariantBroken`, and `CertificateError` where a decision is not proven.
+        Raises `InvariantBroken`, or `CertificateError` if a committed entry has an invalid certificate.
         """
         cluster, number = self.cluster, 0
         if self.kind.spares:
@@ -229,7 +230,7 @@ class Scenario:
             self.cluster.at(step.at, self._doing(step))
 
     def _later(self, after_s: float, action: Callable[[], None]) -> None:
-        """What a step sets off, unless the faults have stopped by then."""
+        """Schedule a step's follow-up `action`, which is skipped if the faults have ended by then."""
         self.cluster.at(self.cluster.now + after_s, lambda: None if self._faults_end else action())
 
     def _doing(self, step: Step) -> Callable[[], None]:
@@ -261,11 +262,11 @@ class Scenario:
                     cluster.crash(each)
                     self._later(after_s, partial(cluster.boot, each))
             case "depose" if live > 1 and leader is not None:
-                # The leader dies with what it has just proposed.
+                # The leader crashes right after proposing.
                 self._propose(leader, [f"last {values[0]}".encode()])
                 cluster.crash(leader)
             case "isolate" if leader is not None:
-                # The leader keeps one follower, who gets what the others do not.
+                # The leader stays connected to one follower, which receives an entry that the others do not.
                 cluster.note(f"leader {leader} is left with node {node}")
                 cluster.cut([leader, node], [each for each in everybody if each not in (leader, node)])
                 self._propose(leader, [f"last {values[0]}".encode()])
@@ -290,17 +291,17 @@ class Scenario:
             case "stale-read" if leader not in (None, node):
                 self._depose_behind_its_back(leader, node, *values)
             case "members":
-                # Where a Byzantine epoch would have too few voters, the operator's program does not sign.
+                # `sign_change` refuses if a Byzantine epoch would have too few voters.
                 with suppress(MembershipError):
                     cluster.change_members(node, lambda before: changed_membership(before, node, cluster.n, *values))
             case "wipe" if cluster.all_know_all_disks:
-                # More than one lost disk at a time may be more than a majority remembers.
+                # Losing several disks at once could erase entries that a majority had acknowledged.
                 cluster.wipe(node)
             case "shuffle twins":
                 cluster.shuffle_twins()
 
     def _relapse(self, node: int, share: float, boots_after_s: float, power_cut_after_s: float) -> None:
-        """Kill a process; soon after it is back, its machine loses the power: what it answered from must be on disk."""
+        """Kill a node, restart it and then cut its power, to check that it syncs the records that it recovers."""
         cluster = self.cluster
         cluster.kill(node, share)
         self._later(boots_after_s, partial(cluster.boot, node))
@@ -310,9 +311,9 @@ class Scenario:
     def _depose_behind_its_back(
         self, leader: int, node: int, name: str, how: str, restart_after_s: float | None
     ) -> None:
-        """Ask a leader for reads while `node` takes its place and decides more (thesis §6.4).
+        """Request reads from `leader` while `node` replaces it and commits more entries (thesis §6.4).
 
-        `restart_after_s`: a follower that heard the leader forgets so.
+        If `restart_after_s` is set, a third node restarts at that time and so forgets its last contact with the leader.
         """
         cluster = self.cluster
         others = [each for each in range(cluster.n) if each != leader]
@@ -333,7 +334,7 @@ class Scenario:
             self._later(restart_after_s + 0.005, lambda: cluster.boot(third))
 
     def _demand_progress(self) -> None:
-        """What a crashed node had submitted died with it: only what is still waiting, and this, must come through."""
+        """Check that every honest node can commit a new payload. Those that crashed nodes submitted may be lost."""
         cluster = self.cluster
         if self.kind.spares:
             self._demand_that_all_are_replaced()
@@ -355,7 +356,7 @@ class Scenario:
     # -- members that are replaced one after another ---------------------------------------------------------------
 
     def _newest(self) -> Replica:
-        """The live node that knows most."""
+        """Return the live replica with the newest epoch and commit index."""
         replicas = [node.replica for node in self.cluster.nodes if node.replica is not None]
         return max(replicas, key=lambda replica: (replica.epoch, replica.commit_index))
 
@@ -371,7 +372,7 @@ class Scenario:
         newest = self._newest()
         voters, learners = newest.membership.voters, newest.membership.learners
         for gone in range(voters[0]):
-            # Its machine is switched off as soon as anybody knows that it is out.
+            # Switch off a removed node as soon as any node knows of its removal.
             cluster.crash(gone)
         if learners:
             learner = cluster.nodes[learners[0]].replica
@@ -389,7 +390,7 @@ class Scenario:
         cluster.change_members(asked, lambda before: Membership(rows) if before == newest.membership else before)
 
     def _demand_that_all_are_replaced(self) -> None:
-        """Every spare comes to vote, the others learn that they are out, and the log goes on."""
+        """Check that all spares become voters, the old members learn of their removal, and the log makes progress."""
         cluster, kind = self.cluster, self.kind
         last = tuple(range(kind.spares, kind.nodes))
         while (members := self._newest().membership).nodes != last:
@@ -424,7 +425,7 @@ class Scenario:
     # -- payloads that a leader leaves out -------------------------------------------------------------------------
 
     def _demand_what_is_censored(self) -> None:
-        """What all honest nodes want is decided, though a liar leads that leaves it out and decides what others say."""
+        """Check that a censored payload is committed although a Byzantine leader omits it and commits others."""
         cluster = self.cluster
         for _ in range(cluster.n):
             leader = cluster.leader
@@ -446,13 +447,14 @@ class Scenario:
 
 
 def run_scenario(seed: int, kind: Kind, replica_class: type[Replica] = Replica, events: int = 0) -> Cluster:
-    """One seed from its first step to progress after the last fault. Raises `InvariantBroken`."""
+    """Run one seed's scenario, including the final progress check. Raises `InvariantBroken` on a violation."""
     return Scenario(seed, kind, replica_class).run(events)
 
 
 def shrink(steps: Sequence[Step], fails: Callable[[Sequence[Step]], bool]) -> list[Step]:
-    """Fewer steps that still fail: halves, quarters, ... left out, then single ones (Zeller's ddmin, without its
-    complements). `fails(steps)` replays them.
+    """Return a smaller list of steps for which `fails(steps)` still holds.
+
+    It tries omitting halves, quarters and so on, down to single steps (Zeller's ddmin, simplified).
     """
     kept = list(steps)
     size = max(1, len(kept) // 2)
@@ -470,7 +472,10 @@ def shrink(steps: Sequence[Step], fails: Callable[[Sequence[Step]], bool]) -> li
 
 
 def changed_membership(before: Membership, node: int, n: int, voter: bool, toggles: bool) -> Membership:
-    """`node` more or less, or its vote given or taken; never fewer than 3 voters."""
+    """Return `before` with `node` added if absent, otherwise removed or, with `toggles`, promoted or demoted.
+
+    A change that would leave fewer than 3 voters is not made.
+    """
     rows = {member.node: member for member in before.members}
     row = rows.pop(node, None)
     if row is None:
@@ -483,7 +488,7 @@ def changed_membership(before: Membership, node: int, n: int, voter: bool, toggl
 
 
 def _propose_what_came_back(cluster: Cluster, payloads: list[bytes]) -> None:
-    """A node that was removed gives back what it was asked to propose; now it is a member again."""
+    """Resubmit the `payloads` that were refused while their node was removed, if it is a member again."""
     for node in cluster.honest:
         if node.replica is not None and node.id in node.replica.nodes:
             given_back = [payload for payload in node.refused if payload in payloads]
@@ -492,7 +497,7 @@ def _propose_what_came_back(cluster: Cluster, payloads: list[bytes]) -> None:
 
 
 def readmit_all(cluster: Cluster, final: list[bytes]) -> None:
-    """The operator makes every node a voter again, until all have decided `final`; raises `InvariantBroken` if late."""
+    """Make every node a voter again and run until all have committed `final`; raise `InvariantBroken` on timeout."""
     deadline = cluster.now + PROGRESS_LIMIT_S
     keys = roster_of(cluster.n)
 
@@ -505,7 +510,7 @@ def readmit_all(cluster: Cluster, final: list[bytes]) -> None:
     while cluster.now < deadline:
         replicas = [node.replica for node in cluster.nodes if node.replica]
         newest = max(replicas, key=lambda replica: (replica.epoch, replica.voting))
-        # A voter whose disk is another one is admitted first: two at once might leave no quorum that can vote.
+        # Wait until a voter with a new disk is readmitted: two changes at once might leave no quorum that can vote.
         waits = any(node in newest.membership.voters for node in cluster.exiled)
         if len(newest.membership.voters) < cluster.n and not waits:
             cluster.change_members(newest.node, everybody)

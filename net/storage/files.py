@@ -38,8 +38,9 @@ def sync_file(descriptor: int, *, data_only: bool = False) -> None:
 
 
 def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
-    """Whoever reads `path` finds what was there before, or all of `data`. Where `durable`, a power cut during the call
-    changes nothing about that, and one after it leaves `data`.
+    """Atomically replace the contents of `path` with `data`: readers see either the old or the new contents.
+
+    With `durable`, this also holds across a power cut during the call, and `data` survives one after it.
     """
     temporary = path.with_suffix(".tmp")
     with temporary.open("wb") as file:
@@ -53,7 +54,7 @@ def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
 
 
 def with_checksum(data: bytes) -> bytes:
-    """Return the content of a small file whose damage `read_checked` detects."""
+    """Return `data` prefixed with a checksum, so that `read_checked` can detect damage to a small file."""
     return _CHECKED + zlib.crc32(data).to_bytes(4, "little") + data
 
 
@@ -69,7 +70,7 @@ def read_checked(path: Path) -> bytes:
 
 
 def sync_folder(folder: Path) -> None:
-    """What was made, renamed or removed in it is so on disk when this returns."""
+    """Sync `folder`, so that files created, renamed or removed in it stay so after a power cut."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         sync_file(descriptor)

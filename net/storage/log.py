@@ -1,8 +1,8 @@
 """The durable log: an append-only file of checksummed records that only one process may hold.
 
-The file is given room ahead of what is written, so that a sync has no length to put on disk beside the data: with four
-nodes on one disk that took the median sync from 260 to 165 µs (ext4). The nearest part of that room is written with
-zeros, or the file system would have to note the first use of each block: 161 against 92 µs for records of 2.4 kB.
+Space is preallocated, so that a sync need not also write the file's length. With four nodes on one ext4 disk, that cuts
+the median sync from 260 to 165 µs. The next part of that space is filled with zeros, so that the file system need not
+record the first use of each block: 92 instead of 161 µs for records of 2.4 kB.
 """
 
 from __future__ import annotations
@@ -19,23 +19,21 @@ from typing import BinaryIO, Final, Literal, Self
 
 from net.storage.files import sync_file, sync_folder
 
-# The bytes of the durable log: checksummed records, and how a torn tail is told from damage.
-#
-# Layout: the 8-byte magic, then records of a 16-byte header and the body, then zeros up to the end of the room that the
-# file was given in advance. The header is the body's length, its CRC-32 (`zlib.crc32`), the number of the batch, and
-# the CRC-32 of those three, so that a flipped bit in a length is told from the end. All records between two syncs are
-# of one batch, and no record of a batch is written before the batch ahead of it is on disk.
-#
-# A disk writes whole sectors in any order. So a crash may leave holes of zeros in the last batch and nowhere else: what
-# begins with a hole, and is followed by records of one batch at most, was never promised to anybody and is cut.
-# Anything else that fails its checksum is damage, and the file is refused.
+# The file format, and how a torn tail is distinguished from damage.
+# Layout: the 8-byte magic, then records of a 16-byte header and the body, then zeros to the end of the preallocated
+# space. The header holds the body's length, its CRC-32 (`zlib.crc32`), the batch number, and the CRC-32 of those three,
+# so that a flipped bit in a length is not mistaken for the end. All records between two syncs form one batch, and no
+# record is written before the previous batch is on disk.
+# A disk writes whole sectors in any order, so a crash may leave holes of zeros in the last batch, but nowhere else. A
+# tail that begins with a hole and holds records of at most one batch was never acknowledged, and is truncated. Any
+# other checksum failure is damage, and the file is refused.
 
 MAGIC: Final = b"TTLOG\x00\x00\x02"
 
 MAX_RECORD_BYTES: Final = 64 * 1024 * 1024
 
 SECTOR_BYTES: Final = 512
-"""What a disk writes whole or not at all."""
+"""The unit that a disk writes atomically."""
 
 _HEADER: Final = struct.Struct("<IIII")
 
@@ -63,7 +61,7 @@ class LogDamaged(LogError):
 
 @dataclass(frozen=True, slots=True)
 class WholeRecord:
-    """A record that passes its checksums; `end` is the offset behind it."""
+    """A record with valid checksums; `end` is the file offset just after it."""
 
     end: int
     batch: int
@@ -71,7 +69,7 @@ class WholeRecord:
 
 
 def encode(record: bytes, batch: int) -> bytes:
-    """Header and body. Raises ValueError above 64 MiB."""
+    """Return the header followed by `record`. Raise ValueError if the record exceeds 64 MiB."""
     length = len(record)
     if length > MAX_RECORD_BYTES:
         raise ValueError(f"a log record of {length} bytes is above the limit of {MAX_RECORD_BYTES}")
@@ -80,9 +78,9 @@ def encode(record: bytes, batch: int) -> bytes:
 
 
 def read_records(file: BinaryIO, path: Path) -> Iterator[WholeRecord]:
-    """Every whole record of an open log, oldest first; the end is where the last one ends.
+    """Yield every intact record of an open log, oldest first, stopping at a torn tail.
 
-    Raises `LogDamaged`, whatever was given out before.
+    Raises `LogDamaged` on reaching damage, possibly after some records have been yielded.
     """
     offset = len(MAGIC)
     file.seek(offset)
@@ -115,9 +113,9 @@ def _whole(header: bytes, body: bytes, offset: int) -> WholeRecord | None:
 
 
 def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -> None:
-    """Return where what stands at `offset` is the unfinished end of the log; raise `LogDamaged` where it is not.
+    """Raise `LogDamaged` unless the data from `offset` on is empty space or the torn tail of the log.
 
-    `header` is that of the record there, None where it fails its own checksum.
+    `header` is the header of the record at `offset`, or None if it fails its own checksum.
     """
     file.seek(offset)
     rest = file.read()
@@ -128,7 +126,7 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
     if header is not None:
         length, _, batch, _ = _HEADER.unpack(header)
         batches.add(batch)
-    # A file that was not given its room in advance ends where the write was cut.
+    # A file without preallocated space ends where the write was interrupted.
     if len(rest) < _HEADER.size + length:
         return
     if not _has_hole(rest[: _HEADER.size + length], offset):
@@ -142,7 +140,7 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
 
 
 def _has_hole(record: bytes, offset: int) -> bool:
-    """Whether the part of a sector that belongs to this record, from `offset` on, is all zeros."""
+    """Return whether the part of `record` that lies in any one sector is all zeros. It starts at file `offset`."""
     start = 0
     while start < len(record):
         end = start + SECTOR_BYTES - (offset + start) % SECTOR_BYTES
@@ -153,7 +151,7 @@ def _has_hole(record: bytes, offset: int) -> bool:
 
 
 def _found_in(rest: bytes) -> Iterator[WholeRecord]:
-    """Whole records anywhere in `rest`: where a hole swallowed a header, nothing says where the next one begins."""
+    """Yield the intact records found at any offset in `rest`, since a hole may have erased the record boundaries."""
     at = 0
     while at + _HEADER.size <= len(rest):
         header = rest[at : at + _HEADER.size]
@@ -168,9 +166,9 @@ def _found_in(rest: bytes) -> Iterator[WholeRecord]:
 
 
 ROOM_BYTES: Final = 4 * 1024 * 1024
-"""How much room the file is given at a time."""
+"""How much file space is preallocated at a time."""
 ZEROED_BYTES: Final = 256 * 1024
-"""How much of it is written with zeros at a time: the next sync waits for them."""
+"""How much preallocated space is filled with zeros at a time; the next sync must wait for these writes."""
 _PAGE: Final = bytes(4096)
 
 Durability = Literal["fdatasync", "none"]
@@ -181,15 +179,15 @@ class LogLocked(LogError):
 
 
 class DurableLog:
-    """Append records, sync them, and read them all back after a crash.
+    """An append-only file of records that can be synced and read back after a crash.
 
-    `durability="none"` never syncs: a power cut may then lose what was acknowledged. Raises `LogLocked` when another
-    process has the file, `LogDamaged` when a record in the middle is damaged. A torn tail is cut on opening;
-    `torn_bytes` says how much.
+    `durability="none"` never syncs, so a power cut may lose acknowledged records. Opening raises `LogLocked` if another
+    process holds the file, and `LogDamaged` if a record in the middle is damaged. A torn tail is truncated, and
+    `torn_bytes` holds its size.
 
-    After a write or sync that failed nobody knows what is on disk: the kernel may have dropped the pages, and calls the
-    next sync a success (Rebello et al., "Can Applications Recover from fsync Failures?", 2020). So the log refuses
-    everything from then on (`LogError`); what is whole is found when it is opened again.
+    After a failed write or sync the disk's contents are unknown: the kernel may have dropped the pages and report the
+    next sync as successful (Rebello et al., "Can Applications Recover from fsync Failures?", 2020). The log therefore
+    raises `LogError` for every later operation. Reopening it recovers the intact records.
     """
 
     def __init__(self, path: Path, durability: Durability = "fdatasync") -> None:
@@ -212,7 +210,7 @@ class DurableLog:
             self._copy.unlink(missing_ok=True)
             self._open()
             if durability == "fdatasync":
-                # A process that was killed may have created or rewritten the log, and not have synced its name.
+                # A killed process may have created or rewritten the log without syncing its directory entry.
                 self._sync_name()
         except BaseException:
             os.close(self._fd)
@@ -221,7 +219,7 @@ class DurableLog:
 
     @property
     def _copy(self) -> Path:
-        """What a rewrite writes, until it takes this log's name; a process that was killed may leave it."""
+        """The temporary file that `rewrite` writes and then renames. A killed process may leave it behind."""
         return self.path.with_name(self.path.name + ".new")
 
     def _lock(self) -> None:
@@ -249,16 +247,16 @@ class DurableLog:
         self._batch = max(batch, 1)
         tail = os.pread(self._fd, size - self._end, self._end).rstrip(b"\0")
         self.torn_bytes = len(tail)
-        # What is cut must not come back behind what is written next: fresh room is zeros.
+        # Truncate the torn tail, so that it cannot reappear after later writes: newly allocated space is zeroed.
         os.ftruncate(self._fd, self._end)
         self._room = self._end
         self._write_again(batch_at)
 
     def _write_again(self, start: int) -> None:
-        """What stands from `start` on, the last batch, counts as written just now: the next sync brings it to the disk.
+        """Write the last batch, from offset `start` on, again so that the next sync makes it durable.
 
-        A process that was killed, or whose sync failed, may have left it in the page cache alone. After a failed sync
-        the kernel takes those pages for clean, and a further sync alone would do nothing: they are written once more.
+        A process that was killed, or whose sync failed, may have left the batch only in the page cache. After a failed
+        sync the kernel considers those pages clean, so another sync alone would do nothing.
         """
         if self.durability == "none":
             return
@@ -279,7 +277,7 @@ class DurableLog:
             self.flush()
 
     def flush(self) -> None:
-        """Hand everything appended to the operating system: it survives a killed process, not a power cut."""
+        """Write the appended records to the operating system. They then survive a kill, but not a power cut."""
         self._refuse_after_a_failure()
         if self._pending:
             data = b"".join(self._pending)
@@ -288,7 +286,7 @@ class DurableLog:
             self._unsynced = True
 
     def sync(self) -> None:
-        """Everything appended is on disk when this returns (fdatasync); with `durability="none"` only flushed."""
+        """Make all appended records durable (fdatasync). With `durability="none"`, only flush them."""
         self.flush()
         if self._unsynced:
             self._sync_file()
@@ -296,14 +294,14 @@ class DurableLog:
         self._unsynced = False
 
     def rewrite(self, records: Iterable[bytes]) -> None:
-        """The log becomes `records`, whole or not at all; what was appended before is gone, synced or not.
+        """Atomically replace all records, synced or not, with `records`.
 
-        A crash leaves the old log or the new one. The rewritten log is on disk when this returns (`durability`). Where
-        there is no room for it, this log stays as it was and can be used on.
+        A crash leaves either the old log or the new one. The new log is on disk when this returns, unless `durability`
+        is "none". If there is no space for it, the old log stays unchanged and usable.
         """
         self._refuse_after_a_failure()
         fresh = self._copy
-        # Opened first: where that fails, this log is still the old one at its old place.
+        # Open the copy first, so that a failure here leaves this log unchanged.
         opened = os.open(fresh, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         old, place = self._fd, (self._end, self._room, self._unsynced)
         self._fd, self._end, self._room, self._zeroed = opened, 0, 0, 0
@@ -318,11 +316,11 @@ class DurableLog:
             fresh.replace(self.path)
         except BaseException:
             os.close(self._fd)
-            # On a full disk it would be in the way of this log's own room.
+            # Remove the copy: on a full disk it would take the space that this log needs.
             fresh.unlink(missing_ok=True)
             self._fd, self._pending = old, pending
             self._end, self._room, self._unsynced = place
-            # What failed was the copy: nothing happened to this log.
+            # Only the copy failed, so this log remains usable.
             self._failure = None
             raise
         os.close(old)
@@ -332,12 +330,12 @@ class DurableLog:
             self._sync_name()
 
     def read_all(self) -> list[bytes]:
-        """Every record, oldest first. All are on disk (`durability`): nobody may answer from what a power cut takes."""
+        """Sync and return every record, oldest first, so that no caller acts on records that a power cut can lose."""
         self.sync()
         return [record.body for record in self._records()]
 
     def close(self) -> None:
-        """Sync, give back the room that was not used, and let go of the file and its lock. No sync after a failure."""
+        """Close and unlock the file. Unless the log has failed, sync it and free the unused space first."""
         if self._fd >= 0:
             if self._failure is None:
                 self.sync()
@@ -369,12 +367,12 @@ class DurableLog:
 
     def _make_room(self, size: int) -> None:
         self._room = self._end + max(size, ROOM_BYTES)
-        # Not every system has it; without it the file grows as it is written.
+        # Without `posix_fallocate` the file grows as it is written.
         if hasattr(os, "posix_fallocate"):
             os.posix_fallocate(self._fd, self._end, self._room - self._end)
 
     def _write_zeros(self) -> None:
-        """Page by page: the kernel would keep one long write in large pages, which are slower to sync."""
+        """Zero the next preallocated space page by page: one long write would use large pages, which sync slower."""
         page = len(_PAGE)
         self._zeroed = min(self._end + ZEROED_BYTES, self._room) // page * page
         for offset in range(-(-self._end // page) * page, self._zeroed, page):
@@ -389,7 +387,7 @@ class DurableLog:
             raise self._failed(f"cannot sync the log to disk: {error.strerror}; the node must stop") from error
 
     def _sync_name(self) -> None:
-        """Which file the log's name stands for is on disk."""
+        """Sync the log's directory entry."""
         try:
             sync_folder(self.path.parent)
         except OSError as error:

@@ -1,7 +1,7 @@
-"""The records of a node's durable log: what must survive a crash, and the bytes it takes on disk.
+"""The records of a node's durable log, which hold the consensus state that must survive a crash, and their encoding.
 
-One msgpack array per record, its kind first. Decoding checks shape and ranges; a record that passes the log's checksum
-and still does not decode was written by another version, and is refused.
+Each record is one msgpack array that starts with its kind. Decoding checks shape and ranges. A record that passes the
+log's checksum but cannot be decoded was written by another version, and is refused.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ class RecordKind(IntEnum):
 
 
 class RecordError(ValueError):
-    """A record of the durable log does not decode."""
+    """A record of the durable log cannot be decoded, or is inconsistent with the earlier records."""
 
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """Raft, figure 2: `currentTerm` and `votedFor`, of one epoch."""
+    """Raft's `currentTerm` and `votedFor` (figure 2) in one epoch."""
 
     epoch: int
     term: int
@@ -48,9 +48,9 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class AppendRecord:
-    """Raft: the log from `first_index` on is now `entries` (a conflicting tail is cut).
+    """Raft: `entries` replace the log from `first_index` on.
 
-    `commit_index` is what was known to be committed then, so that commits under load cost no record of their own.
+    `commit_index` is the commit index at the time of writing, so that under load a commit needs no separate record.
     """
 
     epoch: int
@@ -61,9 +61,9 @@ class AppendRecord:
 
 @dataclass(frozen=True, slots=True)
 class CommitIndexRecord:
-    """Raft: entries up to `commit_index` are committed. Written without a sync: losing it costs only a replay later.
+    """Raft: entries up to `commit_index` are committed. It is not synced, since losing it costs only a later replay.
 
-    Written where no `AppendRecord` carries it, and always before the first record of the epoch that a commit begins.
+    It is written if no `AppendRecord` carries the index, and always before the first record of a new epoch.
     """
 
     epoch: int
@@ -72,20 +72,19 @@ class CommitIndexRecord:
 
 @dataclass(frozen=True, slots=True)
 class BlockRecord:
-    """Byzantine: a proposed block that this node voted for. `witness` tells AUTO's side log from the epoch's log."""
+    """Byzantine: a proposed block that this node voted for. `witness` is True if it belongs to AUTO's witness log."""
 
     epoch: int
     witness: bool
     parent: bytes
     entry: Entry
     signature: bytes = b""
-    """The leader's on the proposal, where the fast path is on: others ask for it with a report
-    (`net.consensus.simplex.fast_path`)."""
+    """Fast path only: the leader's signature on the proposal, which peers need to verify a NULLIFY report."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord:
-    """Byzantine: a vote of this node, on disk before it leaves, so that a restarted node never contradicts itself."""
+    """Byzantine: this node's own vote, stored before it is sent so that a restart cannot lead to a conflicting one."""
 
     epoch: int
     witness: bool
@@ -110,10 +109,10 @@ class CertificateRecord:
 
 @dataclass(frozen=True, slots=True)
 class ViewRecord:
-    """Byzantine: the view of a log that was rewritten, and what the votes that went with the old one still bind to.
+    """Byzantine: the current view and a summary of this node's votes in it, which remain binding after compaction.
 
-    `finalize_top` is the highest height that this node FINALIZE-voted in `view` (-1: none), `voted` whether it
-    NOTARIZE-voted there.
+    `finalize_top` is the highest height that this node FINALIZE-voted in `view` (-1: none), and `voted` is whether it
+    NOTARIZE-voted there. A leader also writes this record before it first proposes in a view.
     """
 
     epoch: int
@@ -125,7 +124,7 @@ class ViewRecord:
 
 @dataclass(frozen=True, slots=True)
 class NullifyRecord:
-    """Byzantine, fast path: another node's NULLIFY vote, which this node's votes in later views may stand on."""
+    """Byzantine, fast path: another node's NULLIFY vote, which may justify this node's votes in later views."""
 
     epoch: int
     witness: bool
@@ -138,7 +137,7 @@ class NullifyRecord:
 
 @dataclass(frozen=True, slots=True)
 class InstallRecord:
-    """An entry that a peer proved committed, with its proof (catch-up)."""
+    """A committed entry fetched from a peer during catch-up, with its certificate."""
 
     entry: Entry
     certificate: Certificate
@@ -150,8 +149,7 @@ class InstallRecord:
 
 @dataclass(frozen=True, slots=True)
 class CheckpointRecord:
-    """A stable checkpoint, encoded (`net.consensus.replica.checkpoint`), in place of all records before: it begins a
-    rewritten log."""
+    """An encoded stable checkpoint (`net.consensus.replica.checkpoint`) that replaces the log's earlier entries."""
 
     data: bytes
     certificate: CheckpointCertificate
@@ -159,15 +157,17 @@ class CheckpointRecord:
 
 @dataclass(frozen=True, slots=True)
 class IncarnationRecord:
-    """The name of this disk (`net.consensus.membership.Member`): it is lost with the votes that it vouches for."""
+    """The identifier of this disk (`net.consensus.membership.Member`), stored in the log so that it is lost with it."""
 
     incarnation: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class WarrantRecord:
-    """The newest change of members that an operator signed before a checkpoint, which follows it, with the epoch that
-    it ended (`net.consensus.replica.warrant`)."""
+    """The last operator-signed membership change before a checkpoint, and the epoch that the change ended.
+
+    It precedes the checkpoint's record in the log. See `net.consensus.replica.warrant`.
+    """
 
     epoch: int
     mode: Mode
@@ -198,7 +198,7 @@ _SIGNERS_MAX: Final = 256
 
 
 def _row(value: Any) -> tuple[Any, ...]:
-    """The fields of a record, entry or certificate, in order."""
+    """Return the field values of a record, entry or certificate, in order."""
     kind: Any = type(value)
     return _fields_of(kind)(value)
 
@@ -230,7 +230,7 @@ def _checkpoint_certificate(fields: Any) -> CheckpointCertificate:
 
 def _certificate(fields: Any) -> Certificate:
     mode, epoch, context, phase, term, index, parent, digest, signers, signatures = fields
-    # A witness comes from a leader that may lie: what is of another type or size would break whoever checks it.
+    # A witness may come from a Byzantine leader, and a field of the wrong type or size would crash its verifier.
     numbers, texts = (epoch, term, index, *signers), (context, parent, digest, *signatures)
     if any(type(each) is not int or not 0 <= each <= _UINT64_MAX for each in numbers):
         raise RecordError("invalid certificate: its epoch, term, index or a signer id is out of range")
@@ -242,13 +242,13 @@ def _certificate(fields: Any) -> Certificate:
 
 
 def encode_witness(witness: Certificate, kind: EntryKind, payload: bytes) -> bytes:
-    """The payload of a WITNESSED entry: the certificate, and the entry it lets pass."""
+    """Return the payload of a WITNESSED entry: the certificate, and the kind and payload that it certifies."""
     packed: bytes = _pack((witness, kind, payload))
     return packed
 
 
 def decode_witness(payload: bytes) -> tuple[Certificate, EntryKind, bytes]:
-    """Undo `encode_witness`; raises `RecordError` on anything else."""
+    """Decode the result of `encode_witness`; raise `RecordError` if it is malformed."""
     try:
         fields, kind, inner = msgpack.unpackb(payload, use_list=False, max_array_len=_SIGNERS_MAX)
         witness = _certificate(fields)
@@ -286,18 +286,17 @@ def _plain_fields(kind: RecordKind) -> list[tuple[str, Any]]:
 
 
 def encode_record(record: Record) -> bytes:
-    """The bytes of one record."""
     fields = _row(record)
     if isinstance(record, BlockRecord) and not record.signature:
-        fields = fields[:-1]  # as logs had them before there was a fast path
-    elif isinstance(record, AppendRecord):  # many entries: to be asked for each costs msgpack as much again
+        fields = fields[:-1]  # keep the format of logs from before the fast path
+    elif isinstance(record, AppendRecord):  # convert here: msgpack's callback per entry would double the time
         fields = (*fields[:2], [*map(_fields_of(Entry), record.entries)], record.commit_index)
     packed: bytes = _pack((_KIND_OF[type(record)], *fields))
     return packed
 
 
 def decode_record(data: bytes) -> Record:
-    """Undo `encode_record`; raises `RecordError` naming what is wrong."""
+    """Decode the result of `encode_record`; raise `RecordError`, naming the defect, if it is malformed."""
     try:
         # Skipping allocates nothing, and fails if an array header claims elements that do not exist.
         scanner = msgpack.Unpacker(max_buffer_size=len(data))

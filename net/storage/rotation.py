@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 FILES_KEPT: Final = 9
-"""Older files kept in addition to the current one."""
+"""Number of rotated files kept in addition to the current one."""
 LOG_BYTES_MAX: Final = 4_000_000
 ROTATED: Final = "{name} reached {mb:g} MB: earlier lines are in {name}.1; older files than {name}.{kept} are deleted"
 _OFFSET_BITS: Final = 40
