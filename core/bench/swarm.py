@@ -11,6 +11,7 @@ from typing import Final
 
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
+from core.model.phase import RunState
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import Settings
@@ -38,7 +39,7 @@ async def trading_swarm(
         await client.connect()
         deadline = time.monotonic() + START_TIMEOUT_S
         while len(client.cycles) < first_cycles:
-            if client.phase.startswith("failed") or time.monotonic() > deadline:
+            if client.run_state is RunState.FAILED or time.monotonic() > deadline:
                 last = [event.text for event in client.snapshot().events[-3:]]
                 said = client.phase or "the swarm does not respond"
                 raise SessionError(

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from core.analysis.drift import Look
 from core.client.clock_skew import clock_warning
 from core.model.instrument_state import InstrumentState
+from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import (
     NO_SIGNALS,
@@ -78,10 +79,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, plain(disk), "full disk"))
     if not snapshot.cycles_total:
         return tuple(found)
-    if snapshot.phase.startswith("stopped"):
+    if snapshot.run_state is RunState.STOPPED:
         # Every other alert would only be a consequence of the stop.
         return (Alert(Severity.WARNING, "the swarm was stopped: the figures shown are final"),)
-    if snapshot.phase.startswith("stopping"):
+    if snapshot.run_state is RunState.STOPPING:
         return (*found, Alert(Severity.WARNING, "the swarm is being stopped"))
     silent_s = (now_ns - snapshot.taken_ns) / 1e9
     if silent_s > STALE_AFTER_S:
@@ -265,7 +266,7 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
 
 def has_failed(snapshot: SwarmSnapshot) -> bool:
     """Return whether the swarm could not be started or kept running. `snapshot.phase` gives the reason."""
-    return snapshot.phase.startswith("failed")
+    return snapshot.run_state is RunState.FAILED
 
 
 def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:

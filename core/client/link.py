@@ -20,6 +20,7 @@ from core.model.book_ladder import BookLadder
 from core.model.link_toggles import LinkToggles
 from core.model.messages import Control, Telemetry, application, unpack
 from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
+from core.model.phase import RunState
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
 from core.runtime.endpoints import monitor_transport_settings, peer_name
@@ -280,7 +281,7 @@ class SwarmLink:
 
     async def _stop_last(self) -> None:
         """End this process after all nodes and gateways. If some keep running, so does the recorder with its alerts."""
-        self._is_stopping, self._news.phase = True, "stopping"
+        self._is_stopping, self._news.phase = True, RunState.STOPPING.value
         deadline = time.monotonic() + STOPPING_S
         while self._news.connected and time.monotonic() < deadline:
             await asyncio.sleep(0.05)
@@ -544,7 +545,7 @@ class SwarmLink:
                     self._news.add_events([EventRow(time.time_ns(), Severity.ERROR, "monitor", failure)])
             else:
                 failure = ""
-                self._news.phase = "stopping" if self._is_stopping else told.phase
+                self._news.phase = RunState.STOPPING.value if self._is_stopping else told.phase
                 if told.ready and was_starting and self._endpoint is not None:
                     for peer in self._dialled:  # QUIC would repeat a lost first packet only after up to a second
                         self._endpoint.hurry(peer)
@@ -557,6 +558,10 @@ class SwarmLink:
     @property
     def phase(self) -> str:
         return self._news.phase
+
+    @property
+    def run_state(self) -> RunState:
+        return RunState.of(self.phase)
 
     @property
     def ready(self) -> bool:

@@ -14,6 +14,7 @@ import platformdirs
 
 from core.analysis.experiment_log import read_experiments
 from core.client.seats import take_seat
+from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
 from core.runtime.endpoints import peer_name
@@ -121,7 +122,7 @@ class LocalPlace:
             self._has_run = self._has_run or runs
             if not self._has_run and time.monotonic() < self._opened_s + SUPERVISOR_START_S:
                 phase, ready = "starting", False  # the status file is still that of the previous run
-            elif not runs and not phase.startswith(("failed", "stopped")):
+            elif not runs and state.run_state not in (RunState.FAILED, RunState.STOPPED):
                 phase = "failed: the supervisor is gone"
         events, self._events_offset = self.session.read_events(self._events_offset)
         # The monitor checks this itself, because on a full disk no other process can write an event.

@@ -22,6 +22,7 @@ from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
 from core.launch.start import new_session, start_swarm
+from core.model.phase import RunState
 from core.model.records import own_switches
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
 from core.report.experiment_words import processor_words, progress_lines
@@ -142,7 +143,7 @@ async def _first_cycles(client: SwarmClient) -> None:
     deadline = time.monotonic() + START_TIMEOUT_S
     # The projection and the experiment both ignore cycles that ran before the kernels were compiled.
     while sum(not record.numpy_kernels for record in client.cycles) < FIRST_CYCLES:
-        if client.phase.startswith("failed") or time.monotonic() > deadline:
+        if client.run_state is RunState.FAILED or time.monotonic() > deadline:
             phase = client.phase or "the swarm does not respond"
             raise SessionError(
                 f"the swarm has not completed {FIRST_CYCLES} cycles since its numerical kernels were compiled; its "

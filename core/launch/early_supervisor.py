@@ -17,6 +17,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+from core.model.phase import RunState
 from core.runtime.home import sessions_root, unnamed_session_directory
 from core.runtime.module_command import ONE_THREAD, module_command
 
@@ -69,7 +70,7 @@ def may_be_running() -> bool:
         for file in sessions_root().glob("*/swarm.json"):
             with contextlib.suppress(OSError, ValueError, LookupError, TypeError, OverflowError):
                 state = json.loads(file.read_bytes())
-                if state["phase"] != "stopped":
+                if state["phase"] != RunState.STOPPED:
                     os.kill(state["supervisor_pid"], 0)
                     return True
     return False

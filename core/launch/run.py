@@ -19,6 +19,7 @@ from core.client.clock_skew import clock_warning, worst_skew
 from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
+from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults, strategy_warnings
 from core.model.toggles import parse_toggles
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
@@ -148,7 +149,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         reported: set[str] = set()
         trouble = MarketTrouble()
         while not goal.is_met(snapshot := client.snapshot()):
-            if swarm.supervisor.poll() is not None or client.phase.startswith("failed"):
+            if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
                 last = [event.text for event in snapshot.events[-3:]]
                 raise SessionError("\n".join([f"the swarm stopped: {why_it_stopped(swarm.session)}", *last]))
             if (full := full_disk_in(client.phase)) != disk:

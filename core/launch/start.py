@@ -20,6 +20,7 @@ from core.launch.supervisor import last_line
 from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
 from core.model.market_time import is_date, market_time, step_time_ns
+from core.model.phase import RunState
 from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
@@ -117,7 +118,7 @@ def why_it_stopped(session: Session) -> str:
     """Return why a swarm stopped by itself: the supervisor's final phase, or else the last line of its log."""
     state = session.read_swarm()
     phase = state.phase if state is not None else ""
-    if phase.startswith(("failed", "stopped")):
+    if RunState.of(phase) in (RunState.FAILED, RunState.STOPPED):
         return phase
     return last_line(session.folder("log") / "supervisor.log") or phase
 

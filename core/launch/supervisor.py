@@ -21,6 +21,7 @@ from typing import BinaryIO
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch.forking import ForkedProcess, Forking
 from core.launch.host import host_processes
+from core.model.phase import COMPILING, RunState
 from core.model.records import Severity
 from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
@@ -265,7 +266,7 @@ class Supervisor:
         self._say(self._phase)
 
     def _compiler_says(self, line: str) -> None:
-        self._compiling = f"compiling kernels {line}".rstrip()
+        self._compiling = f"{COMPILING} {line}".rstrip()
         self._say(self._phase)
 
     async def _keep_alive(self, child: Child) -> None:
@@ -487,7 +488,7 @@ def main(directory: Path, *, owned: bool, forking: Forking | None = None) -> Non
                 asyncio.run(_main(session, owned, forking))
             except Exception as error:
                 state = session.read_swarm() or SupervisorStatus(os.getpid(), time.time_ns(), "", False)
-                if not state.phase.startswith("failed"):
+                if state.run_state is not RunState.FAILED:
                     with contextlib.suppress(OSError):
                         session.write_swarm(replace(state, phase=f"failed: {in_words(error)}"))
                 raise

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
+from core.model.phase import RunState
 from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
 from core.model.toggles import OwnSwitch, Toggles
@@ -581,6 +582,10 @@ class SwarmSnapshot:
     def loop(self) -> Loop:
         """The description of the swarm or program that runs the cycles."""
         return swarm_loop(own_switches(self.nodes)) if self.program is None else self.program.loop
+
+    @property
+    def run_state(self) -> RunState:
+        return RunState.of(self.phase)
 
 
 SLOW_MS: Final = 20.0

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from core.model.phase import RunState
 from core.runtime.session import Session, SessionError, sessions_root
 from core.runtime.session_use import OtherProcesses, exclusive
 from core.runtime.settings import ConfigError, read_toml
@@ -79,7 +80,7 @@ def _state(session: Session, others: OtherProcesses) -> State:
     if others.use(session.directory):
         return "in use"
     last = session.read_swarm()
-    return "failed" if last is not None and last.phase.startswith("failed") else "stopped"
+    return "failed" if last is not None and last.run_state is RunState.FAILED else "stopped"
 
 
 def _venue(session: Session) -> Venue:

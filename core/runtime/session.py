@@ -27,6 +27,7 @@ import psutil
 
 from core.market.spec import Instruments
 from core.market.symbols import resolve_symbol
+from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.home import home_directory, set_trust_marker, trust_marker, unnamed_session_directory
 from core.runtime.home import sessions_root as sessions_root
@@ -109,10 +110,13 @@ class SupervisorStatus:
     supervisor_pid: int
     started_ns: int
     phase: str
-    """A text such as `starting nodes`, `running`, `stopping` or `failed: …`. While kernels are being compiled:
-    `running; compiling kernels 3 of 8: dtw_topk 1.93 s`."""
+    """A text such as `starting nodes` or `failed: …`, in the form that `core.model.phase` describes."""
     ready: bool
     processes: tuple[ProcessState, ...] = field(default=())
+
+    @property
+    def run_state(self) -> RunState:
+        return RunState.of(self.phase)
 
 
 @dataclass(frozen=True, slots=True)
@@ -406,7 +410,7 @@ class Session:
         self.must_be_swarm()
         if self.running() is None and not self.is_remote():
             state = self.read_swarm()
-            last = f" ({state.phase})" if state is not None and state.phase.startswith("failed") else ""
+            last = f" ({state.phase})" if state is not None and state.run_state is RunState.FAILED else ""
             raise SessionError(
                 f"the swarm of session {self.directory.name} is not running{last}; `tradetui attach --session "
                 f"{self.directory}` starts it"

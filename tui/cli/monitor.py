@@ -17,6 +17,7 @@ from rich.console import Console
 from core.commands.attach import add_trust_flag
 from core.commands.processes import add_live_flag
 from core.commands.session_argument import profiled_program, running_session, session_directory
+from core.model.phase import RunState
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy.files import files_beside
@@ -258,7 +259,7 @@ def way_back(session: Session) -> str:
 def _goes_on(session: Session) -> bool:
     """Whether a swarm that runs is there to stay: one that is being stopped has nothing to show."""
     state = session.read_swarm()
-    return session.is_remote() or (state is not None and not state.phase.startswith("stopping"))
+    return session.is_remote() or (state is not None and state.run_state is not RunState.STOPPING)
 
 
 def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:

@@ -11,6 +11,7 @@ from textual.screen import ModalScreen
 from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
 
+from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import SwarmSnapshot
 from core.state.signed_changes import TradingState
@@ -31,7 +32,7 @@ class QuitDialog(ModalScreen[Answer]):
         """The stop option is offered only if `may_stop`. `swarm` is the current snapshot."""
         super().__init__()
         self._program = None if swarm is None else swarm.program
-        self._has_stopped = swarm is not None and swarm.phase.startswith("stopped")
+        self._has_stopped = swarm is not None and swarm.run_state is RunState.STOPPED
         if self._program is not None:
             self._has_stopped = self._program.state is ProgramState.ENDED
         self._owns_swarm = owns_swarm and not self._has_stopped

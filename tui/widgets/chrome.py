@@ -9,6 +9,7 @@ from typing import Final
 
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
 from core.model.market_time import market_time
+from core.model.phase import RunState, is_compiling
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import Severity, VenueState
 from core.state.signed_changes import TradingState
@@ -185,8 +186,8 @@ def trading_word(view: View) -> str:
         return _program_word(view, view.snapshot.program)
     if not view.started:
         return "failed" if has_failed(view.snapshot) else "starting"
-    if view.snapshot.phase.startswith(("stopping", "stopped", "failed")):
-        return view.snapshot.phase.partition(":")[0].partition(";")[0]
+    if view.snapshot.run_state in (RunState.STOPPING, RunState.STOPPED, RunState.FAILED):
+        return view.snapshot.run_state.value
     if view.silent_s > STALE_AFTER_S:
         return "no updates"
     if view.snapshot.trading != TradingState.ACTIVE:
@@ -322,10 +323,10 @@ class StartupPanel(Panel):
             out = [(), (Part("  starting …", "strong"),), ()]
             if not snapshot.nodes:
                 words = plain(snapshot.phase) or "waiting for the swarm"
-                if words == "starting":  # the supervisor has reported nothing of its own yet
+                if words == RunState.STARTING:  # the supervisor has reported nothing of its own yet
                     words = "waiting for the supervisor to load the code, kernels and prices"
                 out.append((Part(f"  {words}", "muted"),))
-            elif "compiling" in snapshot.phase:
+            elif is_compiling(snapshot.phase):
                 out += [(Part(f"  {plain(snapshot.phase)}", "muted"),), ()]
         for node in snapshot.nodes:
             mark, style = ("●", "accent") if node.reachable else ("○", "muted")

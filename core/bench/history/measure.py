@@ -24,6 +24,7 @@ from core.bench.history.past import write_past
 from core.bench.rows import Row, table_of, write_rows
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
+from core.model.phase import RunState
 from core.model.records import VenueState
 from core.runtime.consoles import remarks
 from core.runtime.module_command import module_command
@@ -101,7 +102,7 @@ async def _measure_gateway(session: Session) -> list[tuple[str, str, float]]:
 async def _connected_gateway(session: Session, client: SwarmClient, after_ns: int) -> int:
     """Wait until a gateway has reconciled with the venue after `after_ns`, and return its process id."""
     deadline_s, connected = time.monotonic() + START_TIMEOUT_S, f"venue is {VenueState.CONNECTED.value}"
-    while time.monotonic() < deadline_s and not client.phase.startswith("failed"):
+    while time.monotonic() < deadline_s and client.run_state is not RunState.FAILED:
         await asyncio.sleep(POLL_S)
         events = client.snapshot().events
         if any(each.time_ns > after_ns and each.text.startswith(connected) for each in events) and (

@@ -30,6 +30,7 @@ from core.client.notify.instruments import InstrumentWatch
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
 from core.model.order_ends import LATE_VETOES, may_follow_rule_change
+from core.model.phase import RunState
 from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot, why_no_signals
 from core.runtime.plain_text import plain
 from net.identity import RosterEntry
@@ -97,7 +98,7 @@ class AlertWatch:
         conditions that the snapshot does not show.
         """
         refused = self._look_at_orders(snapshot, changed) if snapshot.gateway_connected or changed else []
-        if snapshot.phase.startswith(("stopping", "stopped")):  # Whoever stops the swarm needs no alert.
+        if snapshot.run_state in (RunState.STOPPING, RunState.STOPPED):  # Whoever stops the swarm needs no alert.
             self._stood.clear()
             self.is_trading = False
             return []

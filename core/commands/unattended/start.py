@@ -12,6 +12,7 @@ from core.commands.attach import add_trust_flag
 from core.commands.processes import add_live_flag
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.commands.unattended.permit import add_permit_flag, take_permit
+from core.model.phase import RunState
 
 if TYPE_CHECKING:
     from core.launch.start import StartedSwarm
@@ -72,9 +73,10 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     asyncio.run(stop_session(session))
     _refuse_second_copies(session)
     phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
-    outcome = phase if phase.startswith("failed") else f"started {', '.join(processes)}"
+    has_failed = RunState.of(phase) is RunState.FAILED
+    outcome = phase if has_failed else f"started {', '.join(processes)}"
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
-    if phase.startswith("failed"):
+    if has_failed:
         return 1
     for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
         if text:
@@ -120,7 +122,7 @@ def _wait_until_up(swarm: StartedSwarm) -> str:
         state = swarm.session.running()
         if state is not None and state.ready and all(each.state in ("running", "stopped") for each in state.processes):
             lost = [each.name for each in state.processes if each.state == "stopped"]
-            if lost and not state.phase.startswith("failed"):
+            if lost and state.run_state is not RunState.FAILED:
                 return f"failed: {', '.join(lost)} could not start; see {swarm.session.directory / 'log'}"
             return state.phase
         time.sleep(POLL_S)

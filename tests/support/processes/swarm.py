@@ -12,6 +12,7 @@ from pathlib import Path
 
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
+from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
 from core.model.toggles import FIELD_OF_KEY
 from core.runtime.kernel_compiling import all_compiled, compile_in_subprocess
@@ -123,7 +124,7 @@ async def running_session(session: Session) -> AsyncIterator[RunningSwarm]:
     swarm = RunningSwarm(session, client)
     try:
         await client.connect()
-        await until(lambda: swarm.last_cycle > 0 or client.phase.startswith("failed"), 120, "the first cycle")
+        await until(lambda: swarm.last_cycle > 0 or client.run_state is RunState.FAILED, 120, "the first cycle")
         assert swarm.last_cycle > 0, swarm.events()
         yield swarm
     finally:

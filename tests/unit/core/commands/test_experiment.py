@@ -17,6 +17,7 @@ from rich.console import Console
 import core.analysis.experiment_run
 import core.commands.experiment
 from core.commands.experiment import run_experiments
+from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles, pressed
 from core.runtime.session import Session, SessionError
@@ -33,6 +34,7 @@ class Swarm:
         self.asked: list[Toggles] = []
         self.kept: list[dict[str, Any]] = []
         self.phase = "running"
+        self.run_state = RunState.RUNNING
         self.closed = False
 
     async def connect(self) -> None: ...

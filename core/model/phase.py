@@ -1,0 +1,34 @@
+"""The state of a swarm, as encoded in the supervisor's `phase` text.
+
+The text is stored in `swarm.json` and in recordings, so its form is fixed: a `RunState` word, optional details, then
+notes that each follow a semicolon. Examples are `starting nodes`, `failed: node-1 keeps dying` and
+`running; compiling kernels 3 of 8`.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+COMPILING: Final = "compiling kernels"
+"""Start of the note that the supervisor adds while it compiles kernels."""
+
+
+class RunState(StrEnum):
+    UNKNOWN = "unknown"
+    """No supervisor reports a phase, as for a swarm on other hosts."""
+    STARTING = "starting"
+    RUNNING = "running"
+    STOPPING = "stopping"
+    STOPPED = "stopped"
+    FAILED = "failed"
+
+    @classmethod
+    def of(cls, phase: str) -> RunState:
+        """Return the state with which a phase text begins."""
+        return next((state for state in cls if phase.startswith(state)), cls.UNKNOWN)
+
+
+def is_compiling(phase: str) -> bool:
+    """Return whether a phase text has the note that kernels are being compiled."""
+    return COMPILING in phase
