@@ -2,5 +2,5 @@
 
 from net.former_names import forward
 
-# net.transport was a module
+# Keeps the names of the former `net.transport` module importable.
 __getattr__ = forward("net.transport.settings")

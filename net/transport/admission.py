@@ -1,9 +1,9 @@
 """Admission of new connections to the TLS handshake: members at once, unknown clients after a Retry and rate-limited.
 
-A handshake costs this process milliseconds, a Retry (RFC 9000 §8.1.2) some microseconds and no memory. A source that a
-member was last proven at, or is listed at, goes ahead. Any other must first show that it owns its address, and gets
-only so many handshakes a second. Where too many connections wait for their proof (a member's address can be forged),
-members answer a Retry as well.
+A handshake costs this process milliseconds; a Retry (RFC 9000 §8.1.2) costs microseconds and no memory. A member's
+listed or last authenticated address is admitted directly. Any other source must first prove that it owns its address,
+and is limited to a few handshakes per second. Source addresses can be forged, so members must answer a Retry too while
+many connections are unauthenticated.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from aioquic.quic.retry import QuicRetryTokenHandler
 from net.transport.udp import Address, source_network
 
 RETRY_ABOVE_UNPROVEN: Final = 16
-"""From so many connections without a proof on, members' addresses are checked too."""
+"""Number of unauthenticated connections from which members must answer a Retry too."""
 STRANGERS_BURST: Final = 8.0
 STRANGERS_PER_S: Final = 2.0
-"""Handshakes that one stranger's network gets: at once, and from then on."""
+"""Sustained handshake rate allowed per unknown source network, after a burst of `STRANGERS_BURST`."""
 NETWORKS_MAX: Final = 1_024
 _CONNECTION_ID_BYTES: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
 class Admitted:
-    """A connection to begin, with the connection ids that its transport parameters must name."""
+    """An admitted connection, with the connection ids that its transport parameters must contain."""
 
     original_destination_id: bytes
     retry_source_id: bytes | None
 
 
 class Admission:
-    """Decides, and counts. Times are seconds of any monotonic clock."""
+    """Decides which new connections may start a handshake, and counts the others. Times are monotonic seconds."""
 
     __slots__ = ("_buckets", "_tokens", "retries_sent", "strangers_shed", "unproven_max")
 
@@ -44,16 +44,16 @@ class Admission:
         self.unproven_max = unproven_max
         self.retries_sent = 0
         self.strangers_shed = 0
-        """First datagrams that were dropped: too many at once, or a token that is not ours."""
+        """Number of Initial packets dropped because of a limit or an invalid Retry token."""
         self._tokens = QuicRetryTokenHandler()
         self._buckets: OrderedDict[bytes, tuple[float, float]] = OrderedDict()
 
     def decide(
         self, header: QuicHeader, address: Address, *, is_member: bool, unproven: int, now: float
     ) -> Admitted | bytes | None:
-        """What to do about an Initial of no known connection: begin one, answer with these bytes, or nothing.
+        """Handle the Initial packet of a new connection: return `Admitted`, a Retry to send, or None to drop it.
 
-        `is_member`: the address is one of a member. `unproven`: connections that have not proven anything yet.
+        `is_member` is whether the address belongs to a member, `unproven` the number of unauthenticated connections.
         """
         if is_member and unproven < RETRY_ABOVE_UNPROVEN:
             return Admitted(header.destination_cid, None)
@@ -67,7 +67,7 @@ class Admission:
         except ValueError:
             self.strangers_shed += 1
             return None
-        # Strangers may fill half of the places, the rest stays free for members.
+        # Unknown sources may use half of the capacity; the rest is reserved for members.
         room = self.unproven_max if is_member else self.unproven_max // 2
         if unproven >= room or not (is_member or self._take(source_network(address), now)):
             self.strangers_shed += 1
@@ -92,7 +92,7 @@ class Admission:
         )
 
     def _take(self, network: bytes, now: float) -> bool:
-        """A token bucket per network of strangers; the longest unused are forgotten."""
+        """Take a token from `network`'s bucket and return whether it had one. Least recently used buckets expire."""
         level, filled_at = self._buckets.pop(network, (STRANGERS_BURST, now))
         level = min(STRANGERS_BURST, level + (now - filled_at) * STRANGERS_PER_S)
         taken = level >= 1.0

@@ -1,9 +1,9 @@
 """Access to the private parts of aioquic that a link needs. Tests check each of them for every supported version.
 
-aioquic is sans-I/O and nearly all that a transport needs is public. What is not: the TLS exporter, the key in the
-peer's certificate, what waits to be sent, whether the peer is heard, and a close that is seen when it arrives instead
-of after the draining period. Packets are aioquic's affair here; who reads and builds its own is a `SteadyConnection`
-(`net/transport/one_rtt/writing.py`), and `net/transport/fast_path.py` chooses.
+aioquic is sans-I/O, and nearly all that a transport needs is public. The exceptions are the TLS exporter, the key in
+the peer's certificate, the amount of unacknowledged data, the last packet received, and noticing a close before the
+draining period ends. Here aioquic reads and builds all packets. `SteadyConnection` (`net/transport/one_rtt/writing.py`)
+handles common packets itself, and `net/transport/fast_path.py` chooses between the two.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from net.transport.settings import TransportSettings
 from net.transport.udp import Address, is_loopback
 
 SUPPORTED_AIOQUIC: Final = ("1.7.2", "1.8.0", "1.9.1", "1.9.2", "1.9.3")
-"""Whose private fields are known: `tests/integration/net/test_aioquic_versions.py` runs the transport on each."""
+"""Versions whose private fields are known. `tests/integration/net/test_aioquic_versions.py` tests each of them."""
 
 INITIAL_DATAGRAM_BYTES_MIN: Final = 1_200
 """RFC 9000 §14.1: a shorter first datagram is dropped."""
@@ -37,10 +37,10 @@ INITIAL_DATAGRAM_BYTES_MIN: Final = 1_200
 DATAGRAMS_WAITING_MAX: Final = 64
 
 DATAGRAM_OVERHEAD_BYTES: Final = 64
-"""What a packet's header, tag, acknowledgement and a DATAGRAM frame's head take of a UDP datagram, generously."""
+"""A generous allowance for a packet's header, tag, acknowledgement and DATAGRAM frame header."""
 
 PACKETS_PER_KEY: Final = 1 << 22
-"""Sent before new keys are asked for. AES-GCM allows twice as many (RFC 9001 §6.6)."""
+"""Number of packets sent before a key update is requested. AES-GCM allows twice as many (RFC 9001 §6.6)."""
 
 NO_EXPORTER_YET: Final = "keying material cannot be exported before the handshake completes"
 
@@ -50,11 +50,11 @@ _VERSIONS: Final = frozenset(QuicConfiguration(is_client=False).supported_versio
 
 
 class LinkConnection(QuicConnection):
-    """A QUIC connection with the few extra doors that a link needs. Times are seconds of `time.monotonic`."""
+    """An aioquic connection with the extra methods that a link needs. Times are seconds of `time.monotonic`."""
 
     packets_read_short = 0
     packets_built_short = 0
-    """Packets that took the fast path, which only the subclasses in `net.transport.one_rtt` have."""
+    """Number of packets built on the fast path, which only the subclasses in `net.transport.one_rtt` have."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class LinkConnection(QuicConnection):
             session_ticket_handler=session_ticket_handler,
             token_handler=token_handler,
         )
-        # aioquic's own 1 ms makes a packet of nearly every acknowledgement.
+        # With aioquic's default of 1 ms, nearly every acknowledgement needs a packet of its own.
         self._ack_delay = ack_delay_s
         self._exporter: Exporter | None = None
         self._counted_key: bytes | None = None
@@ -85,7 +85,7 @@ class LinkConnection(QuicConnection):
         early = list(self._spaces[_ONE_RTT].sent_packets.values()) if self._spaces else []
         super()._initialize(peer_cid)
         for packet in early:
-            # A Retry begins the connection anew. What rode in early data is lost with it, which aioquic forgets.
+            # A Retry restarts the connection and loses its early data, but aioquic does not report that loss.
             for handler, arguments in packet.delivery_handlers:
                 handler(QuicDeliveryState.LOST, *arguments)
         install_key = self.tls.update_traffic_key_cb
@@ -101,7 +101,7 @@ class LinkConnection(QuicConnection):
         self.tls.update_traffic_key_cb = watch
 
     def export_keying_material(self, label: bytes, context: bytes, length: int) -> bytes:
-        """`length` bytes that only the two ends of this very connection know (RFC 8446 §7.5).
+        """Return `length` secret bytes that only the two ends of this connection can derive (RFC 8446 §7.5).
 
         Raises RuntimeError before the handshake has derived the master secret.
         """
@@ -110,9 +110,9 @@ class LinkConnection(QuicConnection):
         return self._exporter.derive(label, context, length)
 
     def peer_public_key(self) -> bytes | None:
-        """The raw Ed25519 key (32 bytes) in the certificate that the peer showed, None without one or of another kind.
+        """Return the raw Ed25519 key (32 bytes) in the peer's certificate, or None if there is no such key.
 
-        aioquic has checked by then that the peer owns the key; whose key it is, the caller must check.
+        aioquic has verified that the peer owns the key; the caller must check whose key it is.
         """
         certificate = self.tls._peer_certificate
         if certificate is None:
@@ -121,9 +121,9 @@ class LinkConnection(QuicConnection):
         return key.public_bytes_raw() if isinstance(key, Ed25519PublicKey) else None
 
     def renew_keys(self) -> None:
-        """Ask for new keys before the present ones have protected too many packets; to be called with every ping.
+        """Request a key update before the current keys have protected too many packets. Call this with every ping.
 
-        Either end may ask, and both change over: so each counts from when it sees other keys.
+        Either end may request an update, and both then switch, so each restarts its count when it sees new keys.
         """
         key = self._cryptos[_ONE_RTT].send.secret
         if key != self._counted_key:
@@ -132,11 +132,11 @@ class LinkConnection(QuicConnection):
             self.request_key_update()
 
     def unacknowledged_bytes(self) -> int:
-        """Stream bytes that were written and that the peer has not acknowledged yet, sent or not."""
+        """Return the number of stream bytes that are written but not yet acknowledged, whether sent or not."""
         return sum([len(stream.sender._buffer) for stream in self._streams_queue])
 
     def takes_datagram(self, size: int) -> bool:
-        """Whether an unreliable datagram of `size` bytes can go: the peer takes them, it fits, few wait already."""
+        """Return whether a DATAGRAM frame of `size` bytes can be sent: it is allowed, fits, and few are queued."""
         remote_max = self._remote_max_datagram_frame_size
         room = min(self._max_datagram_size - DATAGRAM_OVERHEAD_BYTES, remote_max or 0)
         return size <= room and len(self._datagrams_pending) < DATAGRAMS_WAITING_MAX
@@ -146,22 +146,22 @@ class LinkConnection(QuicConnection):
         return self._events.popleft() if self._events else None
 
     def newest_packet_received(self) -> int:
-        """The highest number of a 1-RTT packet that decrypted, or -1: it rises with every packet of a living peer."""
+        """Return the highest 1-RTT packet number received, or -1. An increase shows that the peer is alive."""
         space = self._spaces.get(_ONE_RTT)
         return -1 if space is None else int(space.largest_received_packet)
 
     def rests_until(self, at: float) -> bool:
-        """Whether it is known without asking that nothing is to be sent and no timer due before `at`."""
+        """Return True if a cheap check shows that nothing must be sent and no timer is due before `at`."""
         return False
 
     def open_streams(self) -> int:
-        """Streams that are not finished on both sides. The cost of a packet grows with them."""
+        """Return the number of streams that are not finished on both sides; each adds to the cost of a packet."""
         return len(self._streams)
 
     def closing_reason(self) -> str | None:
-        """Why the connection closes, from the moment that either side said so; None while it lives.
+        """Return the close reason as soon as either side has closed the connection, or None while it is open.
 
-        aioquic tells the application only after the draining period, three probe timeouts later.
+        aioquic itself reports a close only after the draining period, three probe timeouts later.
         """
         event = self._close_event
         if event is None:
@@ -171,13 +171,13 @@ class LinkConnection(QuicConnection):
 
 @dataclass(frozen=True, slots=True)
 class Exporter:
-    """Keying material of one TLS connection (RFC 8446 §7.5), from its exporter_master_secret and hash."""
+    """The keying material exporter of one TLS connection (RFC 8446 §7.5): its exporter_master_secret and hash."""
 
     master: bytes
     algorithm: hashes.HashAlgorithm
 
     def derive(self, label: bytes, context: bytes, length: int) -> bytes:
-        """`length` bytes for this label and context."""
+        """Return `length` bytes of keying material for `label` and `context`."""
         algorithm = self.algorithm
         derived = tls.hkdf_expand_label(algorithm, self.master, label, _digest(algorithm, b""), algorithm.digest_size)
         return tls.hkdf_expand_label(algorithm, derived, b"exporter", _digest(algorithm, context), length)
@@ -190,7 +190,7 @@ def _digest(algorithm: hashes.HashAlgorithm, data: bytes) -> bytes:
 
 
 def initial_header(data: bytes, connection_id_bytes: int) -> QuicHeader | None:
-    """The header of a first datagram in a version that is spoken here, None where `data` opens no connection."""
+    """Return the header of `data` if it is an Initial packet of a supported QUIC version, otherwise None."""
     if len(data) < INITIAL_DATAGRAM_BYTES_MIN:
         return None
     try:
@@ -202,14 +202,14 @@ def initial_header(data: bytes, connection_id_bytes: int) -> QuicHeader | None:
     return header
 
 
-# What QUIC is told for every connection.
+# The QUIC configuration of every connection.
 
 ALPN: Final = "tradetui/1"
 
 CONNECTION_ID_BYTES: Final = 8
 
 IDLE_TIMEOUT_S: Final = 30.0
-"""A backstop only: heartbeats find a dead peer long before."""
+"""QUIC's idle timeout. It is only a backstop, since heartbeats detect a dead peer much sooner."""
 
 _INITIAL_ROUND_TRIP_S: Final = 0.05
 
@@ -221,7 +221,7 @@ _MAX_DATAGRAM_FRAME: Final = 65_535
 
 
 def connection_options(settings: TransportSettings, address: Address, *, is_client: bool) -> dict[str, Any]:
-    """What is the same for every library, for a connection with `address`."""
+    """Return the options that aioquic and qh3 share, for a connection to or from `address`."""
     return {
         "alpn_protocols": [ALPN] if is_client else [ALPN, HTTP3_ALPN],
         "connection_id_length": CONNECTION_ID_BYTES,
@@ -236,12 +236,12 @@ def connection_options(settings: TransportSettings, address: Address, *, is_clie
 
 
 def dialler_options(peer: int) -> dict[str, Any]:
-    """The certificate's key is compared with the roster's, so no authority is asked."""
+    """Return the TLS options for dialling `peer`. CA checks are off, as the key is compared with the roster."""
     return {"server_name": f"member-{peer}.tradetui.invalid", "verify_mode": ssl.CERT_NONE}
 
 
 class Configurations:
-    """Makes configurations; the certificate is made once."""
+    """Creates aioquic configurations that share one self-signed certificate."""
 
     __slots__ = ("_acceptor", "_certificate", "_key", "_settings")
 
@@ -251,7 +251,7 @@ class Configurations:
         self._acceptor: dict[bool, QuicConfiguration] = {}
 
     def acceptor(self, address: Address) -> QuicConfiguration:
-        """For a connection from `address`; shared, aioquic does not write to it."""
+        """Return the server configuration for a connection from `address`. It is shared: aioquic only reads it."""
         local = is_loopback(address)
         known = self._acceptor.get(local)
         if known is None:
@@ -261,7 +261,7 @@ class Configurations:
         return known
 
     def dialler(self, address: Address, peer: int, ticket: tls.SessionTicket | None) -> QuicConfiguration:
-        """For a dial to `address`."""
+        """Return the client configuration for dialling `peer` at `address`, resuming with `ticket` if given."""
         return replace(self._common(address, is_client=True), session_ticket=ticket, **dialler_options(peer))
 
     def _common(self, address: Address, *, is_client: bool) -> QuicConfiguration:

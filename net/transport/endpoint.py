@@ -1,10 +1,10 @@
-"""The endpoint: one UDP socket per process that dials and accepts, and one proven link per peer.
+"""The endpoint: one UDP socket per process that dials and accepts, and one authenticated link per peer.
 
-Our own asyncio shell over aioquic's sans-I/O connection: events are handled where they arise, each connection transmits
-once per turn of the loop however much was written, timers are re-armed only to come earlier.
+This is an asyncio shell around aioquic's sans-I/O connection. Events are handled as they occur, each connection
+transmits once per turn of the loop however much was written, and timers are rescheduled only to fire earlier.
 
-Who dials: a monitor dials whom it likes; between all others the lower id dials, so a node dials the gateway. The side
-that does not dial waits; `dial` then only says that the peer is wanted.
+A monitor may dial any member. Between all others the lower id dials, so a node dials the gateway. The other side waits,
+and its `dial` only records the peer's address.
 """
 
 from __future__ import annotations
@@ -46,34 +46,34 @@ __all__ = ["Endpoint", "Instrument", "LinkStatus", "PeerEvent", "PeerEventKind",
 REVOKED: Final = "the key was revoked"
 REFUSALS_TOLD_MAX: Final = 8
 DATAGRAMS_PER_TURN: Final = 64
-"""Read from the socket before the loop gets another turn."""
+"""Maximum number of datagrams read from the socket before yielding to the event loop."""
 IDEMPOTENT: Final = (GossipDigest, FetchEntries, ReadIndex)
-"""Questions: hearing one twice does no harm, so they may ride in early data."""
+"""Request types that are harmless to receive twice, and so may be sent in 0-RTT early data."""
 _ACKNOWLEDGED_POLL_S: Final = 0.005
 
-# aioquic warns about every malformed packet of a stranger. Refusals are counted and told by name instead.
+# aioquic logs a warning for every malformed packet from any source. Refusals are counted by reason instead.
 logging.getLogger("quic").addHandler(logging.NullHandler())
 
 
 class Endpoint(PeerLinks):
-    """Dials, accepts, sends and delivers. Belongs to one event loop; nothing here is thread-safe.
+    """A QUIC endpoint that dials, accepts, sends and delivers messages. It belongs to one event loop and thread.
 
-    `on_message(peer_id, message)` and `on_peer(event)` run inside the loop and must not block. What they raise goes to
-    the loop's exception handler; the link lives on.
+    `on_message(peer_id, message)` and `on_peer(event)` run inside the loop and must not block. Their exceptions go to
+    the loop's exception handler, and the link stays up.
     """
 
     on_datagram: Callable[[bytes, Address], bool] | None = None
-    """Receives the datagrams that belong to no connection, and returns whether it had a use for them."""
+    """A callback for datagrams that belong to no connection; it returns whether it handled the datagram."""
     roster_may_lag = False
-    """Whether callers may name peers that the roster lacks, as a log does that is ahead or behind. Those are absent."""
+    """Whether ids outside the roster count as absent peers, not errors, since the log and roster may be out of step."""
 
     record_activity: Callable[[tuple[int, int, int]], None] | None = None
-    """Receives (kind, start, end) of each busy interval, in ns of `time.perf_counter_ns`."""
+    """A callback that receives (kind, start, end) of each busy interval, in ns of `time.perf_counter_ns`."""
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> tuple[str, int]:
-        """Bind and listen; gives the bound address. Raises OSError when the address is taken or not ours."""
+        """Bind, start listening and return the bound address. Raise OSError if it is in use or not local."""
         read_bytes = max(
             LOOPBACK_DATAGRAM_BYTES_MAX, self.settings.loopback_datagram_bytes, self.settings.datagram_bytes
         )
@@ -88,8 +88,9 @@ class Endpoint(PeerLinks):
         return self._udp.bound
 
     async def delivered(self, timeout_s: float) -> bool:
-        """Wait until the peers have acknowledged all that was sent to them: what is under way when a link is closed is
-        lost. False where one of them has not in time.
+        """Wait until the peers have acknowledged everything sent to them; return False on timeout.
+
+        Call this before closing, because closing a link loses the data in flight.
         """
         deadline = time.monotonic() + timeout_s
         while any(link.queue or link.quic.unacknowledged_bytes() for link in self._links):
@@ -99,7 +100,7 @@ class Endpoint(PeerLinks):
         return True
 
     async def close(self) -> None:
-        """Close every link with a word to its peer, then the socket."""
+        """Close every link, notifying its peer, and then the socket."""
         if self._loop is None or self._udp is None or not self._open:
             return
         for peer in self._peers.values():
@@ -119,7 +120,7 @@ class Endpoint(PeerLinks):
         await asyncio.sleep(0)
 
     def set_codec(self, kind: CodecKind) -> None:
-        """What is written from now on."""
+        """Set the codec for all further outgoing messages."""
         self._codec = kind
         self.settings = replace(self.settings, codec=kind)
 
@@ -132,10 +133,10 @@ class Endpoint(PeerLinks):
         self.settings = replace(self.settings, multiplexing=on)
 
     def set_zero_rtt(self, on: bool) -> None:
-        """Whether the next reconnects resume. Tickets are collected all the same."""
+        """Set whether reconnects use 0-RTT resumption. Session tickets are collected either way."""
         self.settings = replace(self.settings, zero_rtt=on)
 
-    # A roster that changes
+    # Roster changes
 
     def set_roster(self, roster: Roster) -> None:
         """Admit new peers, dial moved ones at their new address, and cut off those that `roster` lacks."""
@@ -144,7 +145,7 @@ class Endpoint(PeerLinks):
         for peer_id, peer in list(self._peers.items()):
             entry = roster.get(peer_id)
             if not is_member or entry is None or entry.public_key != peer.entry.public_key:
-                # The peer stays, expired: its closed links still report to it, and its tickets must count for nothing.
+                # Keep the peer as expired: its closed links still refer to it, and its tickets must be rejected.
                 peer.entry, peer.dials = replace(peer.entry, expires_s=0.0), False
                 for link in [link for link in self._links if link.peer == peer_id]:
                     link.close(REVOKED, refused=False)
@@ -169,7 +170,7 @@ class Endpoint(PeerLinks):
             return Peer(RosterEntry(peer_id, "", "node", b"")) if self.roster_may_lag else super()._peer(peer_id)
 
     def linked_addresses(self) -> list[Address]:
-        """Return where the peers with a proven link are."""
+        """Return the addresses of the peers that have an authenticated link."""
         return [peer.link.address for peer in self._peers.values() if peer.link is not None]
 
     def send_datagram(self, data: bytes, address: Address) -> None:
@@ -181,57 +182,57 @@ class Endpoint(PeerLinks):
 
     @property
     def retries_sent(self) -> int:
-        """First datagrams of strangers that were answered with a Retry, before any TLS work."""
+        """Number of Initial packets that were answered with a Retry, before any TLS work."""
         return self._admission.retries_sent
 
     def turned_away(self) -> tuple[tuple[str, int], ...]:
-        """What strangers and malformed bytes came to, (what, how often); only what happened at all."""
+        """Return the non-zero counts of refused connections and malformed messages, as (description, count) pairs."""
         counts = (
             ("answered with Retry", self.retries_sent),
             ("strangers shed", self.strangers_shed),
             ("malformed messages", self.messages_malformed),
-            # a reason may be a peer's own words
+            # Limit the number of reasons, since a peer can choose their text.
             *self.refusals.most_common(REFUSALS_TOLD_MAX),
         )
         return tuple((what, count) for what, count in counts if count)
 
     @property
     def strangers_shed(self) -> int:
-        """Connections of strangers that were not begun, because they were too many."""
+        """Number of incoming connections that admission control dropped."""
         return self._admission.strangers_shed
 
     @property
     def datagrams_lost(self) -> int:
-        """Lost on purpose, on emulated links."""
+        """Number of datagrams that emulated links dropped on purpose."""
         return sum(sender.lost for sender in self._emulated.values())
 
     @property
     def datagrams_sent(self) -> int:
-        """UDP datagrams handed to the kernel."""
+        """Number of UDP datagrams passed to the kernel."""
         return self._udp.datagrams_sent if self._udp else 0
 
     @property
     def datagrams_received(self) -> int:
-        """UDP datagrams read, strangers' included."""
+        """Number of UDP datagrams read, including those from unknown sources."""
         return self._udp.datagrams_received if self._udp else 0
 
     @property
     def bytes_sent(self) -> int:
-        """UDP payload bytes."""
+        """Total UDP payload bytes sent."""
         return self._udp.bytes_sent if self._udp else 0
 
     @property
     def bytes_received(self) -> int:
-        """UDP payload bytes."""
+        """Total UDP payload bytes received."""
         return self._udp.bytes_received if self._udp else 0
 
     # Sending
 
     def send(self, peer_id: int, message: Message, *, round_id: int = 0) -> bool:
-        """Encode and send to one peer; False when it was shed, because the peer is absent or too slow.
+        """Encode and send a message to one peer; return False if it was dropped as the peer is absent or too slow.
 
-        `round_id` names the in-flight round of a consensus message or opinion (0: none); with multiplexing on it
-        selects the stream. Raises ValueError for an unknown peer, WireError for a message that does not fit the wire.
+        `round_id` identifies the round of a consensus message or opinion (0: none), and selects the stream if
+        multiplexing is on. Raises ValueError for an unknown peer, and WireError if the message cannot be encoded.
         """
         peer = self._peer(peer_id)
         if peer.link is None and peer.early is None:
@@ -241,7 +242,7 @@ class Endpoint(PeerLinks):
         return self._post([peer], message, data, round_id) == 1
 
     def broadcast(self, peer_ids: Iterable[int], message: Message, *, round_id: int = 0) -> None:
-        """Encode once, send to all; a peer that is absent or too slow sheds it, counted in its status."""
+        """Encode a message once and send it to each peer. Drops for absent or slow peers count in their status."""
         peers = [self._peer(peer_id) for peer_id in peer_ids]
         self._post(peers, message, self._encode(message), round_id)
 
@@ -270,7 +271,7 @@ class Endpoint(PeerLinks):
         return taken
 
     def _sender(self, link: Link) -> Callable[[bytes, Address], object]:
-        """The socket, or the emulated link on the way to the other side where it is known who that is."""
+        """Return the send function for `link`: that of its emulated link if one applies, otherwise the socket's."""
         assert self._udp is not None
         assert self._loop is not None
         peer = self._member_at(link.address) if link.peer is None else self._peers[link.peer]
@@ -307,7 +308,7 @@ class Endpoint(PeerLinks):
             try:
                 link.transmit(self._udp.send if not self._emulates else self._sender(link))
             except Exception as error:
-                # Others wait behind it.
+                # One failing link must not keep the others from transmitting.
                 self._report(error, "a connection failed while sending")
                 if link.state is not CLOSED:
                     link.close("internal error", refused=link.state is not UP)
@@ -326,7 +327,7 @@ class Endpoint(PeerLinks):
 
     def _readable(self) -> None:
         assert self._udp is not None
-        # What is set off here leaves at the end, together: the loop need not call for it another time.
+        # The flush below sends everything that these datagrams cause, so no separate flush need be scheduled.
         self._flush_due = True
         start = time.perf_counter_ns()
         try:
@@ -348,7 +349,7 @@ class Endpoint(PeerLinks):
             try:
                 link.quic.receive_datagram(data, address, self.clock())
             except Exception as error:
-                # A stranger's bytes run through a whole TLS and QUIC stack: whatever breaks there ends that link only.
+                # Untrusted bytes pass through the whole TLS and QUIC stack, so any failure closes only this link.
                 self._report(error, "a connection failed while handling a datagram")
                 link.close("internal error", refused=link.state is not UP)
             self._handle_events(link)
@@ -405,7 +406,7 @@ class Endpoint(PeerLinks):
         return next((peer for peer in self._peers.values() if peer.is_at(address)), None)
 
     def deliver(self, peer: int, body: bytes) -> None:
-        """A frame of a proven peer: decode it and hand it up."""
+        """Decode a frame from an authenticated peer and pass the message to `on_message`."""
         start = time.perf_counter_ns()
         try:
             message = decode(body)
@@ -422,9 +423,9 @@ class Endpoint(PeerLinks):
             self.record_activity((HANDLING, decoded, time.perf_counter_ns()))
 
     def deliver_early(self, link: Link, peer_id: int, body: bytes) -> bool:
-        """A message in early data, under a ticket of `peer_id`; False where it is none that may be heard twice.
+        """Deliver a message sent in early data under `peer_id`'s ticket; return False unless it is idempotent.
 
-        What is answered from within `on_message` leaves at once, before the proof.
+        A response that `on_message` sends goes out at once, before the peer has proved its identity.
         """
         try:
             message = decode(body)
@@ -443,7 +444,7 @@ class Endpoint(PeerLinks):
         return True
 
     def serve_http(self, quic: Connection) -> Http3Server | None:
-        """For a connection that asked for HTTP/3; None where nothing is served."""
+        """Return an HTTP/3 server for a connection that negotiated HTTP/3, or None if this endpoint serves none."""
         return None if self.http_answer is None else Http3Server(quic, self.http_answer)
 
     def _hand_up(self, peer: int, message: Message) -> None:

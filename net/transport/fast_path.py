@@ -1,8 +1,8 @@
-"""What links run on: aioquic, with or without the fast path, or qh3.
+"""Chooses the QUIC implementation of links: aioquic, with or without the fast path, or qh3.
 
-On the fast path links read and build their steady packets themselves. It works on aioquic's private fields, so it is
-for the versions that it was tested with. On any other, and where the environment asks for it, aioquic's own machinery
-carries the same bytes, at several times the cost a packet.
+On the fast path, links read and build steady-state packets themselves. That uses aioquic's private fields, so it is
+enabled only for tested versions. With any other version, or if the environment disables it, aioquic handles the same
+packets at several times the cost.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from net.transport.link import Connection
 from net.transport.settings import QuicLibrary, TransportSettings
 
 PLAIN_LIBRARIES: Final = "TRADETUI_PLAIN_LIBRARIES"
-"""Environment variable: names of libraries, with commas between, of which only the public interface is to be used."""
+"""Name of an environment variable: a comma-separated list of libraries whose private fast paths are disabled."""
 
 
 def fast_path() -> bool:
-    """Whether connections that begin now take it."""
+    """Return whether new aioquic connections use the fast path."""
     return aioquic.__version__ in SUPPORTED_AIOQUIC and "aioquic" not in os.environ.get(PLAIN_LIBRARIES, "").split(",")
 
 
 def connection_type(quic: QuicLibrary = "aioquic") -> Callable[..., Connection]:
-    """What a link that begins now is to run on."""
+    """Return the connection class for a new link that uses the library `quic`."""
     if quic == "qh3":
         from net.transport.qh3_connection import Qh3Connection
 
@@ -43,7 +43,7 @@ def connection_type(quic: QuicLibrary = "aioquic") -> Callable[..., Connection]:
 
 
 def configurations(identity: Identity, settings: TransportSettings) -> Any:
-    """What makes the configurations of such connections. Raises ValueError where the library is not there."""
+    """Return the configuration factory for the chosen QUIC library; raise ValueError if that is unavailable."""
     if settings.quic != "qh3":
         return Configurations(identity, settings)
     if trouble := qh3_trouble():
@@ -54,7 +54,7 @@ def configurations(identity: Identity, settings: TransportSettings) -> Any:
 
 
 def qh3_trouble() -> str:
-    """Why links cannot run on qh3 here, and the way out; empty where they can."""
+    """Return why qh3 cannot be used and how to install it, or an empty string if it can be used."""
     try:
         installed = version("qh3")
     except PackageNotFoundError:

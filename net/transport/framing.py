@@ -1,7 +1,7 @@
 """Frames on a QUIC stream: a length, then a link frame or an encoded message.
 
-`length` is four bytes, big-endian, and counts what follows. The first byte of the body tells a link frame (1 to 5) from
-a message (its version byte, `net.wire`).
+The length is four bytes, big-endian, and counts the body that follows. The body's first byte distinguishes a link frame
+(1 to 5) from a message, which starts with its version byte (`net.wire`).
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ LENGTH_BYTES: Final = LENGTH.size
 
 
 class FrameError(ValueError):
-    """A stream that cannot be read on: a length out of bounds or a malformed link frame."""
+    """A stream is unreadable from here on, because a length is out of bounds or a link frame is malformed."""
 
 
 class Framer:
-    """Cuts one stream into frames. Holds at most one unfinished frame of `frame_bytes_max` and one read."""
+    """Splits one stream into frames. It buffers at most one incomplete frame of `frame_bytes_max` plus one read."""
 
     __slots__ = ("_buffer", "frame_bytes_max")
 
@@ -29,10 +29,10 @@ class Framer:
         self.frame_bytes_max = frame_bytes_max
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The frames that `data` completes, without their lengths. Raises FrameError for a length out of bounds."""
+        """Return the bodies of the frames that `data` completes. Raise FrameError if a length is out of bounds."""
         size = len(data) - LENGTH_BYTES
         if not self._buffer and 0 < size <= self.frame_bytes_max and LENGTH.unpack_from(data)[0] == size:
-            return [data[LENGTH_BYTES:]]  # nearly always: one frame, whole
+            return [data[LENGTH_BYTES:]]  # the common case: exactly one complete frame
         buffer: bytes | bytearray = data
         if self._buffer:
             self._buffer += data
@@ -56,19 +56,19 @@ class Framer:
 
     @property
     def pending_bytes(self) -> int:
-        """Bytes of a frame that is not complete yet."""
+        """Number of buffered bytes of an incomplete frame."""
         return len(self._buffer)
 
 
 class LinkFrame(IntEnum):
-    """The transport's own frames; none of these numbers starts a message."""
+    """The types of the transport's own frames. No encoded message starts with one of these bytes."""
 
     HELLO = 1
-    """Dialler's first word when it resumes, in early data: a time, and perhaps an idempotent message."""
+    """The dialler's first frame when it resumes, sent in early data: a timestamp and an optional idempotent message."""
     PROOF = 2
-    """Who dials: role, both ids and a signature over them and the TLS exporter."""
+    """The dialler's proof of identity: its role, both ids, and a signature over them and the TLS exporter."""
     WELCOME = 3
-    """The acceptor's answer to a good proof."""
+    """The acceptor's response to a valid proof."""
     PING = 4
     PONG = 5
 
@@ -86,7 +86,7 @@ _CLOCK: Final = struct.Struct(">Bd")
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """What a dialler claims, and its signature (64 bytes)."""
+    """A dialler's claim of identity, with its 64-byte signature."""
 
     role: str
     dialler: int
@@ -95,22 +95,22 @@ class Proof:
 
 
 def claim_bytes(role: str, dialler: int, acceptor: int) -> bytes:
-    """The claim itself: exporter context and the head of what is signed."""
+    """Return the encoded claim, which is both the TLS exporter's context and part of the signed bytes."""
     return _CLAIM.pack(ROLE_NUMBER[role], dialler, acceptor)
 
 
 def signed_bytes(claim: bytes, exporter: bytes) -> bytes:
-    """What the proof's signature covers. The exporter binds it to one connection, so a relayed proof is worthless."""
+    """Return the bytes that a proof signs. `exporter` binds them to one connection, so a relayed proof is invalid."""
     return _PROOF_DOMAIN + claim + exporter
 
 
 def frame(body: bytes) -> bytes:
-    """`body` with its length in front."""
+    """Return `body` prefixed with its length."""
     return LENGTH.pack(len(body)) + body
 
 
 def proof_frame(proof: Proof) -> bytes:
-    """The proof, framed."""
+    """Return `proof` as a PROOF frame."""
     role = ROLE_NUMBER[proof.role]
     return frame(_PROOF.pack(LinkFrame.PROOF, role, proof.dialler, proof.acceptor, proof.signature))
 
@@ -119,7 +119,7 @@ PROOF_BODY_BYTES: Final = _PROOF.size
 
 
 def parse_proof(body: bytes) -> Proof:
-    """The proof in a frame's body. Raises FrameError."""
+    """Parse the body of a PROOF frame; raise FrameError if it is malformed."""
     if len(body) != _PROOF.size:
         raise FrameError("malformed proof")
     _, role, dialler, acceptor, signature = _PROOF.unpack(body)
@@ -129,22 +129,22 @@ def parse_proof(body: bytes) -> Proof:
 
 
 def clock_frame(kind: LinkFrame, sent_s: float) -> bytes:
-    """HELLO, WELCOME, PING or PONG with a time of the sender of the ping, framed."""
+    """Return a HELLO, WELCOME, PING or PONG frame with a timestamp. A PONG echoes that of its PING."""
     return frame(_CLOCK.pack(kind, sent_s))
 
 
 def hello_frame(sent_s: float, message: bytes = b"") -> bytes:
-    """HELLO with a time and an encoded message, framed."""
+    """Return a HELLO frame with a timestamp and an optional encoded message."""
     return frame(_CLOCK.pack(LinkFrame.HELLO, sent_s) + message)
 
 
 def parse_hello(body: bytes) -> tuple[float, bytes]:
-    """The time and the message in a HELLO. Raises FrameError."""
+    """Return the timestamp and the message in the body of a HELLO frame; raise FrameError if it is malformed."""
     return parse_clock(body[: _CLOCK.size]), body[_CLOCK.size :]
 
 
 def parse_clock(body: bytes) -> float:
-    """The time in such a frame. Raises FrameError."""
+    """Return the timestamp in the body of a frame from `clock_frame`; raise FrameError if it is malformed."""
     if len(body) != _CLOCK.size:
         raise FrameError("malformed link frame")
     sent_s: float = _CLOCK.unpack(body)[1]

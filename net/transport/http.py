@@ -1,6 +1,6 @@
 """HTTP requests and responses, and their encoding in HTTP/1.1 and HTTP/3.
 
-Only GET. Who may ask, and what there is to see, is the program's own affair (`Answerer`).
+Request bodies are not read, so only GET is useful. The application's `Answerer` handles authorisation and content.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CONNECTIONS_MAX: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """`authorization` is the header of that name, empty without one."""
+    """An HTTP request. `authorization` is the value of its Authorization header, or empty."""
 
     method: str
     path: str
@@ -39,7 +39,7 @@ class HttpAnswer:
     content_type: str
     body: bytes
     headers: tuple[tuple[str, str], ...] = ()
-    """More of them; names in lower case, as HTTP/3 wants them."""
+    """Additional headers. Names must be in lower case, as HTTP/3 requires."""
 
 
 Answerer = Callable[[HttpRequest], HttpAnswer]
@@ -47,7 +47,7 @@ MALFORMED: Final = HttpAnswer(400, "text/plain", b"malformed request\n")
 
 
 class Http3Server:
-    """HTTP/3 on one accepted QUIC connection."""
+    """Serves HTTP/3 on one accepted QUIC connection."""
 
     __slots__ = ("_answer", "_http")
 
@@ -56,7 +56,7 @@ class Http3Server:
         self._answer = answer
 
     def handle(self, event: QuicEvent) -> None:
-        """Answer the requests that `event` completes; a request's own body is not read."""
+        """Respond to the requests that `event` completes. Request bodies are ignored."""
         for found in self._http.handle_event(event):
             if isinstance(found, HeadersReceived):
                 self._respond(found.stream_id, self._answer(_request_of(found.headers)))
@@ -78,7 +78,7 @@ def _request_of(headers: list[tuple[bytes, bytes]]) -> HttpRequest:
 
 
 def parse_head(head: bytes) -> HttpRequest | None:
-    """The request in an HTTP/1.1 head, None for a malformed one."""
+    """Parse an HTTP/1.1 request line and headers; return None if they are malformed."""
     lines = head.decode("latin-1").split("\r\n")
     parts = lines[0].split(" ")
     if len(parts) != 3 or not parts[2].startswith("HTTP/1."):
@@ -92,7 +92,7 @@ def parse_head(head: bytes) -> HttpRequest | None:
 
 
 def origin_form(target: str) -> str:
-    """Path and query of what a request line asks for: a client may name the whole address (RFC 9112, 3.2.2)."""
+    """Return the path and query of a request target, which may be an absolute URL (RFC 9112, 3.2.2)."""
     scheme, found, rest = target.partition("://")
     if not found or scheme.lower() not in ("http", "https"):
         return target
@@ -102,13 +102,13 @@ def origin_form(target: str) -> str:
 
 
 class PlainHttpServer:
-    """HTTP/1.1 without encryption, one request a connection: for Prometheus and health checks."""
+    """An unencrypted HTTP/1.1 server for Prometheus and health checks, with one request per connection."""
 
     def __init__(self, answer: Answerer) -> None:
         self._answer = answer
         self._open = 0
         self.unanswered = 0
-        """Requests whose client was slow, gone, sent too much, or was one too many."""
+        """Number of requests dropped because the client was slow, left, sent too much or exceeded the limit."""
         self._server: asyncio.Server | None = None
 
     async def start(self, port: int, host: str | None = None) -> int:

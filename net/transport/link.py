@@ -1,8 +1,8 @@
-"""One QUIC connection between two members: handshake, proof, streams, heartbeat, bounded sending.
+"""One QUIC connection between two members: handshake, proof of identity, streams, heartbeat and bounded sending.
 
-The dialler pins the acceptor's certificate. The acceptor learns who dials from a signed proof, the first thing it
-reads; until then nothing else of the connection is looked at. Then both are equal. The host
-(`net.transport.endpoint.Endpoint`) owns socket, routing and peers.
+The dialler pins the acceptor's certificate. The acceptor identifies the dialler by a signed proof, and before that
+accepts nothing but the HELLO of a resumed session. From then on the two sides are symmetric. The host
+(`net.transport.endpoint.Endpoint`) owns the socket, the routing and the peers.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from net.transport.settings import TransportSettings
 from net.transport.udp import Address
 
 CONTROL_STREAM: Final = 0
-"""The dialler's first bidirectional stream: proof, welcome and heartbeats, and everything where multiplexing is off."""
+"""The dialler's first bidirectional stream. It carries link frames, and all messages if multiplexing is off."""
 UNPROVEN_FRAME_BYTES_MAX: Final = 2_048
-"""A proof is far shorter; the rest is for what a HELLO carries."""
+"""Frame size limit before authentication. A proof is far shorter; the rest allows for a HELLO's message."""
 EARLY_MESSAGE_BYTES_MAX: Final = UNPROVEN_FRAME_BYTES_MAX - 16
 ROUND_STREAMS: Final = 8
 """With multiplexing, rounds take turns on this many streams, so a lost packet delays only every eighth round in flight.
@@ -39,7 +39,7 @@ _ROUTING_EVENTS: Final = (events.ConnectionIdIssued, events.ConnectionIdRetired)
 
 
 class StreamKind(IntEnum):
-    """What shares an ordered stream when multiplexing is on."""
+    """The classes of messages that each have an ordered stream of their own when multiplexing is on."""
 
     CONSENSUS = 0
     OPINION = 1
@@ -48,7 +48,7 @@ class StreamKind(IntEnum):
     CONTROL = 4
     GOSSIP = 5
     DIGEST = 6
-    """Unreliable datagrams; shares the stream of GOSSIP where a digest does not fit one."""
+    """Gossip digests, which are sent as unreliable datagrams, or on the GOSSIP stream if they do not fit one."""
 
 
 _KIND_OF_CHANNEL: Final = {
@@ -63,7 +63,7 @@ _CONSENSUS: Final = StreamKind.CONSENSUS
 
 
 def stream_kind(message: Message) -> StreamKind:
-    """Which stream a message belongs to."""
+    """Return the kind of stream that carries `message`."""
     if type(message) is Application:
         return _KIND_OF_CHANNEL[message.channel]
     return _KIND_OF_MESSAGE.get(type(message), _CONSENSUS)
@@ -76,7 +76,7 @@ class LinkState(Enum):
     CLOSED = "closed"
 
 
-# A member of an enumeration is slow to look up, and these are looked up for every packet.
+# Enumeration members are slow to look up, and these are used for every packet.
 UP: Final = LinkState.UP
 CLOSED: Final = LinkState.CLOSED
 _DIGEST: Final = StreamKind.DIGEST
@@ -87,7 +87,7 @@ _FIRST_ROUND_STREAM: Final = len(StreamKind)
 
 
 class HandshakeRefusal:
-    """Why a handshake is refused, in the words that both sides show."""
+    """The reasons for refusing a handshake, as texts that both sides display."""
 
     UNKNOWN_IDENTITY: Final = "unknown identity"
     EXPIRED: Final = "expired roster entry"
@@ -105,12 +105,12 @@ class HandshakeRefusal:
 
     @classmethod
     def category(cls, reason: str) -> str:
-        """Return `reason` if it is one of these, otherwise `OTHER`: a peer may close with any text."""
+        """Return `reason` if it is one of this class's constants, otherwise `OTHER`: a peer may send any text."""
         return reason if reason in (value for name, value in vars(cls).items() if name.isupper()) else cls.OTHER
 
 
 class Connection(Protocol):
-    """What a link needs of QUIC: a connection of aioquic's manner, and what `LinkConnection` says beside."""
+    """The QUIC methods that a link uses: those of an aioquic connection, plus the additions of `LinkConnection`."""
 
     host_cid: bytes
 
@@ -136,7 +136,7 @@ class Connection(Protocol):
 
 
 class LinkHost(Protocol):
-    """What a link needs of its endpoint."""
+    """The part of an endpoint that its links use."""
 
     identity: Identity
     roster: Roster
@@ -154,7 +154,7 @@ class LinkHost(Protocol):
 
 
 class Link:
-    """One connection. `peer` is who the other side is: known to a dialler, proven to an acceptor."""
+    """One QUIC connection to a peer. `peer` is its id; on the accepting side it is None until the proof is checked."""
 
     __slots__ = (
         "_framers",
@@ -213,9 +213,9 @@ class Link:
         self.resumed = False
         self.http: Http3Server | None = None
         self.tickets = tickets
-        """Given or received on this connection; worth nothing until the other side has proven who it is."""
+        """Session tickets issued or received on this connection; not trusted until the peer is authenticated."""
         self.redeemed_from = redeemed_from
-        """Acceptor: whose ticket resumed this connection; empty after a full handshake."""
+        """Accepting side: the owner of the ticket that resumed this connection; empty after a full handshake."""
         self.dirty = False
         self.timer: asyncio.TimerHandle | None = None
         self.timer_at = 0.0
@@ -223,7 +223,7 @@ class Link:
         self.first_word_at = 0.0
         self.first_message_at = 0.0
         self.unanswered_ticket: tls.SessionTicket | None = None
-        """Dialler: the ticket that this attempt shows."""
+        """Dialling side: the session ticket that this attempt presents."""
         self.last_heard_at = now
         self.last_sent_at = now
         self.last_ping_at = 0.0
@@ -236,17 +236,17 @@ class Link:
         self._newest_packet = -1
         self._framers: dict[int, Framer] = {}
         self._streams: dict[int, int] = {}
-        """Ids of the streams opened for multiplexing, keyed by kind, or by a round's turn after the kinds."""
+        """Ids of the streams opened for multiplexing, keyed by `StreamKind`, or a higher number for round streams."""
         self._multiplexed: dict[StreamKind, bool] = {}
         """Whether each ordered kind last used its own stream."""
 
     # Events of the connection
 
     def handle_events(self) -> None:
-        """Act on everything that the connection has to tell."""
+        """Handle all pending events of the QUIC connection."""
         newest = self.quic.newest_packet_received()
         if newest != self._newest_packet:
-            # An acknowledgement alone says as well that the peer lives: under one-way load there is nothing else.
+            # Even a bare acknowledgement shows that the peer is alive; under one-way load nothing else arrives.
             self._newest_packet = newest
             self.last_heard_at = self._host.clock()
         next_event = self.quic.next_event
@@ -268,7 +268,7 @@ class Link:
                 self.close("the peer reset a stream", refused=self.state is not UP)
         reason = self.quic.closing_reason()
         if reason is not None and self.state is not CLOSED:
-            # An acceptor that closes a handshake refuses it; a dialler that closes one has only given up.
+            # If the acceptor closes during the handshake, that is a refusal; if the dialler does, it has only given up.
             self._closed(reason, refused=self.dials and self.state is not UP)
 
     def _on_handshake(self, event: events.HandshakeCompleted) -> None:
@@ -284,7 +284,7 @@ class Link:
         if entry is None or entry.expired():
             self.close(HandshakeRefusal.EXPIRED if entry else HandshakeRefusal.UNKNOWN_IDENTITY, refused=True)
             return
-        # A resumed handshake shows no certificate: the ticket itself came over a pinned connection.
+        # A resumed handshake has no certificate, but its ticket came over a connection that was pinned.
         if not event.session_resumed and self.quic.peer_public_key() != entry.public_key:
             self.close(HandshakeRefusal.WRONG_CERTIFICATE, refused=True)
             return
@@ -331,7 +331,7 @@ class Link:
             self.close(HandshakeRefusal.MALFORMED_PROOF if unproven else str(error), refused=unproven)
 
     def _on_http(self, event: events.QuicEvent) -> None:
-        """A connection that speaks HTTP/3 proves nothing and never comes up; its requests carry a token."""
+        """Handle an event of an HTTP/3 connection. It never becomes a peer's link; its requests carry a token."""
         assert self.http is not None
         try:
             self.http.handle(event)
@@ -344,7 +344,7 @@ class Link:
             self._host.deliver(self.peer, body)
         elif not self.dials:
             self.close(HandshakeRefusal.SPOKE_BEFORE_PROOF, refused=self.state is not UP)
-        # A dialler may hear a datagram before the welcome that was sent ahead of it: it is unreliable, so it is gone.
+        # A dialler may receive a datagram before the WELCOME that was sent first. Datagrams are unreliable, so drop it.
 
     def _on_frame(self, body: bytes) -> None:
         if body[0] > _LINK_FRAME_MAX:
@@ -358,7 +358,7 @@ class Link:
             raise FrameError(f"the peer sent an unexpected link frame of type {body[0]}")
 
     def _on_frame_of_acceptor(self, body: bytes) -> None:
-        """The acceptor's certificate is pinned already, so its first message says as much as its welcome."""
+        """Handle a frame while the link is not yet up. The acceptor is pinned, so any message counts as a WELCOME."""
         if not self.first_word_at:
             self.first_word_at = self._host.clock()
         if body[0] == LinkFrame.PONG:
@@ -391,7 +391,7 @@ class Link:
         self._host.link_up(self, proof.dialler)
 
     def _on_hello(self, body: bytes) -> None:
-        """Early data: read only where a ticket of a proven identity vouches for it; its dialler says it again."""
+        """Handle a HELLO in early data. It is ignored without an authenticated ticket; the dialler then resends it."""
         if self._hello_heard:
             self.close(HandshakeRefusal.SPOKE_BEFORE_PROOF, refused=True)
             return
@@ -424,17 +424,17 @@ class Link:
     # Sending
 
     def send_hello(self, message: bytes) -> None:
-        """Put the hello, with an idempotent message or none, into early data (only of use with a session ticket)."""
+        """Send a HELLO with an optional idempotent `message` as early data. This needs a session ticket."""
         self.write_control(framing.hello_frame(self._host.clock(), message))
 
     def write_control(self, data: bytes) -> None:
-        """A link frame: it is small, so it passes by the queue."""
+        """Send a link frame on the control stream. It is small, so it bypasses the queue."""
         self.quic.send_stream_data(CONTROL_STREAM, data)
         self.unacknowledged_bytes += len(data)
         self._host.mark_dirty(self)
 
     def post(self, kind: StreamKind, round_id: int, data: bytes) -> bool:
-        """Send a framed message, or queue it while the peer is slow; False when the queue is full and it was shed."""
+        """Send a framed message, or queue it if the peer is slow; return False if the full queue dropped it."""
         settings = self._host.settings
         fits = self.unacknowledged_bytes + len(data) <= settings.window_bytes
         if self.queue or not (fits or self._window_takes(len(data))):
@@ -453,7 +453,7 @@ class Link:
         window = self._host.settings.window_bytes
         if self.unacknowledged_bytes + size > window:
             self.unacknowledged_bytes = self.quic.unacknowledged_bytes()
-        # A message larger than the window goes when most of the window is free.
+        # A message larger than the window is sent when most of the window is free.
         return self.unacknowledged_bytes + size <= window or self.unacknowledged_bytes <= window // 4
 
     def _write(self, kind: StreamKind, round_id: int, data: bytes) -> None:
@@ -463,7 +463,7 @@ class Link:
             if self._multiplexed.get(kind) is not multiplexing:
                 multiplexing = self._switch_in_order(kind, multiplexing)
         elif kind is _DIGEST and multiplexing:
-            # Unreliable: the next digest says it all again.
+            # Digests may be sent unreliably, because the next one repeats the same information.
             body = data[framing.LENGTH_BYTES :]
             if quic.takes_datagram(len(body)):
                 quic.send_datagram_frame(body)
@@ -480,13 +480,13 @@ class Link:
         quic.send_stream_data(stream_id, data)
 
     def _switch_in_order(self, kind: StreamKind, wanted: bool) -> bool:
-        """Return whether `kind` uses its own stream. It changes streams only when it can overtake nothing."""
+        """Return whether `kind` uses its own stream. To keep order, it switches only when no data is unacknowledged."""
         if kind not in self._multiplexed or not self.quic.unacknowledged_bytes():
             self._multiplexed[kind] = wanted
         return self._multiplexed[kind]
 
     def transmit(self, send: Callable[[bytes, Address], object]) -> None:
-        """Build every datagram that may leave now and hand them to `send`."""
+        """Build every datagram that can be sent now, and pass each to `send`."""
         now = self._host.clock()
         while self.queue and self._window_takes(len(self.queue[0][2])):
             kind, round_id, data = self.queue.popleft()
@@ -502,15 +502,15 @@ class Link:
             send(data, address)
 
     def rests(self) -> bool:
-        """Whether what arrived leaves nothing to send but what is marked already, and no timer to set."""
+        """Return whether the datagram just received needs neither a transmission nor an earlier timer."""
         if self.state is not UP or self.queue or self.timer is None:
             return False
         return self.quic.rests_until(self.timer_at)
 
-    # Heartbeat and end
+    # Heartbeat and closing
 
     def ping_if_idle(self, now: float, heartbeat_s: float) -> None:
-        """Ping when nothing left for a heartbeat, and every fifth heartbeat to measure the round trip."""
+        """Send a ping after `heartbeat_s` without sending, and every fifth heartbeat to measure the round trip."""
         idle_s = now - max(self.last_ping_at, self.last_sent_at)
         if idle_s >= heartbeat_s or now - self.last_ping_at >= 5 * heartbeat_s:
             self.last_ping_at = now
@@ -518,7 +518,7 @@ class Link:
             self.write_control(framing.clock_frame(LinkFrame.PING, now))
 
     def close(self, reason: str, *, refused: bool) -> None:
-        """Close with a reason that the peer gets to see."""
+        """Close the link, and send `reason` to the peer."""
         if self.state is CLOSED:
             return
         self.quic.close(error_code=APPLICATION_ERROR, reason_phrase=reason)

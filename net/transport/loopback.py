@@ -1,4 +1,4 @@
-"""The loopback address that this machine has, and addresses as text."""
+"""Finds this machine's loopback address, and classifies and formats host addresses."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def is_loopback(host: str) -> bool:
 
 
 def any_address_for(hosts: Sequence[str]) -> str:
-    """Return the local address from which to dial `hosts`: in the first one's family, and loopback if they all are."""
+    """Return the local address to bind for dialling `hosts`: of the first host's family, and loopback if all are."""
     is_local = all(map(is_loopback, hosts))
     if hosts and ":" in hosts[0]:
         return IPV6 if is_local else "::"

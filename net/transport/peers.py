@@ -1,6 +1,6 @@
-"""The peers of an endpoint: who dials whom, how links come and go, and the timers that say when.
+"""The peers of an endpoint: dialling, the lifecycle of links, and their timers.
 
-`net.transport.endpoint.Endpoint` is this with a socket to send and receive on.
+`net.transport.endpoint.Endpoint` subclasses `PeerLinks` and adds sending and receiving on a socket.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from net.transport.udp import Address, DatagramSocket, EmulatedSender, UdpSocket
 from net.wire.codec import encode
 
 REFUSAL_REASONS_MAX: Final = 64
-"""Distinct reasons that are counted by their text; a peer may close each connection with another one."""
+"""Limit on the distinct refusal reasons that are counted, since a peer may send a new text with every close."""
 _TIMER_SLACK_S: Final = 5e-5
 _PACING_S: Final = 5e-4
 
 
 class PeerLinks:
-    """One proven link per peer, made, replaced, watched and closed."""
+    """Maintains one authenticated link per peer: establishes, replaces, monitors and closes it."""
 
     def __init__(
         self,
@@ -52,9 +52,9 @@ class PeerLinks:
         open_socket: Callable[[str, int, int, int], DatagramSocket] = UdpSocket,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`listen` is host and port, port 0 for any; `tickets` the folder that keeps session tickets over a restart.
+        """`listen` is the host and port (0: any). `tickets` is a folder that keeps session tickets across restarts.
 
-        Raises ValueError when the identity is not the roster's, OSError where the folder cannot be used.
+        Raises ValueError if the identity is not in the roster, and OSError if the folder cannot be used.
         """
         own = roster.get(identity.id)
         if own is None or own.public_key != identity.public_key:
@@ -64,16 +64,16 @@ class PeerLinks:
         self.settings = settings
         self.clock = clock
         self.datagrams_dropped = 0
-        """Received but of no connection: strangers, or a connection that is gone."""
+        """Number of received datagrams that matched no connection, such as those for a closed one."""
         self.messages_sent = 0
         self.messages_received = 0
         self.messages_malformed = 0
         self.refusals: Counter[str] = Counter()
-        """Refused handshakes by reason, both those refused here and those of our dials."""
+        """Counts of refused handshakes by reason, whether this side or the peer refused."""
         self.http_answer: Answerer | None = None
-        """Answers requests over HTTP/3 on the same port; None: HTTP/3 is refused."""
+        """The handler for HTTP/3 requests on the same port; None: HTTP/3 is refused."""
         self.early_message: Callable[[int], Message | None] = lambda peer: None
-        """An idempotent message to `peer` that may ride in early data, where a dial resumes."""
+        """A callback that returns an idempotent message for a peer, to send as early data when a dial resumes."""
         self.instrument = instrument
         self._own = own
         self._listen = listen
@@ -85,7 +85,7 @@ class PeerLinks:
         self._dirty: list[Link] = []
         self._flush_due = False
         self._unproven = 0
-        # A ticket promises what its library allows a connection, so each library keeps its own.
+        # A ticket implies the transport parameters of the library that issued it, so each library has its own folder.
         own_tickets = tickets if tickets is None or settings.quic == "aioquic" else Path(f"{tickets}-{settings.quic}")
         self._tickets = TicketStore(own_tickets)
         self._admission = Admission(settings.unproven_max)
@@ -123,10 +123,10 @@ class PeerLinks:
     # Peers
 
     def dial(self, peer_id: int, address: Address | None = None) -> None:
-        """Keep connected to `peer_id` from now on, at `address` or the roster's.
+        """Keep a link to `peer_id` from now on, at `address` or else the address in the roster.
 
-        Where the other side is the one that dials, this only remembers the address. Raises ValueError for a peer that
-        is not in the roster, or has no address.
+        If the peer is the side that dials, this only stores the address. Raises ValueError if the peer is not in the
+        roster or has no address.
         """
         peer = self._peer(peer_id)
         if address is not None:
@@ -143,7 +143,7 @@ class PeerLinks:
             self._schedule_dial(peer, 0.0)
 
     def stop_dialling(self, peer_id: int) -> None:
-        """Undo `dial`; a link that is up stays."""
+        """Stop redialling `peer_id`. An established link stays up."""
         self._peer(peer_id).dials = False
 
     def _dials(self, entry: RosterEntry) -> bool:
@@ -152,13 +152,13 @@ class PeerLinks:
         return entry.role not in MONITOR_ROLES and self.identity.id < entry.id
 
     def reconnect(self, peer_id: int) -> None:
-        """Drop the link to `peer_id` and dial again at once (where this side dials)."""
+        """Close the link to `peer_id`; the side that dials then reconnects at once."""
         peer = self._peer(peer_id)
         if peer.link is not None:
             peer.link.close("reconnecting", refused=False)
 
     def hurry(self, peer_id: int) -> None:
-        """Dial a peer again now if it has not answered yet, because it is known to have begun listening."""
+        """Redial a peer at once if it has not responded yet. Call this when the peer is known to have started."""
         peer = self._peer(peer_id)
         if peer.dials and peer.link is None and (peer.attempt is None or not peer.attempt.datagrams_received):
             if peer.attempt is not None:
@@ -166,16 +166,16 @@ class PeerLinks:
             self.dial(peer_id)
 
     def links(self, below: int | None = None) -> tuple[LinkStatus, ...]:
-        """Every peer of the roster, or those with an id below `below`, by id, connected or not."""
+        """Return the link status of every peer, connected or not, sorted by id; with `below`, only of lower ids."""
         return tuple(self._peers[each].status() for each in sorted(self._peers) if below is None or each < below)
 
     def traffic(self, below: int) -> tuple[int, int, int]:
-        """Messages, datagrams and bytes, either way, between this endpoint and the peers with an id below `below`."""
+        """Return the total messages, datagrams and bytes, in both directions, for the peers with ids below `below`."""
         each = [peer.traffic() for peer_id, peer in self._peers.items() if peer_id < below]
         return sum(row[0] for row in each), sum(row[1] for row in each), sum(row[2] for row in each)
 
     def connected(self, peer_id: int) -> bool:
-        """Whether a proven link to `peer_id` is up."""
+        """Return whether an authenticated link to `peer_id` is up."""
         return self._peer(peer_id).link is not None
 
     def _peer(self, peer_id: int) -> Peer:
@@ -194,7 +194,7 @@ class PeerLinks:
         assert self._loop is not None
         self._loop.call_exception_handler({"message": text, "exception": error})
 
-    # Links coming and going
+    # Opening and closing links
 
     def _schedule_dial(self, peer: Peer, delay_s: float) -> None:
         assert self._loop is not None
@@ -253,15 +253,15 @@ class PeerLinks:
         self.mark_dirty(link)
 
     def add_route(self, connection_id: bytes, link: Link) -> None:
-        """The connection made up another id for itself."""
+        """Route packets for a newly issued connection id to `link`."""
         self._routes[connection_id] = link
 
     def remove_route(self, connection_id: bytes) -> None:
-        """The peer no longer uses this id."""
+        """Stop routing a connection id that the peer has retired."""
         self._routes.pop(connection_id, None)
 
     def _handle_events(self, link: Link) -> None:
-        """What breaks while a link acts on what it heard ends that link only: others wait behind it."""
+        """Let `link` handle its events. An exception closes only this link, so that the others are still served."""
         try:
             link.handle_events()
         except Exception as error:
@@ -269,14 +269,16 @@ class PeerLinks:
             link.close("internal error", refused=link.state is not UP)
 
     def _redeem(self, ticket: bytes) -> tuple[tls.SessionTicket, int] | None:
-        """The ticket and whose it is, once, where that is a member still: tickets outlive a restart, with whose roster
-        a member may be gone. Whose entry has run out proves nothing any more, so nothing is read under its ticket."""
+        """Redeem a single-use ticket, and return it with its owner's id; return None unless the owner is a member.
+
+        Tickets survive a restart, so their owner may have been removed from the roster or have expired.
+        """
         held = self._tickets.redeem(ticket)
         peer = None if held is None else self._peers.get(held[1])
         return None if peer is None or peer.entry.expired() else held
 
     def link_up(self, link: Link, peer_id: int) -> None:
-        """`link` is proven. It replaces an older one: a peer that was killed and is back proves itself anew."""
+        """Make the newly authenticated `link` the peer's link, replacing any older one, as after the peer's restart."""
         if peer_id not in self._peers and (seat := self.roster.get(peer_id)) is not None:
             self._peers[peer_id] = Peer(seat)
         peer = self._peers[peer_id]
@@ -284,8 +286,8 @@ class PeerLinks:
             self._unproven -= 1
             self._tickets.keep(link.tickets, peer_id)
         elif link.tickets:
-            # Not before: an impostor can slip in a ticket before its certificate is looked at, and a resumed handshake
-            # shows none.
+            # Store the ticket only now: an impostor could send one before its certificate is checked, and a resumed
+            # handshake has no certificate.
             self._tickets.hold(peer_id, link.tickets[-1])
         old, peer.link = peer.link, link
         if peer.attempt is link:
@@ -300,7 +302,7 @@ class PeerLinks:
         self._tell(PeerEvent(PeerEventKind.CONNECTED, peer_id, "", link.resumed, link.address[:2]))
 
     def link_closed(self, link: Link, reason: str, refused: bool) -> None:
-        """`link` is over, for `reason`."""
+        """Record that `link` has closed for `reason`, report it, and schedule a redial if needed."""
         if not link.dials and link.peer is None:
             self._unproven -= 1
         peer = None if link.peer is None else self._peers[link.peer]
@@ -315,7 +317,7 @@ class PeerLinks:
         if peer.attempt is link:
             peer.attempt = None
             if link.unanswered_ticket is not None and not link.datagrams_received:
-                # Nobody was there: the ticket is as good as before.
+                # Nothing responded, so the ticket is still unused.
                 self._tickets.hold(peer.entry.id, link.unanswered_ticket)
         if peer.link is link:
             peer.link = None
@@ -324,13 +326,13 @@ class PeerLinks:
             self._schedule_dial(peer, peer.next_backoff_s(self.settings))
 
     def _repeat_early_message(self, peer_id: int) -> None:
-        """What early data would have carried, over the connection that did not take any."""
+        """Send the early message as an ordinary one, because the connection accepted no early data."""
         early = self.early_message(peer_id) if self.settings.zero_rtt else None
         if early is not None:
             self.send(peer_id, early)
 
     def _forget(self, link: Link) -> None:
-        """The last datagram of a closed link has left."""
+        """Remove a closed link, with its timer and routes, after its last datagram has been sent."""
         if link.timer is not None:
             link.timer.cancel()
             link.timer = None
@@ -343,7 +345,7 @@ class PeerLinks:
     # Time
 
     def _arm_timer(self, link: Link) -> None:
-        """Lazy: a timer is moved only to come earlier; one that fires too early arms itself again."""
+        """Set the link's timer lazily: it is only moved earlier, and sets itself again if it fires too soon."""
         assert self._loop is not None
         if link.timer is not None and link.quic.rests_until(link.timer_at):
             return
@@ -354,7 +356,7 @@ class PeerLinks:
             link.timer.cancel()
         link.timer_at = due
         delay_s = max(0.0, due - self.clock())
-        # The pacer waits for microseconds: a whole millisecond each time would slow a long message.
+        # Do not round the pacer's microsecond delays: a millisecond per packet would slow a long message.
         if delay_s >= _PACING_S:
             delay_s = in_whole_milliseconds(delay_s)
         link.timer = self._loop.call_later(delay_s, self._timer_fired, link)
@@ -380,13 +382,13 @@ class PeerLinks:
         self._sweep_timer = self._loop.call_later(period_s, self._sweep)
 
     def _sweep(self) -> None:
-        """Heartbeats, dead peers, and handshakes that lead nowhere."""
+        """Send heartbeats, and close the links of dead peers and the handshakes that have timed out."""
         now = self.clock()
         late_s = now - self._sweep_due_at
         settings = self.settings
         for link in list(self._links):
             if late_s > settings.heartbeat_s / 2:
-                # This process stalled: what the peers said meanwhile is still in the socket. The stall is not theirs.
+                # This process stalled, so the peers' packets are still unread. Do not count that time as their silence.
                 link.last_heard_at += late_s
                 link.started_at += late_s
             if link.state is UP:
@@ -405,18 +407,15 @@ class PeerLinks:
         self._arm_sweep()
 
     def _patience(self, link: Link) -> tuple[float, float]:
-        """Seconds from one heartbeat to the next, and of silence until the peer counts as gone."""
+        """Return the heartbeat interval for `link` and the silence after which its peer counts as dead, in seconds."""
         settings = self.settings
         if link.peer is not None and self._peers[link.peer].entry.role in MONITOR_ROLES:
             return settings.monitor_heartbeat_s, settings.monitor_dead_after_s
         return settings.heartbeat_s, settings.dead_after_s
 
 
-# What an endpoint keeps of a peer while connections come and go.
-
-
 class Peer:
-    """One member of the roster, its present link or attempt, and the counters of all its connections."""
+    """The state kept for one roster member across connections: its current link or dial attempt, and its counters."""
 
     __slots__ = (
         "address",
@@ -450,9 +449,9 @@ class Peer:
         self.redial: asyncio.TimerHandle | None = None
         self.backoff_s = 0.0
         self.early: Link | None = None
-        """A connection whose early data is being answered, before its proof."""
+        """The not yet authenticated link whose early data is being handled; responses are sent over it."""
         self.proven_address: Address | None = None
-        """Where the last proven connection came from."""
+        """The remote address of the last authenticated connection."""
         self.first_message_ms = 0.0
         self.connections = 0
         self.reconnect_ms = 0.0
@@ -462,14 +461,14 @@ class Peer:
         self.datagrams_sent = self.datagrams_received = self.bytes_sent = self.bytes_received = 0
 
     def absorb(self, link: Link) -> None:
-        """Keep the counters of a connection that is over."""
+        """Add the counters of a closed link to this peer's totals."""
         self.datagrams_sent += link.datagrams_sent
         self.datagrams_received += link.datagrams_received
         self.bytes_sent += link.bytes_sent
         self.bytes_received += link.bytes_received
 
     def up(self, link: Link) -> None:
-        """`link` is proven and is this peer's link from now on."""
+        """Record that `link` is authenticated: reset the backoff and update the statistics."""
         self.refused = ""
         self.backoff_s = 0.0
         self.connections += 1
@@ -477,7 +476,7 @@ class Peer:
         self.reconnect_ms = (link.first_word_at - link.started_at) * 1e3 if link.dials else 0.0
 
     def heard(self) -> None:
-        """A message arrived on the present link."""
+        """Count a message that arrived on the current link."""
         self.messages_received += 1
         link = self.link
         if link is not None and not link.first_message_at:
@@ -485,14 +484,14 @@ class Peer:
             self.first_message_ms = (link.first_message_at - link.started_at) * 1e3
 
     def is_at(self, address: Address) -> bool:
-        """Whether this peer listens there, or was last proven to be there."""
+        """Return whether `address` is this peer's listening address or that of its last authenticated connection."""
         place = address[:2]
         if self.proven_address is not None and self.proven_address[:2] == place:
             return True
         return self.address is not None and tuple(self.address[:2]) == place
 
     def status(self) -> LinkStatus:
-        """What the screens see."""
+        """Return the state and counters of this peer's link, for display."""
         link = self.link
         return LinkStatus(
             peer=self.entry.id,
@@ -516,7 +515,7 @@ class Peer:
         )
 
     def traffic(self) -> tuple[int, int, int]:
-        """Messages, datagrams and bytes, either way."""
+        """Return the total messages, datagrams and bytes, in both directions."""
         datagrams = self.datagrams_sent + self.datagrams_received
         in_bytes = self.bytes_sent + self.bytes_received
         if self.link is not None:
@@ -525,7 +524,7 @@ class Peer:
         return self.messages_sent + self.messages_received, datagrams, in_bytes
 
     def next_backoff_s(self, settings: TransportSettings) -> float:
-        """How long to wait before the next dial; the first one after a good link is immediate."""
+        """Return the delay before the next dial, and double it. The first redial after a working link is immediate."""
         wait_s = self.backoff_s
         self.backoff_s = min(max(settings.redial_min_s, 2 * wait_s), settings.redial_max_s)
         return wait_s

@@ -28,7 +28,7 @@ _PREFIXES: Final = {"http": ("http",), "https": ("https",), "ws": ("ws", "http")
 
 
 class ProxyError(OSError):
-    """A proxy is invalid, unreachable or refuses. The text names it and its variable."""
+    """A proxy is invalid, unreachable or refuses a request. The message names it and its environment variable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Proxy:
     """An HTTP proxy. `str` describes it for messages."""
 
     variable: str
-    """The environment variable that names it."""
+    """The environment variable that configured this proxy."""
     scheme: str
     """`https` if the connection to the proxy itself uses TLS, otherwise `http`."""
     host: str

@@ -22,7 +22,7 @@ from net.transport.proxy import Proxy, connect_through, proxy_for
 
 
 class ProxyConnector(aiohttp.TCPConnector):
-    """A failure of the proxy is raised as a `ProxyError`, which aiohttp wraps: find it with `proxy_failure`."""
+    """A connector that uses proxies. aiohttp wraps the `ProxyError` that it raises; `proxy_failure` extracts it."""
 
     def __init__(
         self, is_direct: Callable[[str], bool] = lambda host: False, tls: ssl.SSLContext | None = None

@@ -1,10 +1,10 @@
-"""Links over qh3, QUIC in Rust, in place of aioquic: the same links and packets, in less processor time.
+"""Links over qh3, a QUIC library in Rust, in place of aioquic: the same links and packets with less CPU time.
 
-Both libraries are sans-I/O, and who links is proven alike. qh3 names no TLS exporter, but its handshake is Python with
-the key schedule at hand, so the exporter of RFC 8446 is derived here from the same secret, at the same moment, as for
-aioquic: the two ends of a link may run either.
+Both libraries are sans-I/O, and peers authenticate in the same way with either. qh3 has no TLS exporter API, but its
+handshake is in Python and exposes the key schedule. The exporter of RFC 8446 is derived here from the same secret, at
+the same point, as for aioquic, so the two ends of a link may use different libraries.
 
-Touches private parts of qh3, so it is for the versions that `net/transport/fast_path.py` knows.
+This uses private parts of qh3, so it supports only the versions that `net/transport/fast_path.py` accepts.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ from net.transport.settings import TransportSettings
 from net.transport.udp import Address, is_loopback
 
 _ED25519_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
-"""What comes before the 32 bytes of such a key in a certificate (RFC 8410)."""
+"""The DER prefix that precedes the 32 bytes of an Ed25519 public key in a certificate (RFC 8410)."""
 _HASHES: Final[dict[int, hashes.HashAlgorithm]] = {256: hashes.SHA256(), 384: hashes.SHA384()}
 _HANDSHAKE_HAS_DETAILS: Final = "cipher_suite" in events.HandshakeCompleted.__dataclass_fields__
-"""From aioquic 1.8 on, the event has two fields that qh3's lacks."""
+"""Whether aioquic's HandshakeCompleted has the two fields, added in 1.8, that qh3's lacks."""
 _ACK_TIMER: Final = "ack_application"
 _OWN_ACK_DELAY_S: Final = 0.001
-"""What qh3 waits before it acknowledges a packet."""
+"""qh3's built-in delay before it acknowledges a packet."""
 _UNANSWERED_MAX: Final = 4
-"""So many packets may wait together for an acknowledgement: more are a transfer, whose sender waits for it."""
+"""Number of received packets from which acknowledgements are not held back, since a bulk sender waits for them."""
 
 
 class Qh3Connection(QuicConnection):
@@ -71,9 +71,9 @@ class Qh3Connection(QuicConnection):
         self._cipher_suite: tls.CipherSuite | None = None
         self._ack_hold_s = max(0.0, ack_delay_s - _OWN_ACK_DELAY_S)
         self._has_news = True
-        """Whether there may be something to send beside an acknowledgement."""
+        """Whether there may be something to send other than an acknowledgement."""
         self._unanswered = 0
-        """Packets heard since the last that was sent."""
+        """Number of packets received since the last one was sent."""
         self._losses = 0
         self._packets_heard = -1
         self._packets_sent = 0
@@ -82,7 +82,7 @@ class Qh3Connection(QuicConnection):
         self._key_began_at = 0
         self._datagrams_waiting = 0
         self._streams_waiting: deque[tuple[int, bytes, bool]] = deque()
-        """What was written to streams that the peer does not let us open yet."""
+        """Data written to streams that the peer's stream limit does not yet allow to be opened."""
 
     # The proof of identity
 
@@ -127,8 +127,8 @@ class Qh3Connection(QuicConnection):
     def receive_datagram(self, data: bytes, addr: Address, now: float) -> None:
         """Process a datagram. After the handshake each holds one packet, so qh3's handling of other cases is skipped.
 
-        To qh3 it comes up to a millisecond earlier than it did, though not before the last that was sent. qh3 puts an
-        acknowledgement only into what leaves a millisecond later, and so it rides with a reply that is quicker.
+        The arrival is backdated by up to 1 ms, but not to before the last send. qh3 adds an acknowledgement only to
+        packets sent at least 1 ms after the arrival, so this lets a faster reply carry it.
         """
         address = addr if "%" not in addr[0] else (addr[0].partition("%")[0], *addr[1:])
         core = self._core
@@ -156,7 +156,7 @@ class Qh3Connection(QuicConnection):
         return found
 
     def newest_packet_received(self) -> int:
-        """A number that rises with every packet of a living peer."""
+        """Return a counter that increases with every received packet, which shows that the peer is alive."""
         return self._packets_heard
 
     def closing_reason(self) -> str | None:
@@ -220,14 +220,14 @@ class Qh3Connection(QuicConnection):
             while (transmit := self._core.poll_transmit(now)) is not None:
                 found.append(transmit[:2])
         except RuntimeError:
-            # To an address that is not validated only so much may go (RFC 9000 §8.1), and qh3 raises where the next
-            # frame is larger than the rest of it. It stays queued until the peer has said more.
+            # Only a limited amount may be sent to an unvalidated address (RFC 9000 §8.1), and qh3 raises if the next
+            # frame exceeds what is left. The frame stays queued until the peer has sent more.
             if self._handshake_confirmed:
                 raise
         return found
 
     def rests_until(self, at: float) -> bool:
-        """Whether there is nothing to send but what can wait, and no timer due, before `at`."""
+        """Return whether nothing must be sent, and no timer is due, before `at`."""
         core = self._core
         if self._has_news or core is None or not self._handshake_confirmed:
             return False
@@ -260,12 +260,12 @@ class Qh3Connection(QuicConnection):
         return size <= room and self._datagrams_waiting < DATAGRAMS_WAITING_MAX
 
     def open_streams(self) -> int:
-        """Streams of this side that are not finished."""
+        """Return the number of unfinished streams that this side opened."""
         return self.open_outbound_streams
 
 
 def qh3_ticket(ticket: tls.SessionTicket | None) -> SessionTicket | None:
-    """A ticket as qh3 has it: the same fields, with its own kind of cipher suite, and times without a zone."""
+    """Convert an aioquic session ticket to qh3's type, which has its own cipher suite enum and naive datetimes."""
     if ticket is None:
         return None
     return SessionTicket(**_fields(ticket, CipherSuite, None))
@@ -298,7 +298,7 @@ class Qh3Configurations:
         self._acceptor: dict[bool, QuicConfiguration] = {}
 
     def acceptor(self, address: Address) -> QuicConfiguration:
-        """For a connection from `address`; shared, qh3 does not write to it."""
+        """Return the server configuration for a connection from `address`. It is shared: qh3 only reads it."""
         local = is_loopback(address)
         known = self._acceptor.get(local)
         if known is None:
@@ -308,7 +308,7 @@ class Qh3Configurations:
         return known
 
     def dialler(self, address: Address, peer: int, ticket: tls.SessionTicket | None) -> QuicConfiguration:
-        """For a dial to `address`. Only a signature by the kind of key that the roster holds is taken."""
+        """Return the client configuration for dialling `peer` at `address`. It accepts only Ed25519 signatures."""
         return QuicConfiguration(
             probe_datagram_size=False,
             session_ticket=qh3_ticket(ticket),

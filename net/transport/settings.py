@@ -14,8 +14,8 @@ from net.wire.kinds import CodecKind
 QuicLibrary = Literal["aioquic", "qh3"]
 
 LOOPBACK_DATAGRAM_BYTES_MAX: Final = 8_192
-"""The longest datagram that every endpoint reads, whatever its own settings. Nodes use it: a packet costs nearly the
-same at any size."""
+"""The longest datagram that every endpoint can read, whatever its settings. Nodes send this size over loopback, because
+a packet costs nearly the same at any size."""
 
 SENDING: Final = 0
 RECEIVING: Final = 1
@@ -56,17 +56,17 @@ class TransportSettings:
     queue_messages_max: int = 4_096
     """Maximum number of messages queued for a slow peer; further ones are dropped."""
     queue_bytes_max: int = 32 << 20
-    """Bytes of messages that wait for a slow peer."""
+    """Maximum total size of the messages queued for a slow peer."""
     window_bytes: int = 4 << 20
-    """Bytes handed to QUIC and not acknowledged, before messages wait in the queue."""
+    """Maximum number of unacknowledged bytes per link; further messages wait in the queue."""
     frame_bytes_max: int = 16 << 20
     ack_delay_s: float = 0.02
     """How long an acknowledgement waits to be included in a reply."""
     loopback_datagram_bytes: int = 4_096
     datagram_bytes: int = 1_200
-    """UDP payload on any other path."""
+    """Maximum UDP payload size on paths other than loopback."""
     congestion_control: str = "reno"
-    """`reno` or `cubic`; qh3 always uses cubic."""
+    """The congestion control algorithm: `reno` or `cubic`. qh3 always uses cubic."""
     socket_buffer_bytes: int = 4 << 20
     quic: QuicLibrary = "aioquic"
     """The QUIC library of this side; the other side may use another. `qh3` is in the extra `fast`."""
@@ -83,7 +83,7 @@ class PeerEventKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PeerEvent:
-    """A link came, went, or was refused. `peer` is None for a stranger who never proved an identity."""
+    """A link connected, disconnected or was refused. `peer` is None if the other side never proved its identity."""
 
     kind: PeerEventKind
     peer: int | None
@@ -93,8 +93,9 @@ class PeerEvent:
 
 
 def is_refusal(event: PeerEvent) -> bool:
-    """Whether a handshake was refused for a named reason. A dialler that gave up and dials again is none: its close
-    carries only a bare error code.
+    """Return whether `event` is a handshake that was refused with a stated reason.
+
+    A close with only an error code does not count: it comes from a dialler that gave up and will dial again.
     """
     return event.kind is PeerEventKind.REFUSED and not event.reason.startswith("error 0x")
 
@@ -108,16 +109,16 @@ class LinkStatus:
     round_trip_ms: float
     """Round-trip time of the last heartbeat, measured in this process; 0 before the first."""
     resumed: bool
-    """The present connection came back by 0-RTT resumption."""
+    """Whether the current connection was resumed with 0-RTT."""
     shed: int
     """Messages dropped because the peer was slow or absent."""
     refused: str
     """Why the last handshake was refused, empty once connected."""
     reconnects: int
     reconnect_ms: float
-    """From the last dial to the peer's first word on the connection, 0 on the side that does not dial."""
+    """Time from the last dial to the peer's first frame; 0 on the accepting side."""
     first_message_ms: float
-    """From the start of the last connection to the first message of the peer on it, 0 before."""
+    """Time from the start of the last connection to the peer's first message on it; 0 until then."""
     queued_messages: int
     queued_bytes: int
     open_streams: int
@@ -130,10 +131,10 @@ class LinkStatus:
 
 
 class Instrument(Protocol):
-    """Who is told where the transport's time goes; times are `time.perf_counter_ns`."""
+    """Callbacks that record where the transport spends its time. Times are from `time.perf_counter_ns`."""
 
     def serialized(self, start_ns: int, end_ns: int) -> None:
-        """One message was encoded or decoded."""
+        """Record the time taken to encode or decode one message."""
 
     def sent(self, start_ns: int, end_ns: int) -> None:
-        """Bytes were handed to QUIC, or datagrams built and given to the kernel."""
+        """Record the time taken to pass bytes to QUIC, or to build datagrams and pass them to the kernel."""

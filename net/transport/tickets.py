@@ -1,8 +1,8 @@
-"""Session tickets on both sides: bound to a proven identity, used once, kept over a restart.
+"""TLS session tickets for both sides: bound to an authenticated identity, single-use, and kept across restarts.
 
-aioquic accepts a ticket as often as it is shown (RFC 8446 §8 leaves replay to the server), so a copied first flight
-would be read twice. Here redeeming takes the ticket out, on disk before anything is read under it; whoever shows it
-again gets a full handshake. A file holds one ticket, mode 0600, because it holds a resumption secret.
+aioquic accepts a ticket any number of times (RFC 8446 §8 leaves replay protection to the server), so replayed early
+data would be processed twice. Here a ticket is deleted, on disk too, before its early data is read; presenting it again
+leads to a full handshake. Each ticket is stored in its own file with mode 0600, as it holds a resumption secret.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _TICKET_BYTES_MAX: Final = 65_536
 
 
 class TicketStore:
-    """Tickets given to diallers, at most `TICKETS_MAX` (the oldest go first), and one received from each acceptor."""
+    """Stores the newest `TICKETS_MAX` tickets issued to diallers, and one ticket received from each acceptor."""
 
     __slots__ = ("_folder", "_given", "_held")
 
     def __init__(self, folder: Path | None = None) -> None:
-        """`folder` keeps them over a restart, None: memory only. Raises OSError where the folder cannot be used.
+        """Load the tickets in `folder`; with None, keep tickets only in memory. Raise OSError if it is unusable.
 
-        A file that is no ticket any more (cut short, expired) is removed: its owner gets a full handshake.
+        Damaged and expired ticket files are deleted, so their owners get a full handshake.
         """
         self._folder = folder
         self._given: dict[bytes, tuple[tls.SessionTicket, int]] = {}
@@ -64,7 +64,7 @@ class TicketStore:
     # The accepting side
 
     def keep(self, tickets: Iterable[tls.SessionTicket], identity: int) -> None:
-        """Remember tickets that were given to a dialler which has proven to be `identity`."""
+        """Store the tickets that were issued to a dialler authenticated as `identity`."""
         for ticket in tickets:
             self._given[ticket.ticket] = (ticket, identity)
             self._write(_given_name(ticket.ticket), identity, ticket)
@@ -74,7 +74,7 @@ class TicketStore:
             self._remove(_given_name(oldest))
 
     def redeem(self, ticket: bytes) -> tuple[tls.SessionTicket, int] | None:
-        """The ticket and whose it is, once; None for an unknown or spent one."""
+        """Remove a ticket and return it with its owner's id; return None if it is unknown or already used."""
         found = self._given.pop(ticket, None)
         if found is None or not self._remove(_given_name(ticket)):
             return None
@@ -83,19 +83,19 @@ class TicketStore:
     # The dialling side
 
     def hold(self, acceptor: int, ticket: tls.SessionTicket) -> None:
-        """Keep the newest ticket of an acceptor whose certificate was the pinned one."""
+        """Store the newest ticket from an acceptor whose certificate matched the pinned key."""
         self._held[acceptor] = ticket
         self._write(f"{_HELD}{acceptor}", acceptor, ticket)
 
     def take(self, acceptor: int) -> tls.SessionTicket | None:
-        """The ticket for the next dial; it is used once."""
+        """Remove and return the ticket for the next dial to `acceptor`, if there is one."""
         ticket = self._held.pop(acceptor, None)
         if ticket is not None:
             self._remove(f"{_HELD}{acceptor}")
         return ticket
 
     def holds(self, acceptor: int) -> bool:
-        """Whether the next dial can resume."""
+        """Return whether there is a ticket with which to resume the next dial to `acceptor`."""
         return acceptor in self._held
 
     # Files
@@ -104,7 +104,7 @@ class TicketStore:
         if self._folder is None:
             return
         temporary = self._folder / f".{secrets.token_hex(8)}"
-        # A ticket that is not written is only a full handshake later, so a full disk must not end the link.
+        # An unwritten ticket only costs a full handshake later, so a full disk must not close the link.
         with contextlib.suppress(OSError):
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             with os.fdopen(descriptor, "wb") as file:
@@ -112,7 +112,7 @@ class TicketStore:
             temporary.replace(self._folder / name)
 
     def _remove(self, name: str) -> bool:
-        """False where the file is there and cannot be removed for good: then the ticket must not count."""
+        """Durably delete a ticket's file. Return False if that fails; the ticket must then be rejected."""
         if self._folder is None:
             return True
         try:
@@ -146,7 +146,7 @@ def _to_bytes(identity: int, ticket: tls.SessionTicket) -> bytes:
 
 
 def _from_bytes(data: bytes) -> tuple[int, tls.SessionTicket]:
-    """Raises ValueError for anything but `_to_bytes` of a ticket."""
+    """Decode the result of `_to_bytes`; raise ValueError if it is malformed."""
     if len(data) > _TICKET_BYTES_MAX:
         raise ValueError("no ticket")
     try:

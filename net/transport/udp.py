@@ -18,15 +18,15 @@ from typing import Any, Final, Protocol
 from net.transport.loopback import host_port
 
 Address = Any
-"""What the socket module gives: (host, port), for IPv6 (host, port, flow, scope)."""
+"""An address as the socket module returns it: (host, port), or (host, port, flow, scope) for IPv6."""
 
 
 EMULATED_IN_FLIGHT_MAX: Final = 16_384
-"""Datagrams on emulated links at once; what comes on top is lost, as at a full router."""
+"""Limit on the datagrams in flight on one emulated link; further ones are dropped, as by a full router."""
 
 
 class DatagramSocket(Protocol):
-    """What an endpoint needs of its socket."""
+    """The socket interface that an endpoint uses."""
 
     datagrams_sent: int
     datagrams_received: int
@@ -42,7 +42,10 @@ class DatagramSocket(Protocol):
 
 
 class UdpSocket:
-    """A bound, non-blocking socket that counts. Datagrams longer than `read_bytes` are cut, and fail to decrypt."""
+    """A bound, non-blocking UDP socket with traffic counters.
+
+    Datagrams longer than `read_bytes` are truncated, and so fail to decrypt.
+    """
 
     __slots__ = (
         "_read_bytes",
@@ -56,7 +59,7 @@ class UdpSocket:
     )
 
     def __init__(self, host: str, port: int, buffer_bytes: int, read_bytes: int) -> None:
-        """Raises OSError when the address is taken or not ours."""
+        """Bind the socket; raise OSError if the address is in use or not local."""
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self._socket = socket.socket(family, socket.SOCK_DGRAM)
         try:
@@ -79,11 +82,10 @@ class UdpSocket:
         return host, port
 
     def fileno(self) -> int:
-        """For the loop's reader."""
         return self._socket.fileno()
 
     def receive(self, count_max: int) -> list[tuple[bytes, Address]]:
-        """What has arrived, at most `count_max` datagrams."""
+        """Return up to `count_max` waiting datagrams with their source addresses, without blocking."""
         datagrams: list[tuple[bytes, Address]] = []
         read, size, file, waiting = self._socket.recvfrom, self._read_bytes, self._socket.fileno(), self._waiting
         for _ in range(count_max):
@@ -92,10 +94,10 @@ class UdpSocket:
             except (BlockingIOError, InterruptedError):
                 break
             except ConnectionError:
-                continue  # an ICMP error of an earlier datagram, not of this read
+                continue  # an ICMP error caused by an earlier datagram, not by this read
             datagrams.append((data, address))
             self.bytes_received += len(data)
-            # Asking for more costs a fifth of a read that finds nothing.
+            # Checking for more data costs a fifth as much as a read that finds nothing.
             ioctl(file, FIONREAD, waiting)
             if not waiting[0]:
                 break
@@ -103,7 +105,7 @@ class UdpSocket:
         return datagrams
 
     def send(self, data: bytes, address: Address) -> None:
-        """Hand one datagram to the kernel; a full buffer or unreachable network loses it, and QUIC sends again."""
+        """Pass one datagram to the kernel. If that fails the datagram is dropped, and QUIC retransmits its contents."""
         try:
             self._socket.sendto(data, address)
         except OSError:
@@ -113,12 +115,12 @@ class UdpSocket:
         self.bytes_sent += len(data)
 
     def close(self) -> None:
-        """Unbind. Datagrams that are still on emulated links fail to leave."""
+        """Close the socket. Datagrams still delayed on emulated links are lost."""
         self._socket.close()
 
 
 class EmulatedSender:
-    """Sends datagrams of one link later, or never, as its model says. They count as sent when they leave."""
+    """Delays or drops one link's datagrams according to a `LinkModel`. They count as sent after the delay."""
 
     __slots__ = ("_loop", "_model", "_random", "_socket", "in_flight", "lost")
 
@@ -129,10 +131,10 @@ class EmulatedSender:
         self._random = random
         self.in_flight = 0
         self.lost = 0
-        """On purpose."""
+        """Number of datagrams dropped on purpose."""
 
     def send(self, data: bytes, address: Address) -> None:
-        """Give the datagram its fate."""
+        """Send the datagram after the model's delay, or drop it."""
         delay_s = self._model.fate(self._random)
         if delay_s is None or self.in_flight >= EMULATED_IN_FLIGHT_MAX:
             self.lost += 1
@@ -149,7 +151,7 @@ class EmulatedSender:
 
 
 def numeric_address(address: tuple[str, int]) -> Address | None:
-    """`address` in the socket's own form when its host is an IP address, None for a name that must be resolved."""
+    """Return `address` as a socket address if its host is an IP address, or None if the host needs resolving."""
     host, port = address
     try:
         version = ipaddress.ip_address(host).version
@@ -159,20 +161,19 @@ def numeric_address(address: tuple[str, int]) -> Address | None:
 
 
 def is_loopback(address: Address) -> bool:
-    """Whether a socket address is of this machine."""
+    """Return whether a socket address is a loopback address."""
     return ipaddress.ip_address(address[0].partition("%")[0]).is_loopback
 
 
 def source_network(address: Address) -> bytes:
-    """What one stranger can easily have many addresses of: an IPv4 address, the first 64 bits of an IPv6 one."""
+    """Return the key by which a source is rate-limited: its IPv4 address, or the first 64 bits of its IPv6 address."""
     packed = ipaddress.ip_address(address[0].partition("%")[0]).packed
     return packed if len(packed) == 4 else packed[:8]
 
 
-# Emulated links: delay, jitter and loss for the datagrams between two members, on purpose and by name.
-#
-# Sans-I/O: a datagram's fate comes from the model and a generator that was handed in, so that the same model drives a
-# socket (`net.transport.udp.EmulatedSocket`) and virtual time. A direction is emulated where its datagrams are sent.
+# Emulated links: configured delay, jitter and loss for the datagrams between two members.
+# Sans-I/O: each datagram's delay or loss comes from the model and the caller's random generator, so the same model can
+# drive a socket (`EmulatedSender`) or virtual time. Each direction is emulated by its sender.
 
 DELAY_S_MAX: Final = 10.0
 
@@ -186,13 +187,15 @@ _SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
 class LinkModelError(ValueError):
-    """The description of a link is wrong; the text says what and what is allowed."""
+    """A link specification is invalid; the message says why and what is allowed."""
 
 
 @dataclass(frozen=True, slots=True)
 class LinkModel:
-    """One direction of a link. Each datagram takes `delay_s`, give or take up to `jitter_s` (uniform), so jitter
-    reorders; `loss` of them (0 to 1) never arrive.
+    """The emulated behaviour of one direction of a link.
+
+    Each datagram is delayed by `delay_s` plus or minus up to `jitter_s` (uniform), so jitter reorders datagrams. A
+    fraction `loss` (0 to 1) of them is dropped.
     """
 
     delay_s: float = 0.0
@@ -200,7 +203,7 @@ class LinkModel:
     loss: float = 0.0
 
     def fate(self, random: Random) -> float | None:
-        """Seconds until the next datagram arrives, None where it is lost."""
+        """Return a random delay in seconds for the next datagram, or None if it is lost."""
         if self.loss and random.random() < self.loss:
             return None
         if not self.jitter_s:
@@ -213,24 +216,24 @@ PLAIN: Final = LinkModel()
 
 @dataclass(frozen=True, slots=True)
 class LinkModels:
-    """What lies between every two members: `default`, save for the pairs named, lower id first."""
+    """The link model for every pair of members: `default`, unless `pairs` has one under (lower id, higher id)."""
 
     default: LinkModel = PLAIN
     pairs: Mapping[tuple[int, int], LinkModel] = field(default_factory=lambda: MappingProxyType({}))
 
     def __bool__(self) -> bool:
-        """Whether anything is emulated at all."""
+        """Return whether any link is emulated."""
         return any(model != PLAIN for model in (self.default, *self.pairs.values()))
 
     def between(self, one: int, other: int) -> LinkModel:
-        """The model of either direction between two members."""
+        """Return the model for the link between two members, which is the same in both directions."""
         return self.pairs.get((min(one, other), max(one, other)), self.default)
 
 
 def parse_links(text: str) -> LinkModels:
-    """`delay=4ms,jitter=1ms,loss=0.5%` for every pair; `0-1:delay=40ms` for one; several separated by `;`.
+    """Parse link specifications separated by `;`. Raise LinkModelError if one is invalid.
 
-    An empty text emulates nothing. Raises LinkModelError.
+    `delay=4ms,jitter=1ms,loss=0.5%` applies to every pair, `0-1:delay=40ms` to one. An empty text emulates nothing.
     """
     default: LinkModel | None = None
     pairs: dict[tuple[int, int], LinkModel] = {}

@@ -1,1 +1,1 @@
-"""Bytes on the wire: one set of messages, three codecs, told apart by a fixed header."""
+"""The wire format: one set of messages and three codecs, distinguished by a fixed header."""

@@ -1,10 +1,10 @@
-"""Cap'n Proto written and read by `struct`, from the compiled schema: one segment, objects in the order of the fields.
+"""Writes and reads Cap'n Proto with `struct`, from the compiled schema: one segment, with objects in field order.
 
-pycapnp spends about 5 µs on the objects of a message before it copies a byte. The layout is simple enough to write
-directly (capnproto.org/encoding.html): a data section of fixed slots, then one pointer word for each list, blob or
-nested struct, whose contents follow depth first. That is also the order in which pycapnp allocates, so the bytes are
-the same; a test holds them so for every message. The reader takes this form only, with every pointer checked to point
-exactly where the writer would have put it: no overlaps, no amplification, time linear in the bytes.
+pycapnp spends about 5 µs on a message's objects before it copies a byte. The layout is simple enough to write directly
+(capnproto.org/encoding.html): a data section of fixed slots, then one pointer word for each list, blob or nested
+struct, whose contents follow depth first. pycapnp allocates in the same order, so the bytes are identical, which a test
+checks for every message. The reader accepts only this layout, and checks that every pointer leads exactly where the
+writer would have put its target. That rules out overlaps and amplification, and keeps the time linear in the size.
 """
 
 from __future__ import annotations
@@ -34,33 +34,33 @@ _LIST_MASK: Final = (1 << 35) - 1
 _PADDING: Final = tuple(bytes(-size % _WORD_BYTES) for size in range(_WORD_BYTES))
 
 Writer = Callable[[Any, bytearray, int], None]
-"""Write a value behind the pointer word at an offset; the value's words go to the end of the buffer."""
+"""A function of (value, buffer, pointer offset) that appends the value to the buffer and sets its pointer."""
 Reader = Callable[[bytes, int, int], tuple[Any, int]]
-"""From data, the offset of the pointer word, and where the value must start: the value, and where the next starts."""
+"""A function of (data, pointer offset, expected start) that returns the value and the start of the next one."""
 
 
 class NotCanonical(Exception):
-    """Perhaps Cap'n Proto, but not laid out as written here."""
+    """The data is not in this module's canonical layout, though it may still be valid Cap'n Proto."""
 
 
 def struct_of(kind: type) -> Any:
-    """pycapnp's struct for a message class; columns carry the name of what they are columns of."""
+    """Return pycapnp's struct for a message class. A class named `XColumns` maps to the struct `X`."""
     return getattr(SCHEMA, kind.__name__.removesuffix("Columns"))
 
 
 def camel_case(name: str) -> str:
-    """`prev_log_index` as the schema spells it."""
+    """Convert a field name to the schema's spelling, such as `prev_log_index` to `prevLogIndex`."""
     head, *rest = name.split("_")
     return head + "".join(part.capitalize() for part in rest)
 
 
 class StructPlan:
-    """How one message class lies in memory, from the schema's slots and the dataclass's fields."""
+    """The Cap'n Proto memory layout of one message class, derived from the schema and the dataclass's fields."""
 
     __slots__ = ("data", "data_bytes", "kind", "pointers", "readers", "scalars", "size_bytes", "tag", "values")
 
     def __init__(self, kind: type) -> None:
-        """Raises TypeError where schema and dataclass disagree."""
+        """Raise TypeError if the schema and the dataclass `kind` disagree."""
         node = struct_of(kind).schema.node.struct
         fields = message_fields(kind)
         slots = {field.name: field.slot for field in node.fields}
@@ -85,7 +85,7 @@ class StructPlan:
                 self.readers.append((target, _reader(field)))
 
     def write(self, message: Any, out: bytearray, at: int) -> None:
-        """Fill the struct's words at `at`; what its pointers lead to is appended. Raises struct.error."""
+        """Write the struct at offset `at` of `out`, and append its pointers' targets. Raises struct.error."""
         self.data.pack_into(out, at, *self.values(message))
         at += self.data_bytes
         for name, write in self.pointers:
@@ -93,7 +93,10 @@ class StructPlan:
             at += _WORD_BYTES
 
     def read(self, data: bytes, at: int, cursor: int) -> tuple[Any, int]:
-        """The message whose words are at `at` and whose contents start at `cursor`; raises NotCanonical, WireError."""
+        """Read the struct at `at`, whose pointers' targets start at `cursor`; return the message and the next cursor.
+
+        Raises NotCanonical or WireError.
+        """
         values = self.data.unpack_from(data, at)
         arguments: list[Any] = [None] * (len(self.scalars) + len(self.readers))
         for target, index, convert in self.scalars:
@@ -109,7 +112,7 @@ plan_of = cache(StructPlan)
 
 
 def encode(message: Any) -> bytes:
-    """`message` as one Cap'n Proto message, segment table first. Raises WireError for a value that does not fit."""
+    """Return `message` in Cap'n Proto, segment table first. Raise WireError if a value does not fit its field."""
     kind: Any = type(message)
     plan = plan_of(kind)
     out = bytearray(2 * _WORD_BYTES + plan.size_bytes)
@@ -123,7 +126,7 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """A message of `kind`. Raises NotCanonical for any other layout and for damage, WireError for a bad value."""
+    """Decode a message of `kind`. Raise NotCanonical for another layout or damage, WireError for an invalid value."""
     plan: StructPlan = plan_of(kind)
     body = 2 * _WORD_BYTES
     try:
@@ -151,7 +154,7 @@ Scalars = list[tuple[int, int, Callable[[Any], Any] | None]]
 def _data_section(
     kind: type, fields: tuple[FieldType, ...], in_data: list[FieldType], slots: dict[str, Any], size: int
 ) -> tuple[struct.Struct, Values, Scalars]:
-    """The data section's `struct` format, how to read its values off a message, and how to turn them back."""
+    """Return the data section's `struct` format, a getter for a message's values, and the converters for decoding."""
     at_byte: dict[int, list[tuple[FieldType, int]]] = {}
     for field in in_data:
         offset = slots[camel_case(field.name)].offset
@@ -239,7 +242,7 @@ def _read_blob(data: bytes, at: int, cursor: int) -> tuple[bytes, int]:
 
 
 def _list_pointer(data: bytes, at: int, cursor: int, code: int) -> tuple[int, int]:
-    """Element count and start, once the pointer at `at` is known to lead to `cursor`."""
+    """Check that the list pointer at `at` leads to `cursor`, and return the list's element count and start."""
     word = _WORD.unpack_from(data, at)[0]
     if word & _LIST_MASK != (cursor - at - _WORD_BYTES) >> 1 | code:
         raise NotCanonical

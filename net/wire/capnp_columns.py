@@ -1,6 +1,6 @@
-"""Cap'n Proto (`schema.capnp`): control messages as structs, a batch of records as one `Data` field.
+"""The Cap'n Proto codec (`schema.capnp`): control messages as structs, a batch of records as one `Data` field.
 
-Written and read by `net.wire.capnp_canonical`; bytes of another writer that are laid out otherwise are read by pycapnp.
+`net.wire.capnp_canonical` writes and reads the messages; pycapnp reads those that another writer laid out differently.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TRAVERSAL_SLACK_WORDS: Final = 1_024
 
 
 def encode(message: Any) -> bytes:
-    """The message in canonical layout. Raises WireError for a value that does not fit."""
+    """Encode `message` in the canonical layout; raise WireError if a value does not fit its field."""
     kind = type(message)
     if kind is Application:
         check_records(message.layout, len(message.records))
@@ -41,7 +41,7 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """A message of `kind`, which owns its bytes. Raises WireError."""
+    """Decode a message of `kind`, which shares no memory with `data`; raise WireError if it is malformed."""
     layout = AppendEntriesColumns if kind is AppendEntries else kind
     try:
         message = capnp_canonical.decode(layout, data)
@@ -70,7 +70,7 @@ def decode_any_layout(kind: type, data: bytes) -> Any:
 
 @cache
 def _converter(kind: type) -> Check:
-    """From pycapnp's reader to a message of `kind`."""
+    """Return a function that converts a pycapnp reader to a message of `kind`."""
     steps = [(camel_case(field.name), _field_converter(field)) for field in message_fields(kind)]
     absent = {camel_case(field.name) for field in message_fields(kind) if field.shape == "record" and not field.many}
 
@@ -106,10 +106,9 @@ def _element_converter(field: FieldType) -> Check:
     return _converter(field.element) if field.shape == "record" else enum_check(field.element)
 
 
-# AppendEntries as it travels in Cap'n Proto: the entries' numbers as packed rows, their payloads behind one another.
-#
-# A struct for each entry costs 2 µs to write and 4 to read, a packed row 0.3 and 1.5; a batch of twenty is the hottest
-# message there is.
+# AppendEntries in Cap'n Proto: the entries' numbers as packed rows, and their payloads concatenated.
+# A struct per entry costs 2 µs to write and 4 µs to read, a packed row 0.3 and 1.5 µs. That matters because a batch of
+# twenty entries is the most frequent message.
 
 _ROW: Final = struct.Struct("<QQII")  # index, term, kind, bytes of payload
 
@@ -118,7 +117,7 @@ _entry_kind: Final = enum_check(EntryKind)
 
 @dataclass(frozen=True, slots=True)
 class AppendEntriesColumns:
-    """The struct AppendEntries of schema.capnp."""
+    """The packed form of AppendEntries, matching its struct in `schema.capnp`."""
 
     epoch: int
     term: int
@@ -140,7 +139,7 @@ if [field.name for field in fields(AppendEntries)] != _NAMES[:-1] or len(fields(
 
 
 def to_columns(message: AppendEntries) -> AppendEntriesColumns:
-    """Raises struct.error for a number that does not fit, WireError for too many entries."""
+    """Pack `message`. Raise struct.error if a number does not fit, and WireError if there are too many entries."""
     entries = message.entries
     if len(entries) > COUNT_MAX:
         raise WireError(f"cannot encode AppendEntries: {len(entries)} entries; at most {COUNT_MAX} are allowed")
@@ -152,7 +151,7 @@ def to_columns(message: AppendEntries) -> AppendEntriesColumns:
 
 
 def from_columns(columns: AppendEntriesColumns) -> AppendEntries:
-    """The inverse of `to_columns`. Raises WireError for rows that do not account for every byte of payload."""
+    """Unpack the result of `to_columns`; raise WireError if the rows do not match the payload bytes."""
     rows, payloads = columns.entries, columns.payloads
     if len(rows) % _ROW.size or len(rows) > COUNT_MAX * _ROW.size:
         raise WireError(f"invalid AppendEntries message: {len(rows)} bytes are not a whole number of entries")

@@ -1,7 +1,7 @@
-"""From a message to bytes and back.
+"""Encodes messages to bytes and decodes them.
 
-The first four bytes say everything a reader must know: `version, codec, kind, 0`. A reader takes whichever codec the
-sender chose, so switching is the sender's alone, message by message.
+A four-byte header, `version, codec, kind, 0`, describes each message. A reader accepts every codec, so a sender may
+switch codecs at any message without coordination.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from net.wire.kinds import CodecKind
 __all__ = ["CodecKind", "WireError", "decode", "encode"]
 
 VERSION: Final = 0xD1
-"""Wire format version 1; the high bits make a stray text or MessagePack value unlikely to pass."""
+"""The first byte in wire format version 1. Its high bits make stray text or MessagePack unlikely to match."""
 HEADER_BYTES: Final = 4
 
 # The numbers are on the wire: append, never renumber.
@@ -48,7 +48,7 @@ _CLASS_OF: Final = {number: kind for kind, number in KIND_OF.items()}
 
 
 class _Codec(Protocol):
-    """What the module of a codec has."""
+    """The functions that every codec module provides."""
 
     def encode(self, message: Any, /) -> bytes: ...
 
@@ -66,7 +66,7 @@ _PREFIX: Final = {
 
 
 def encode(message: Message, kind: CodecKind) -> bytes:
-    """`message` in the codec `kind`, header first. Raises WireError when a value does not fit or it is too long."""
+    """Encode `message` with the codec `kind`; raise WireError if a value does not fit or the result is too long."""
     prefix = _PREFIX.get((kind, type(message)))
     if prefix is None:
         raise WireError(f"{type(message).__name__} is not a wire message")
@@ -80,7 +80,7 @@ def encode(message: Message, kind: CodecKind) -> bytes:
 
 
 def decode(data: bytes) -> Message:
-    """The message in `data`, whichever codec wrote it. The message owns its bytes. Raises WireError, and only that."""
+    """Decode a message of any codec. It shares no memory with `data`. The only exception raised is WireError."""
     if not HEADER_BYTES <= len(data) <= MESSAGE_BYTES_MAX:
         raise WireError(f"invalid message length: {len(data)} bytes")
     version, codec, number, reserved = data[:HEADER_BYTES]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 MESSAGE_BYTES_MAX: Final = 16 << 20
-"""Longest encoded message."""
+"""Maximum size of an encoded message."""
 COUNT_MAX: Final = 16_384
-"""Most elements of one list or map in a message, rows of a record array in the map codec included."""
+"""Maximum number of elements in one list or map of a message, including a record array's rows in the map codec."""
 UINT64_MAX: Final = 2**64 - 1
 
 
 class WireError(ValueError):
-    """Bytes or a message that the wire does not carry; the text says what and where."""
+    """A message cannot be encoded, or bytes cannot be decoded; the error text says what is wrong and where."""

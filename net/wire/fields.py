@@ -1,4 +1,4 @@
-"""What the fields of a message are, read once from its dataclass: codecs are derived from this, field by field."""
+"""Describes the fields of each message from its dataclass. The codecs are derived from these descriptions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Shape = Literal["uint", "bool", "enum", "bytes", "record"]
 
 @dataclass(frozen=True, slots=True)
 class FieldType:
-    """One field: an element shape, perhaps repeated (`many`) or absent (`optional`, records only)."""
+    """The type of one message field: an element shape that may be repeated (`many`) or, for records, `optional`."""
 
     name: str
     shape: Shape
@@ -28,7 +28,7 @@ class FieldType:
 
 @cache
 def message_fields(kind: type) -> tuple[FieldType, ...]:
-    """The fields of a message dataclass in order. Raises TypeError for a type that the wire does not know."""
+    """Return the fields of a message dataclass in order; raise TypeError if a field's type cannot be encoded."""
     hints = get_type_hints(kind, vars(messages))
     return tuple(_field_type(kind, field.name, hints[field.name]) for field in fields(kind))
 
@@ -83,7 +83,7 @@ def _check_bytes(value: Any) -> bytes:
 
 
 def enum_check(kind: type) -> Check:
-    """A function from an integer to the member of `kind`; it raises WireError for any other value."""
+    """Return a function that converts an integer to a member of the enum `kind`, or raises WireError."""
     members = {int(member): member for member in kind}  # type: ignore[attr-defined]
 
     def check(value: Any) -> Any:
@@ -98,9 +98,9 @@ _SCALAR: Final[dict[str, Check]] = {"uint": _check_uint, "bool": _check_bool, "b
 
 
 def decoder_of(field: FieldType, record: Callable[[type], Check]) -> Check:
-    """From a decoded plain value to the field's value, validated.
+    """Return a function that validates a decoded plain value and converts it to `field`'s type, or raises WireError.
 
-    `record` makes the decoder of a nested dataclass. The decoder raises WireError.
+    `record` returns the decoder for a nested dataclass.
     """
     if field.shape == "record":
         one = record(field.element)
@@ -130,7 +130,7 @@ def _optional(one: Check) -> Check:
 
 
 def encoder_of(field: FieldType, record: Callable[[type], Check]) -> Check | None:
-    """From the field's value to a plain one, or None where the value is plain already."""
+    """Return a function that converts `field`'s value to plain lists and scalars, or None if none is needed."""
     if field.shape != "record":
         return None
     one = record(field.element)

@@ -1,4 +1,4 @@
-"""The three codecs by number."""
+"""The numbers that identify the three codecs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class CodecKind(IntEnum):
-    """Who wrote the bytes; the number is on the wire."""
+    """The codec of an encoded message. The number is part of the wire format."""
 
     MSGPACK = 1
     """MessagePack maps with field names, records row by row."""

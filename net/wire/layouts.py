@@ -1,8 +1,8 @@
-"""Packed record arrays: which dtype a layout number stands for, and the arrays as bytes.
+"""Packed record arrays: the registry of dtypes by layout number, and the arrays' encoding.
 
-A record array travels either row by row, as maps with field names (the baseline that most programs start with), or as
-the array's own bytes, which the reader uses in place. The second is 30 to 100 times cheaper, whichever library frames
-it: the gain is the layout's.
+A record array is sent either row by row, as maps with field names (the usual baseline), or as the array's own bytes,
+which the reader uses in place. The second form is 30 to 100 times cheaper whichever library frames it, so the gain
+comes from the layout.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _LAYOUT_OF: Final[dict[np.dtype[np.void], int]] = {}
 
 
 def register_layout(layout: int, dtype: np.dtype[Any]) -> None:
-    """Let `layout` (1 to 65535) stand for `dtype` in this process.
+    """Register `dtype` under the number `layout` (1 to 65535) in this process.
 
     The dtype must be a packed little-endian record of numbers, booleans or fixed byte strings, without padding, so that
     equal rows have equal bytes in every codec. Registering the same pair again does nothing. Raises ValueError.
@@ -75,7 +75,7 @@ def _check_dtype(layout: int, dtype: np.dtype[Any]) -> None:
 
 
 def layout_dtype(layout: int) -> np.dtype[np.void]:
-    """The dtype that `layout` stands for. Raises WireError when nobody registered it here."""
+    """Return the dtype of `layout`; raise WireError if it is not registered in this process."""
     try:
         return _DTYPE_OF[layout]
     except KeyError:
@@ -93,7 +93,7 @@ def check_records(layout: int, size_bytes: int) -> None:
 
 
 def rows_as_maps(layout: int, records: bytes) -> list[dict[str, Any]]:
-    """Every row as a map from field name to Python value. Raises WireError for bytes that do not fit the layout."""
+    """Return each row as a dictionary by field name; raise WireError if `records` does not fit the layout."""
     check_records(layout, len(records))
     if layout == NO_LAYOUT:
         return []
@@ -106,7 +106,7 @@ def _as_maps(array: NDArray[np.void]) -> list[dict[str, Any]]:
 
 
 def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
-    """The inverse of `rows_as_maps`, as a record array. Raises WireError for missing fields or values out of range."""
+    """Convert the result of `rows_as_maps` to a record array; raise WireError for missing fields or invalid values."""
     dtype = layout_dtype(layout)
     names = dtype.names or ()
     if type(rows) is not list or len(rows) > COUNT_MAX:
@@ -127,7 +127,7 @@ def maps_as_array(layout: int, rows: Any) -> NDArray[np.void]:
 
 
 def _check_columns(layout: int, dtype: np.dtype[np.void], values: list[tuple[Any, ...]]) -> None:
-    """numpy would truncate a float to an integer field, parse text, and cut a long byte string, all in silence."""
+    """Raise WireError for values that numpy would silently convert: floats or text as integers, overlong strings."""
     for name, column in zip(dtype.names or (), zip(*values, strict=True), strict=False):
         part = dtype[name]
         if set(map(type, column)) != {_PYTHON_TYPE[part.kind]}:
@@ -149,10 +149,10 @@ def maps_as_records(layout: int, rows: Any) -> bytes:
 
 
 def encode_records(array: NDArray[np.void], kind: CodecKind) -> bytes:
-    """A one-dimensional record array of a registered dtype as bytes that say what they are.
+    """Encode a one-dimensional record array of a registered dtype, with a header that names its codec and layout.
 
-    MSGPACK writes a list of maps, the column codecs the array's own bytes. Raises WireError for an unregistered dtype
-    or too many rows.
+    MSGPACK writes a list of maps; the column codecs write the array's own bytes. Raises WireError for an unregistered
+    dtype or too many rows.
     """
     layout = _LAYOUT_OF.get(array.dtype)
     if layout is None or array.ndim != 1:
@@ -172,7 +172,7 @@ def encode_records(array: NDArray[np.void], kind: CodecKind) -> bytes:
 
 
 def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
-    """A read-only array of `layout` from `encode_records`, whichever codec wrote it.
+    """Decode the result of `encode_records`, in any codec, to a read-only array of `layout`.
 
     Columns are read in place: the array keeps `data` alive and shares its memory (unaligned). Raises WireError.
     """
@@ -195,7 +195,7 @@ def decode_records(data: bytes, layout: int) -> NDArray[np.void]:
 
 
 def _columns_of(codec: int, data: bytes) -> tuple[int, int]:
-    """Where the rows start in `data` and how many bytes they have."""
+    """Return the offset and the size in bytes of the rows in `data`."""
     try:
         if codec == CodecKind.CAPNP:
             segments, words, root, rows = _CAPNP.unpack_from(data, _HEADER.size)
@@ -214,7 +214,7 @@ def _columns_of(codec: int, data: bytes) -> tuple[int, int]:
 
 
 def unpack(data: bytes) -> Any:
-    """Plain MessagePack values with every bound in place. Raises WireError.
+    """Decode MessagePack to plain values with all size limits enforced; raise WireError if it is malformed.
 
     MessagePack allocates what an array header claims before it sees the elements, at each of up to 1,024 levels of
     nesting. Long arrays are therefore read only after a pass without allocation has shown that their elements exist.

@@ -14,16 +14,16 @@ from net.wire.layouts import check_records, unpack
 from net.wire.msgpack_maps import pack
 
 _PLAIN_TYPE: Final[dict[str, type]] = {"uint": int, "enum": int, "bool": bool, "bytes": bytes, "record": list}
-"""What a field of a shape is once MessagePack is unpacked."""
+"""The Python type that MessagePack decodes each field shape to."""
 
 
 @cache
 def _to_list(kind: type) -> Check:
-    """From a message of `kind` to its field values, in order."""
+    """Return a function that converts a message of `kind` to its field values, in order."""
     described = message_fields(kind)
     steps = [(at, step) for at, field in enumerate(described) if (step := encoder_of(field, _to_list)) is not None]
     names = [field.name for field in described]
-    take = attrgetter(*names)  # a lone field as it is, several as a tuple
+    take = attrgetter(*names)  # returns a bare value for one field, a tuple for several
 
     def convert(message: Any) -> Sequence[Any]:
         values = take(message)
@@ -39,10 +39,10 @@ def _to_list(kind: type) -> Check:
 
 @cache
 def _from_list(kind: type) -> Check:
-    """From a list of field values to a message of `kind`; raises WireError.
+    """Return a function that converts a list of field values to a message of `kind`, or raises WireError.
 
-    The types of all fields are compared at once, then only what is nested or an enumeration goes through its own
-    decoder. Values that do not pass go through the decoder of each field, which finds the words for what is wrong.
+    It compares the types of all fields at once, and then decodes only nested values and enumerations. If that check
+    fails, it runs each field's own decoder, which reports what is wrong.
     """
     described = message_fields(kind)
     decoders = [decoder_of(field, _from_list) for field in described]
@@ -67,7 +67,7 @@ def _from_list(kind: type) -> Check:
 
 
 def encode(message: Any) -> bytes:
-    """The message as one MessagePack array. Raises WireError for a value that does not fit."""
+    """Encode `message` as one MessagePack array; raise WireError if a value does not fit."""
     kind: Any = type(message)
     if kind is Application:
         check_records(message.layout, len(message.records))
@@ -75,7 +75,7 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """A message of `kind`. Raises WireError."""
+    """Decode a message of `kind`; raise WireError if it is malformed."""
     message = _from_list(kind)(unpack(data))
     if kind is Application:
         check_records(message.layout, len(message.records))

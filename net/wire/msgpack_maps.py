@@ -1,4 +1,4 @@
-"""MessagePack as most programs start with it: every message a map with field names, every record a map of its own."""
+"""The baseline MessagePack codec: every message, and every record in it, is a map with field names."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from net.wire.layouts import maps_as_records, rows_as_maps, unpack
 
 @cache
 def _to_map(kind: type) -> Check:
-    """From a message of `kind` to a plain map."""
+    """Return a function that converts a message of `kind` to a dictionary of plain values."""
     steps = [(field.name, encoder_of(field, _to_map)) for field in message_fields(kind)]
 
     def convert(message: Any) -> dict[str, Any]:
@@ -27,7 +27,7 @@ def _to_map(kind: type) -> Check:
 
 @cache
 def _from_map(kind: type) -> Check:
-    """From a plain map to a message of `kind`; raises WireError."""
+    """Return a function that converts a dictionary of plain values to a message of `kind`, or raises WireError."""
     steps = [(field.name, decoder_of(field, _from_map)) for field in message_fields(kind)]
 
     def convert(values: Any) -> Any:
@@ -42,7 +42,7 @@ def _from_map(kind: type) -> Check:
 
 
 def encode(message: Any) -> bytes:
-    """The message as one MessagePack map. Raises WireError for a value that does not fit."""
+    """Encode `message` as one MessagePack map; raise WireError if a value does not fit."""
     kind: Any = type(message)
     values = _to_map(kind)(message)
     if kind is Application:
@@ -51,7 +51,7 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """A message of `kind`. Raises WireError."""
+    """Decode a message of `kind`; raise WireError if it is malformed."""
     values = unpack(data)
     if kind is Application and type(values) is dict and type(values.get("layout")) is int:
         values["records"] = maps_as_records(values["layout"], values.get("records"))
@@ -62,7 +62,7 @@ _packer: Callable[[Any], bytes] = msgpack.Packer(autoreset=True).pack
 
 
 def pack(values: Any) -> bytes:
-    """Plain values as MessagePack. Raises WireError."""
+    """Encode plain values as MessagePack; raise WireError if one does not fit."""
     try:
         return _packer(values)
     except (ValueError, TypeError, OverflowError) as error:

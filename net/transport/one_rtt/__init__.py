@@ -1,1 +1,1 @@
-"""Packets of a connection in its steady state, without the general machinery."""
+"""A fast path that reads and builds a QUIC connection's steady-state packets without aioquic's general code."""

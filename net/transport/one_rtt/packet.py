@@ -1,8 +1,7 @@
-"""A 1-RTT packet (RFC 9000 §17.3.1), its protection (RFC 9001 §5) and the two frames that nearly all of them consist
-of, as a connection in its steady state needs them.
+"""The fast path's 1-RTT packets (RFC 9000 §17.3.1), their protection (RFC 9001 §5), and their ACK and STREAM frames.
 
-Both frames are written in one shape, with every integer as long as the largest may become, which RFC 9000 §16 allows:
-one `struct` call then reads or writes a whole frame, where integers of varying length take one call each.
+Both frames are written in a fixed layout, with every integer at its maximum length, which RFC 9000 §16 allows. One
+`struct` call then reads or writes a whole frame, whereas variable-length integers need one call each.
 """
 
 from __future__ import annotations
@@ -28,12 +27,12 @@ PACKET_NUMBER_BYTES: Final = 2
 TAG_BYTES: Final = 16
 
 ACK_FRAME: Final = struct.Struct(">BQHBH")
-"""Type, largest acknowledged, delay, number of further ranges (none), length of the range (RFC 9000 §19.3)."""
+"""An ACK frame: type, largest acknowledged, delay, count of further ranges (0), range length (RFC 9000 §19.3)."""
 STREAM_HEAD: Final = struct.Struct(">BQQH")
-"""Type, stream, offset, length (RFC 9000 §19.8)."""
+"""A STREAM frame's header: type, stream id, offset, length (RFC 9000 §19.8)."""
 EIGHT_BYTES: Final = 0xC000_0000_0000_0000
 TWO_BYTES: Final = 0x4000
-"""The mark of an integer of so many bytes (RFC 9000 §16)."""
+"""The length prefix of a two-byte variable-length integer; `EIGHT_BYTES` is that for eight (RFC 9000 §16)."""
 TWO_BYTES_MAX: Final = 0x3FFF
 FIN_BIT: Final = 0x01
 LENGTH_BIT: Final = 0x02
@@ -51,19 +50,20 @@ _SAMPLE_BYTES: Final = 16
 _SAMPLE_AT: Final = 4 - PACKET_NUMBER_BYTES
 _CONNECTION_ID_BYTES_MAX: Final = 20
 _HEADERS: Final = [struct.Struct(f">B{size}sH") for size in range(_CONNECTION_ID_BYTES_MAX + 1)]
-"""First byte, connection id and packet number, by the length of the id."""
+"""Short header layouts (first byte, connection id, packet number), indexed by the length of the id."""
 
 
 ranges_of: Final[Callable[[RangeSet], list[range]]] = attrgetter("_RangeSet__ranges")
-"""The very list of a set, which aioquic changes in place: its own methods to read it take longer than the rest."""
+"""Returns a RangeSet's internal list, which aioquic updates in place. The public accessors are too slow."""
 
-# aioquic raises a limit when less than half of a window is left. Since 1.8 the window is a number of its own, and what
-# the application was given uses it up; before, the whole limit was the window, and what had arrived used it up.
+# aioquic raises a flow control limit when less than half of its window is left. From 1.8 on, the window is a separate
+# number, used up by data delivered to the application. In earlier versions the whole limit is the window, used up by
+# received data.
 _WINDOWS_ARE_NUMBERS: Final = hasattr(QuicStream(), "max_stream_data_local_window")
 delivered_of: Final[Callable[[QuicConnection], int]] = attrgetter(
     "_local_max_data_consumed" if _WINDOWS_ARE_NUMBERS else "_local_max_data.used"
 )
-"""Bytes of all streams that have used up MAX_DATA's window."""
+"""Returns the number of bytes, over all streams, that count against MAX_DATA's window."""
 window_of: Final[Callable[[QuicConnection], int]] = attrgetter(
     "_local_max_data_window" if _WINDOWS_ARE_NUMBERS else "_local_max_data.value"
 )
@@ -76,7 +76,7 @@ stream_window_of: Final[Callable[[QuicStream], int]] = attrgetter(
 
 
 class OneRtt:
-    """What a steady connection uses for every packet, found once: aioquic keeps it under keys that hash slowly."""
+    """References to the 1-RTT state that every packet needs, cached because aioquic's dictionary keys hash slowly."""
 
     __slots__ = ("acknowledges", "crypto", "crypto_sender", "early_data", "receive", "send", "space")
 
@@ -91,9 +91,10 @@ class OneRtt:
 
 
 def open_packet(data: bytes, host_cid: bytes, steady: OneRtt) -> tuple[int, int, bytes] | None:
-    """First byte, packet number and frames of a 1-RTT packet that comes in order and under the present keys, or None.
+    """Decrypt a 1-RTT packet and return its first byte, packet number and frames.
 
-    RFC 9001 §5.4: header protection is taken off with a mask of what follows the longest packet number.
+    Returns None unless the packet is valid, in order and under the current keys. The header protection mask comes from
+    a sample taken after the longest possible packet number (RFC 9001 §5.4).
     """
     number_at = 1 + len(host_cid)
     sample_at = number_at + 4
@@ -116,7 +117,7 @@ def open_packet(data: bytes, host_cid: bytes, steady: OneRtt) -> tuple[int, int,
         return None
     aead, header = keys.aead, _HEADERS[len(host_cid)].pack(first, host_cid, cut)
     try:
-        # As AEAD.decrypt has it, without its two calls.
+        # `AEAD.decrypt`, inlined to save two calls.
         payload: bytes = aead._aead.decrypt(
             (aead._iv ^ number).to_bytes(AEAD_NONCE_LENGTH), data[number_at + PACKET_NUMBER_BYTES :], header
         )
@@ -126,7 +127,7 @@ def open_packet(data: bytes, host_cid: bytes, steady: OneRtt) -> tuple[int, int,
 
 
 def seal_packet(first: int, peer_cid: bytes, number: int, frames: bytes, steady: OneRtt) -> bytes:
-    """A 1-RTT packet of `frames` (RFC 9001 §5.3, §5.4), its number cut to two bytes."""
+    """Return an encrypted 1-RTT packet of `frames` (RFC 9001 §5.3, §5.4), with its number truncated to two bytes."""
     keys = steady.send
     aead, header, cut = keys.aead, _HEADERS[len(peer_cid)], number & 0xFFFF
     nonce = (aead._iv ^ number).to_bytes(AEAD_NONCE_LENGTH)

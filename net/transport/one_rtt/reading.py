@@ -1,12 +1,12 @@
-"""Reading the packets of a connection in its steady state without aioquic's general machinery.
+"""Reads a connection's steady-state packets without aioquic's general code.
 
-Nearly every packet of a swarm is alike: 1-RTT, in order, on the one validated path, an ACK of one range and a STREAM
-frame or two. aioquic reads such a packet as it does a handshake's, with contexts, tables and checks for states that lie
-behind, and that is most of what a round costs. Here the same fields are read directly. Whatever is not plain (another
-path or key, a packet out of order, a gap in the acknowledgements) is left to aioquic before anything has been changed,
-and every other frame goes to aioquic's own handler.
+Nearly all packets of a swarm are alike: 1-RTT, in order, on the one validated path, with a single-range ACK and one or
+two STREAM frames. aioquic reads them as it reads handshake packets, with contexts, tables and checks for earlier
+states, which is most of the cost of a round. This module handles the same fields directly. Unusual input (another path
+or key, a packet out of order, a gap in the acknowledgements) is passed to aioquic before any state has changed, and all
+other frame types go to aioquic's own handlers.
 
-Touches private fields of aioquic, so it is for the versions that `net/transport/fast_path.py` knows.
+This uses private fields of aioquic, so it supports only the versions that `net/transport/fast_path.py` accepts.
 """
 
 from __future__ import annotations
@@ -48,39 +48,39 @@ from net.transport.one_rtt.packet import (
 from net.transport.udp import Address
 
 ROUND_TRIP_EVERY_S: Final = 0.001
-"""Acknowledgements that follow sooner give no new sample: aioquic counts no round trip as shorter than this."""
+"""Minimum interval between round-trip samples. aioquic treats no round trip as shorter than this."""
 SPARSE_ROUND_TRIP_EVERY_S: Final = 0.05
-"""The same interval while only single packets are in flight: neither pacing nor the window matters then."""
+"""Minimum interval between samples with at most two packets in flight, when pacing and the window do not matter."""
 IDLE_TIMER_GRAIN_S: Final = 0.01
 IDLE_TIMER_GRAIN_FRACTION: Final = 0.01
 """The idle timer is restarted at most once per this share of the idle timeout, and once per `IDLE_TIMER_GRAIN_S`."""
 PACKETS_UNACKNOWLEDGED_MAX: Final = 8
-"""So many in a row are acknowledged at once: a sender of much waits for that."""
-# A member of an enumeration is slow to look up.
+"""Number of further packets after which an acknowledgement is sent at once, since a bulk sender waits for it."""
+# Enumeration members are slow to look up.
 ACKED: Final = QuicDeliveryState.ACKED
 CONNECTED: Final = QuicConnectionState.CONNECTED
 _STREAM_OFFSET_MAX: Final = (1 << 62) - 1
 
 
 class ReadingConnection(LinkConnection):
-    """Reads the short way while it is steady, which changes the time that it takes and little else.
+    """A connection that reads steady-state packets on a fast path, with nearly the same behaviour as aioquic.
 
-    Round trips are measured at most once a millisecond, and the idle timer is up to a hundredth of its time early.
+    It samples the round trip at most once per millisecond, and its idle timer may fire up to 1 % early.
     """
 
     _one_rtt: OneRtt | None = None
     _plain = False
-    """Whether it is known that nothing but stream data and acknowledgements is to be said, so that no packet need ask.
+    """Whether only stream data and acknowledgements are known to be pending, so that per-packet checks can be skipped.
 
-    Found by `SteadyConnection`; whatever may change it puts it back to False.
+    `SteadyConnection` sets it; anything that may require another kind of frame resets it to False.
     """
     _idle_restart_at = _round_trip_measured_at = -math.inf
     _acknowledge_from = 0
-    """The packet that is acknowledged without delay."""
+    """The packet number from which a pending acknowledgement is sent without delay."""
     _credit_due_at = 0.0
-    """Bytes used of MAX_DATA beyond which it is to be raised; of use while the connection is plain."""
+    """The used bytes beyond which MAX_DATA must be raised; valid only while `_plain` is set."""
     _local_max_data_consumed = 0
-    """aioquic's own from 1.8 on: what the application was given."""
+    """Bytes delivered to the application. aioquic defines this field itself from 1.8 on."""
 
     def _confirm_handshake(self) -> None:
         super()._confirm_handshake()
@@ -99,7 +99,7 @@ class ReadingConnection(LinkConnection):
             super().receive_datagram(data, addr, now)
 
     def _reads_plainly(self, steady: OneRtt) -> bool:
-        """Whether a packet can be read without aioquic."""
+        """Return whether the connection's state allows reading a packet on the fast path."""
         return (
             self._state is CONNECTED
             and not self._close_pending
@@ -109,7 +109,7 @@ class ReadingConnection(LinkConnection):
         )
 
     def _read_short(self, data: bytes, address: Address, now: float) -> bool:
-        """Read a packet of the steady state; False, with nothing changed, where it is for aioquic to judge."""
+        """Read a steady-state packet. Return False, with no state changed, if aioquic must handle it."""
         steady = self._one_rtt
         if steady is None or not (self._plain or self._reads_plainly(steady)):
             return False
@@ -131,7 +131,7 @@ class ReadingConnection(LinkConnection):
             eliciting = self._read_frames(payload, space, now)
         except QuicConnectionError as error:
             self.close(error.error_code, error.frame_type, error.reason_phrase)
-        # Whatever closes a connection ends that it is plain, which is quicker to see.
+        # Closing a connection always clears `_plain`, which is faster to check.
         if not self._plain and (self._state in END_STATES or self._close_pending):
             return True
         if now >= self._idle_restart_at:
@@ -161,7 +161,7 @@ class ReadingConnection(LinkConnection):
         self._close_at = now + max(idle_s, 3 * self._loss.get_probe_timeout())
 
     def _read_frames(self, payload: bytes, space: Any, now: float) -> bool:
-        """Act on every frame; whether one of them asks for an acknowledgement. Raises QuicConnectionError."""
+        """Process all frames, and return whether any is ack-eliciting. Raises QuicConnectionError."""
         at, end, eliciting = 0, len(payload), False
         if payload[0] == ACK_TYPE and end >= ACK_FRAME.size:
             _, largest, delay, more, reach = ACK_FRAME.unpack_from(payload)
@@ -186,7 +186,7 @@ class ReadingConnection(LinkConnection):
         return self._read_rest(payload, at, space, now) or eliciting
 
     def _read_rest(self, payload: bytes, at: int, space: Any, now: float) -> bool:
-        """Frames in any of their shapes, from `at` on. Raises QuicConnectionError."""
+        """Process frames in any encoding from offset `at` on, and return whether any is ack-eliciting."""
         buffer = Buffer(data=payload)
         buffer.seek(at)
         eliciting = False
@@ -203,7 +203,7 @@ class ReadingConnection(LinkConnection):
         return eliciting
 
     def _read_stream(self, kind: int, buffer: Buffer) -> bool:
-        """The next bytes, in order, of a stream that is open; False with `buffer` where it was."""
+        """Read a STREAM frame with a stream's next bytes. For any other, rewind `buffer` and return False."""
         start = buffer.tell()
         try:
             buffer.pull_uint8()
@@ -221,7 +221,7 @@ class ReadingConnection(LinkConnection):
         return False
 
     def _take(self, stream_id: int, offset: int, data: bytes, fin: int) -> bool:
-        """Hand up new bytes of a stream where they are its next; False, with nothing done, where that is not plain."""
+        """Deliver a stream's next bytes as an event. Return False, with no state changed, if aioquic must do it."""
         limit, length = self._local_max_data, len(data)
         used = limit.used + length
         if used > limit.value or offset + length > _STREAM_OFFSET_MAX:
@@ -236,10 +236,10 @@ class ReadingConnection(LinkConnection):
         return True
 
     def _takes(self, stream_id: int, offset: int, length: int, fin: int) -> bool:
-        """Note new bytes of a stream where they are its next; False, with nothing noted, where that is not plain."""
+        """Update a stream's receive state for its next bytes. Return False, with no change, in any unusual case."""
         stream = self._streams.get(stream_id)
         if stream is None:
-            # A message on a one-way stream of its own, whole in one frame: opened, finished and discarded in one.
+            # A new unidirectional stream that is complete in one frame needs no stream object.
             opened = self._local_max_streams_uni
             if (
                 offset
@@ -275,7 +275,7 @@ class ReadingConnection(LinkConnection):
         return True
 
     def _read_ack(self, buffer: Buffer, space: Any, now: float) -> bool:
-        """An ACK of one range (RFC 9000 §19.3) of packets that were sent; False with `buffer` where it was."""
+        """Read a single-range ACK of sent packets (RFC 9000 §19.3). For any other, rewind `buffer` and return False."""
         start = buffer.tell()
         try:
             buffer.pull_uint8()
@@ -293,7 +293,7 @@ class ReadingConnection(LinkConnection):
         return True
 
     def _acknowledge(self, smallest: int, largest: int, delay_s: float, space: Any, now: float) -> None:
-        """Packets `smallest` to `largest` have arrived (RFC 9002 §5 and §6; appendix A.7)."""
+        """Process the acknowledgement of packets `smallest` to `largest` (RFC 9002 §5, §6 and appendix A.7)."""
         loss, sent = self._loss, space.sent_packets
         if largest > space.largest_acked_packet:
             space.largest_acked_packet = largest
@@ -325,7 +325,7 @@ class ReadingConnection(LinkConnection):
         loss._pto_count = 0
 
     def _read_other(self, buffer: Buffer, now: float) -> bool:
-        """One frame by aioquic's own handler; whether it asks for an acknowledgement. Raises QuicConnectionError."""
+        """Pass one frame to aioquic's handler, and return whether it is ack-eliciting. Raises QuicConnectionError."""
         self._plain = False
         try:
             kind = buffer.pull_uint_var()
@@ -345,14 +345,14 @@ class ReadingConnection(LinkConnection):
         try:
             handlers[kind][0](context, kind, buffer)
         except StreamFinishedError:
-            pass  # a late frame of a stream that is over: its bytes were delivered, nothing is lost (RFC 9000 §3.2)
+            pass  # a late frame of a finished stream, whose bytes were already delivered (RFC 9000 §3.2)
         except ValueError as error:
             raise QuicConnectionError(QuicErrorCode.FRAME_ENCODING_ERROR, kind, "Failed to parse frame") from error
         return kind not in NON_ACK_ELICITING_FRAME_TYPES
 
 
 def _measure_round_trip(loss: Any, latest_s: float, delay_s: float, now: float) -> None:
-    """RFC 9002 §5.3, with aioquic's floor of 1 ms and its deviation from the least round trip."""
+    """Update the round-trip estimate (RFC 9002 §5.3) like aioquic: a 1 ms floor, and variance from the minimum."""
     delay_s = min(delay_s, loss.max_ack_delay)
     adjusted_s = max(latest_s, 0.001)
     loss._rtt_min = min(loss._rtt_min, adjusted_s)

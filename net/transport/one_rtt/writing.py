@@ -1,8 +1,9 @@
-"""Building the packets of a connection in its steady state without aioquic's general machinery.
+"""Builds a connection's steady-state packets without aioquic's general code.
 
-The counterpart of `net/transport/one_rtt/reading.py`: while nothing but stream data and an acknowledgement of one range
-waits, and fits one packet, the packet is written directly. Everything else (lost bytes in several ranges, a limit to
-raise, a full congestion window, pacing, a path to validate) aioquic builds, and nothing has been changed before.
+This is the counterpart of `net/transport/one_rtt/reading.py`. If only stream data and a single-range acknowledgement
+are pending, and they fit one packet, that packet is written directly. All other cases (lost bytes in several ranges, a
+limit to raise, a full congestion window, pacing, a path to validate) are passed to aioquic before any state has
+changed.
 """
 
 from __future__ import annotations
@@ -43,23 +44,23 @@ _PACKET_TYPE: Final = QuicPacketType.ONE_RTT
 
 
 def _wants_a_probe(path: Any) -> bool:
-    """Whether a path that is not the one in use has something to be told on it (RFC 9000 §9.5)."""
+    """Return whether an inactive network path needs a path challenge or response (RFC 9000 §9.5)."""
     return bool(path.remote_challenges) or not (path.is_validated or path.local_challenge_sent)
 
 
 class SteadyConnection(ReadingConnection):
-    """A connection that reads and builds the short way while it is steady.
+    """A connection that both reads and builds steady-state packets on a fast path.
 
-    What a peer sees differs in shape only: integers are as long as they may become, and an acknowledgement reaches at
-    most 16,384 packets back.
+    The peer sees only a different encoding: integers have their maximum length, and an acknowledgement covers at most
+    the last 16,384 packets.
     """
 
     _written: tuple[QuicStream, ...] = ()
-    """The streams written since the last packet. While the connection is plain, no others have anything to send."""
+    """The streams written since the last packet. While `_plain` is set, no other stream has data to send."""
     _ends_streams = False
     """Whether this side has ever ended a stream. Any acknowledgement may then finish one, which has to be discarded."""
 
-    # What may give the connection something else to say than stream data
+    # Calls that may require frames other than stream data, and so clear `_plain`
 
     def send_stream_data(self, stream_id: int, data: bytes, end_stream: bool = False) -> None:
         stream = self._streams.get(stream_id)
@@ -144,9 +145,9 @@ class SteadyConnection(ReadingConnection):
         return due
 
     def rests_until(self, at: float) -> bool:
-        """Whether there is nothing to send and no timer can be due before `at`, without working out when one is.
+        """Return whether nothing must be sent and no timer can be due before `at`, without computing the timer.
 
-        Data that may not leave yet had aioquic asked for it, after which the connection does not count as plain.
+        Data that cannot be sent yet has gone through aioquic, which clears `_plain`, so the result is then False.
         """
         steady = self._one_rtt
         if steady is None or not self._plain or self._pacing_at is not None:
@@ -156,7 +157,7 @@ class SteadyConnection(ReadingConnection):
             space.loss_time is None
             and (space.ack_at is None or at <= space.ack_at)
             and at <= (self._close_at or at)
-            # The least that a probe timeout can be (RFC 9002 §6.2.1).
+            # A lower bound on the probe timeout (RFC 9002 §6.2.1).
             and (
                 not space.ack_eliciting_in_flight
                 or at <= loss._time_of_last_sent_ack_eliciting_packet + loss.max_ack_delay
@@ -164,7 +165,7 @@ class SteadyConnection(ReadingConnection):
         )
 
     def _is_steady(self, steady: OneRtt) -> bool:
-        """Whether a packet can carry nothing but an acknowledgement and stream data."""
+        """Return whether the next packet needs no frames other than an acknowledgement and stream data."""
         if (
             not self._reads_plainly(steady)
             or self._handshake_done_pending
@@ -182,7 +183,7 @@ class SteadyConnection(ReadingConnection):
         return not self._network_paths[0].remote_challenges
 
     def _limits_are_told(self) -> bool:
-        """Whether no MAX_DATA, MAX_STREAMS, MAX_STREAM_DATA or NEW_CONNECTION_ID is due."""
+        """Return whether no MAX_DATA, MAX_STREAMS, MAX_STREAM_DATA or NEW_CONNECTION_ID frame is due."""
         data = self._local_max_data
         spare = data.value - delivered_of(self) - window_of(self) / 2
         if spare < 0 or data.value != data.sent:
@@ -199,11 +200,11 @@ class SteadyConnection(ReadingConnection):
                 return False
             if limit_bytes and (limit_bytes - stream_delivered_of(stream)) * 2 < stream_window_of(stream):
                 return False
-        # A list: a generator costs a tenth of building the packet.
+        # Use a list, because a generator would add a tenth to the cost of building the packet.
         return False not in [connection_id.was_sent for connection_id in self._host_cids]
 
     def _build_short(self, now: float) -> bytes | None:
-        """The one packet that holds all that waits; b"" where nothing does; None where aioquic must build."""
+        """Return one packet with all pending data, b"" if nothing is pending, or None if aioquic must build it."""
         steady, written, self._written = self._one_rtt, self._written, ()
         if steady is None or not (self._plain or self._is_steady(steady)):
             return None
@@ -224,7 +225,7 @@ class SteadyConnection(ReadingConnection):
                 if stop - start > TWO_BYTES_MAX or stop > stream.max_stream_data_remote:
                     return None
                 if sender._pending_eof and stop != sender._buffer_fin:
-                    return None  # the stream's end was lost apart from these bytes: it is a frame of its own
+                    return None  # the FIN was lost separately from these bytes and needs its own frame
                 stream_bytes += STREAM_HEAD.size + stop - start
                 if stop > sender.highest_offset:
                     new_bytes += stop - sender.highest_offset
@@ -235,7 +236,7 @@ class SteadyConnection(ReadingConnection):
         if not self._plain:
             self._plain = self._limits_are_told()
         if not waiting and not acknowledges:
-            # A limit to raise rides with the acknowledgement that is due soon; where none is, it must go by itself.
+            # A raised limit is sent with the pending acknowledgement; without one, aioquic must send it now.
             if space.ack_at is None and not self._plain:
                 return None
             self._pacing_at = None
@@ -248,7 +249,7 @@ class SteadyConnection(ReadingConnection):
         return self._write_short(steady, waiting, acknowledges, now)
 
     def _may_send(self, stream_bytes: int, new_bytes: int, now: float) -> bool:
-        """Whether so much fits one packet, the congestion window and the peer's credit, and the pacer lets it go."""
+        """Return whether the packet size, congestion window, peer's credit and pacer all allow sending this data."""
         loss = self._loss
         room = min(self._max_datagram_size, loss._cc.congestion_window - loss._cc.bytes_in_flight)
         room -= 1 + len(self._peer_cid.cid) + PACKET_NUMBER_BYTES + TAG_BYTES + ACK_FRAME.size
@@ -277,7 +278,7 @@ class SteadyConnection(ReadingConnection):
             delay = int((now - space.largest_received_time) * 1e6) >> self._local_ack_delay_exponent
             reach = len(received) - 1
             if delay > TWO_BYTES_MAX or reach > TWO_BYTES_MAX:
-                # What lies further back was acknowledged before; a delay too long for the field is told as its maximum.
+                # Older packets were acknowledged earlier. A delay that is too long for the field is capped.
                 delay, reach = min(delay, TWO_BYTES_MAX), min(reach, TWO_BYTES_MAX)
             parts.append(
                 ACK_FRAME.pack(ACK_TYPE, EIGHT_BYTES | received.stop - 1, TWO_BYTES | delay, 0, TWO_BYTES | reach)
@@ -291,7 +292,7 @@ class SteadyConnection(ReadingConnection):
         datagram = seal_packet(first, self._peer_cid.cid, number, b"".join(parts), steady)
         self._packet_number = number + 1
         loss = self._loss
-        space.largest_sent_packet = number  # aioquic closes on an acknowledgement of more, from 1.9 on
+        space.largest_sent_packet = number  # from 1.9 on, aioquic closes if a higher number is acknowledged
         space.sent_packets[number] = packet = QuicSentPacket(
             ONE_RTT, eliciting, eliciting, False, number, _PACKET_TYPE, now, len(datagram), delivery
         )
@@ -308,7 +309,7 @@ class SteadyConnection(ReadingConnection):
         return datagram
 
     def _take_pending(self, stream: QuicStream, pending: range, parts: list[_Bytes]) -> tuple[Any, Any]:
-        """Add all that a stream has to send to `parts`, in one frame; gives whom to tell when it arrives or is lost."""
+        """Append a stream's pending data to `parts` as one frame, and return its delivery handler and arguments."""
         sender, stream_id = stream.sender, stream.stream_id
         assert stream_id is not None
         start, stop = pending.start, pending.stop
@@ -328,7 +329,7 @@ class SteadyConnection(ReadingConnection):
 
 
 def _append(sender: QuicStreamSender, data: bytes) -> bool:
-    """Write more of a stream that is under way; False, with nothing written, where aioquic must judge."""
+    """Append `data` to an open stream's send buffer. Return False, with no change, if aioquic must handle it."""
     if not data or sender._buffer_fin is not None or sender._reset_error_code is not None:
         return False
     ranges, start = ranges_of(sender._pending), sender._buffer_stop

@@ -1,1 +1,1 @@
-"""A roster that changes while the swarm runs: the signed changes, and how they reach every process."""
+"""Changes to the roster of a running swarm: the signed changes, and how they reach every process."""

@@ -1,8 +1,8 @@
 """The current roster: the first roster, followed by a hash chain of changes.
 
-An operator signs each change, and the log decides whether it happens. Every node that applies it then countersigns it
-as a witness. With f + 1 witnesses a change proves itself to anybody who holds the roster before it, so it may arrive
-from anywhere, and a process that was away can follow the chain although all the members it knew have been replaced.
+An operator signs each change, and it takes effect when the log commits it. Every node that applies it then countersigns
+it as a witness. Anybody who holds the previous roster can verify a change with f + 1 witnesses. So a change may come
+from any source, and a process that was down can follow the chain even if all the members it knew have been replaced.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from net.identity import Identity, Roster, RosterEntry, verify_signature
 from net.storage.files import sync_file, sync_folder
 
 CHANGE_BYTES_MAX: Final = 640
-"""A change must fit one datagram with its witnesses."""
+"""Size limit of an encoded change, which must fit one datagram together with its witnesses."""
 _FILE_BYTES_MAX: Final = 4_096
 
 
@@ -30,12 +30,12 @@ class RosterChange(msgspec.Struct, frozen=True, array_like=True):
 
     revision: int
     previous: bytes
-    """Digest of the change before it; the swarm's id for the first."""
+    """Digest of the previous change, or the swarm's id for the first change."""
     entries: tuple[RosterEntry, ...]
     """Members that are new, or have a new address."""
     revoked: tuple[int, ...]
     faults: Annotated[int, msgspec.Meta(ge=1)]
-    """How many of the nodes that decide this change may lie; one witness more is needed."""
+    """Number of Byzantine nodes tolerated for this change; it needs one more witness than this."""
     author: int
     signature: bytes = b""
 
@@ -56,7 +56,7 @@ def encode_change(change: RosterChange) -> bytes:
 
 
 def decode_change(data: bytes) -> RosterChange:
-    """Undo `encode_change` without checking the signature. Raises ValueError for other bytes."""
+    """Decode a change without checking its signature; raise ValueError if it is malformed."""
     try:
         return msgspec.msgpack.decode(data, type=RosterChange)
     except msgspec.MsgspecError as error:
@@ -64,7 +64,7 @@ def decode_change(data: bytes) -> RosterChange:
 
 
 def witness(change: RosterChange, node: Identity) -> WitnessedChange:
-    """Countersign a change that the log has decided."""
+    """Countersign a change that the log has committed."""
     return WitnessedChange(change, {node.id: node.sign(b"tradetui roster witness" + change.digest)})
 
 
@@ -75,14 +75,14 @@ def swarm_id_of(first: Roster) -> bytes:
 
 
 class RosterChain:
-    """The changes that this host has verified. Processes of one host may share `folder`."""
+    """The chain of roster changes that this host has verified. Processes of one host may share `folder`."""
 
     def __init__(self, first: Roster, folder: Path | None = None) -> None:
         self.first = self.roster = first
         self.swarm_id = self._digest = swarm_id_of(first)
         self.changes: list[WitnessedChange] = []
         self.on_unstored: Callable[[OSError], None] = lambda error: None
-        """Called if a change applies but cannot be written: a full disk must not keep a revoked key alive."""
+        """Called if a change cannot be stored. It applies anyway: a full disk must not keep a revoked key valid."""
         self._folder = folder
         self.load()
 

@@ -1,9 +1,10 @@
-"""Spreads changes of the roster in single datagrams, outside any link. No I/O but the chain's own files.
+"""Spreads roster changes in single datagrams, outside any link. The only I/O here is on the chain's own files.
 
-Links cannot carry them: a link needs both ends to know each other, which is what an outdated roster prevents. Each
-datagram states its sender's revision, and may carry one change. Whoever is ahead sends the change that the other lacks.
-Changes prove themselves (`net.transport.roster.chain`), so no sender is trusted. Datagrams are encrypted with a key
-that every invitation yields, and all have one size, so a response is never larger than its request.
+Links cannot carry the changes, because a link needs both ends to know each other, which an outdated roster prevents.
+Each datagram states its sender's revision and may carry one change. The side that is ahead sends the change that the
+other lacks. Changes are self-verifying (`net.transport.roster.chain`), so no sender is trusted. Datagrams are encrypted
+with a key derived from the swarm's id, which every invitation provides. All have the same size, so a response is never
+larger than its request.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from net.transport.udp import Address
 
 DATAGRAM_BYTES: Final = 1_200
 _TAG: Final = b"\x00roster"
-"""No QUIC packet of ours starts with it."""
+"""The prefix of a roster datagram. None of our QUIC packets starts with it."""
 _PLAIN_BYTES: Final = DATAGRAM_BYTES - len(_TAG) - SecretBox.NONCE_SIZE - SecretBox.MACBYTES
 
 
@@ -32,7 +33,7 @@ class _Note(msgspec.Struct, array_like=True):
 
 
 class RosterExchange:
-    """One process's part in spreading changes."""
+    """Exchanges roster revisions and changes with other processes, and collects witnesses for a committed change."""
 
     def __init__(
         self, chain: RosterChain, send: Callable[[bytes, Address], None], on_change: Callable[[RosterChange], None]
@@ -42,24 +43,24 @@ class RosterExchange:
         self._on_change = on_change
         self._box = SecretBox(hashlib.sha256(b"tradetui roster exchange" + chain.swarm_id).digest())
         self._own: WitnessedChange | None = None
-        """The newest change that this node's log has decided, with the witnesses so far."""
+        """The newest change that this node's log has committed, with the witnesses collected so far."""
 
     @property
     def is_collecting(self) -> bool:
-        """Whether this node's log has decided a change that the chain lacks."""
+        """Whether this node's log has committed a change that is not in the chain yet."""
         return self._own is not None and self._own.change.revision > self._chain.revision
 
     def decided(self, change: RosterChange, node: Identity) -> None:
-        """Become a witness of a change that the log has decided."""
+        """Countersign a change that the log has committed, and start collecting its witnesses."""
         if self._own is None or change.revision > self._own.change.revision:
             self._own = witness(change, node)
 
     def tell(self, address: Address) -> None:
-        """Send this process's revision, and the change that it is collecting witnesses for."""
+        """Send this process's revision to `address`, with the change that it is collecting witnesses for, if any."""
         self._send_note(self._own if self.is_collecting else None, address)
 
     def receive(self, data: bytes, address: Address) -> bool:
-        """Handle a datagram; return False if it is none of this swarm's notes."""
+        """Handle a datagram; return False if it is not a valid roster datagram of this swarm."""
         if len(data) != DATAGRAM_BYTES or not data.startswith(_TAG):
             return False
         try:
@@ -72,7 +73,7 @@ class RosterExchange:
         if note.revision < chain.revision:
             self._send_note(chain.changes[note.revision], address)
         elif note.revision > chain.revision and (has_advanced or note.witnessed is None):
-            self._send_note(None, address)  # never in response to a useless change, or the two would go on for ever
+            self._send_note(None, address)  # never respond to a rejected change, or the exchange would loop forever
         return True
 
     def _take(self, heard: WitnessedChange) -> bool:

@@ -31,14 +31,15 @@ class RosterFollower:
         endpoint.on_datagram = self._exchange.receive
 
     def decided(self, change: RosterChange, node: Identity) -> None:
-        """Become a witness of a change that this node's log has decided."""
+        """Countersign a change that this node's log has committed, and announce it to the members."""
         self._exchange.decided(change, node)
         self._has_news.set()
 
     async def run(self, *, asks_first: bool) -> None:
-        """Tell the members this process's revision, for ever. `asks_first`: also at the start, before any change.
+        """Announce this process's revision to the members periodically, until cancelled.
 
-        A swarm whose roster has never changed sends nothing more while its links are up.
+        While the roster has never changed, nothing is sent, except with `asks_first` at the start and while no link is
+        up.
         """
         endpoint, is_urgent = self._endpoint, asks_first
         while True:
@@ -53,7 +54,7 @@ class RosterFollower:
             self._has_news.clear()
 
     def _changed(self, change: RosterChange) -> None:
-        # First, because a member whose link is about to close would otherwise never learn why.
+        # Announce the change first, or a member whose link is about to close would never learn why.
         for address in self._endpoint.linked_addresses():
             self._exchange.tell(address)
         self._endpoint.set_roster(self.chain.roster)
@@ -70,7 +71,7 @@ async def member_addresses(roster: Roster, without: int | None = None) -> list[A
         with contextlib.suppress(OSError, UnicodeError):
             async with asyncio.timeout(LOOKUP_TIMEOUT_S):
                 found = await asyncio.get_running_loop().getaddrinfo(*address, type=socket.SOCK_DGRAM)
-                return min(found, key=lambda each: each[0] != socket.AF_INET)[4]  # as its member does to listen
+                return min(found, key=lambda each: each[0] != socket.AF_INET)[4]  # prefer IPv4, as the listener does
         return None
 
     listed = [entry.address for entry in roster if entry.address is not None and entry.id != without]
