@@ -12,7 +12,7 @@ from core.gateway.journal import JOURNAL_NAME
 
 
 class Disks:
-    """Gives each start of a gateway a folder of its own, because a killed process keeps its files open here."""
+    """Creates a new folder for each start of a gateway, because a killed simulated process keeps its files open."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -34,13 +34,13 @@ class Disks:
 
 
 def damage(folder: Path, chance: random.Random) -> str:
-    """Damage the journal in a folder that no process uses. Return how, or "" if there is no sound journal."""
+    """Damage the journal in an unused folder. Return a description, or "" if there is no intact journal."""
     file, log = folder / JOURNAL_NAME, folder / f"{JOURNAL_NAME}-wal"
     if not file.exists():
         return ""
     how = chance.choice(("last fill", "last fill", "bit", "log"))
     if how == "log" and log.exists():
-        # SQLite takes a damaged frame for the end of its write-ahead log, and silently drops the later transactions.
+        # SQLite treats a damaged frame as the end of its write-ahead log, and silently drops the later transactions.
         log.write_bytes(log.read_bytes()[: -chance.randint(1, 100_000)])
         return "the end of its write-ahead log is lost"
     try:

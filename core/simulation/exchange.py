@@ -18,7 +18,7 @@ from core.simulation.scheduler import START_S, Scheduler
 SYMBOLS: Final = ("AAAUSD", "BBBUSD")
 PRICE: Final = 100
 FEE: Final = 1
-"""Charged on each trade, in the quote currency."""
+"""The fee per trade, in the quote currency."""
 FUNDS: Final = 1_000_000
 """The account's starting balance of each asset."""
 PROCESSING_S_MAX: Final = 9.9
@@ -46,11 +46,14 @@ class Order:
     status: str = "NEW"
     trades: list[Trade] = field(default_factory=list)
     visible: tuple[str, int] | None = None
-    """The status and the number of trades that lookups show; None while they do not find the order."""
+    """The status and the number of trades that lookups return; None while lookups do not find the order yet."""
 
 
 class Exchange:
-    """One account. Requests are mishandled, within Binance's documented bounds, with probability `trouble`."""
+    """A simulated exchange with one account.
+
+    `trouble` scales the probability of errors and delays, which stay within Binance's documented bounds.
+    """
 
     def __init__(self, scheduler: Scheduler, chance: random.Random, counts: Counter[str]) -> None:
         self.trouble = 0.0
@@ -124,7 +127,7 @@ class Exchange:
         return self._chance.choice((most_s, self._chance.uniform(0.0, most_s)))
 
     def _match(self, order: Order, lots: int, lag_s: float, respond: Respond | None) -> None:
-        """Trade `lots` of an order. With `respond`, the rest of it expires."""
+        """Fill `lots` of an order. If `respond` is given, expire the rest of the order and send the response."""
         if lots:
             trade = Trade(len(self.trades) + 1, order, lots, self._now_ms())
             self.trades.append(trade)
@@ -231,4 +234,4 @@ def _error(status: int, code: int, text: str) -> Json:
 
 
 def _ignore(response: Json) -> None:
-    """Drop a response: the client has had an error instead."""
+    """Drop a response, because the client has already received an error instead."""

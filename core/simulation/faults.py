@@ -24,7 +24,7 @@ from core.state.signed_changes import TradingState, encode_trading, sign_limits,
 from net.messages import Application, Channel
 
 DURATIONS_S: Final = (0.2, 1.0, 2.5, 5.0, 12.0, 35.0)
-"""Shorter and longer than the timeouts for a link, a takeover, a response, a deadline and a doubt."""
+"""Fault durations, chosen around the timeouts for a link, a takeover, a response, a deadline and an order in doubt."""
 CLOCK_ERRORS_S: Final = (0.4, 0.9, 3.0, 20.0, 3_600.0)
 
 
@@ -36,7 +36,7 @@ class Faults:
         self._peers = peers
         self.started: list[SimulatedGateway] = []
         self._hosts: dict[int, SimulatedGateway] = {}
-        """The latest start of each gateway, apart from duplicates."""
+        """The latest process of each gateway by id, not counting duplicates."""
         self._backups: dict[int, Path] = {}
         self._repairs: list[Callable[[], None]] = []
         self._has_damaged = False
@@ -45,7 +45,7 @@ class Faults:
             self._hosts[gateway_id] = self._start(gateway_id, disks.empty())
 
     def inject(self, *, keeps_journals: bool) -> None:
-        """Inject a random fault. `keeps_journals` leaves out those that only generations protect against."""
+        """Inject a random fault. `keeps_journals` excludes faults that only gateway generations protect against."""
         faults = [self._crash, self._freeze, self._freeze, self._cut_from_nodes, self._cut_from_exchange]
         faults += [self._slow_link, self._wrong_clock, self._new_leader, self._lagging_node, self._slow_consensus]
         faults += [self._kill_switch, self._change_limit]
@@ -55,11 +55,11 @@ class Faults:
         self._chance.choice(faults)()
 
     def put_leader_ahead(self) -> None:
-        """Set the leader's clock an hour ahead for a while, so that its deadlines would block instruments for long."""
+        """Set the leader's clock an hour ahead for a while; its deadlines could then block instruments for an hour."""
         self._set_clock(self._nodes[self._log.leader].process, CLOCK_ERRORS_S[-1])
 
     def strike_opinions(self) -> None:
-        """Before a decision: sometimes delay the opinions, or let the leader lie about them until it is replaced."""
+        """Before a decision, sometimes delay the opinions, or make the leader falsify them until it is replaced."""
         draw, leader = self._chance.random(), self._nodes[self._log.leader]
         if draw < 0.3:
             leader.lie = self._chance.choice(LIES)
@@ -76,7 +76,7 @@ class Faults:
             self._for_a_while(partial(setattr, self._peers, "delay_s", 0.0), 1.0)
 
     def depose_proposer(self) -> None:
-        """Often stop the leader before it has used the opinions, and restart or freeze a node that vetoed too."""
+        """Usually replace the leader before it uses the opinions, and often restart or freeze a node that vetoed."""
         if self._chance.random() < 0.3:
             return
         leader = self._nodes[self._log.leader]
@@ -93,7 +93,7 @@ class Faults:
             self._suspend(peer.process, peer.port)
 
     def repeat_appointment(self) -> None:
-        """Have the leader propose a gateway's used offer again, as a faulty one could."""
+        """Make the leader propose a gateway's already used candidacy again, as a faulty leader could."""
         if self._log.appointments:
             candidacy = self._chance.choice(self._log.appointments)
             self._world.fault("repeated appointments", f"of gateway {candidacy.gateway}")
@@ -136,7 +136,7 @@ class Faults:
         self._world.network.refresh()
 
     def _victim(self) -> SimulatedGateway:
-        """Return the appointed gateway, or sometimes any."""
+        """Return the gateway to inject a fault into: usually the appointed one, sometimes a random one."""
         active = self._hosts[self._log.state.generations.current.gateway]
         return active if self._chance.random() < 0.85 else self._chance.choice(list(self._hosts.values()))
 
@@ -209,7 +209,7 @@ class Faults:
             self._restart(gateway, damaged)
 
     def _duplicate(self) -> None:
-        """Start a second process with a gateway's key and a copy of its disk. Some nodes talk to each."""
+        """Start a second process with a gateway's key and a copy of its disk, and split the nodes between the two."""
         if (original := self._running_victim("duplicate gateways")) is None:
             return
         twin = self._start(original.port.id, self._disks.copy(original.folder))

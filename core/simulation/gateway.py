@@ -58,7 +58,7 @@ class _Session(Session):
 
 
 class SimulatedGateway(PollingProcess):
-    """One start of a gateway process."""
+    """A simulated gateway process, from one start until it is killed."""
 
     def __init__(self, world: World, gateway_id: int, folder: Path) -> None:
         super().__init__(world.scheduler, f"{gateway_name(gateway_id)} (start {folder.name})")
@@ -101,7 +101,7 @@ class SimulatedGateway(PollingProcess):
 
 @cache
 def _empty_journal() -> bytes:
-    """Return the file of a new journal. Copying it is several times faster than creating its tables."""
+    """Return the contents of an empty journal file. Copying it is several times faster than creating its tables."""
     with tempfile.TemporaryDirectory() as folder:
         OrderJournal(Path(folder)).close()
         return (Path(folder) / JOURNAL_NAME).read_bytes()
@@ -172,7 +172,7 @@ def sandbox(world: World) -> Iterator[None]:
 
 
 class _TraceWriter(io.StringIO):
-    """Puts what a process prints into the trace."""
+    """A text stream that adds a process's printed output to the simulation's trace."""
 
     def __init__(self, world: World) -> None:
         super().__init__()

@@ -9,10 +9,10 @@ from typing import Final
 from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
 
 CANCELS_MAX: Final = 30
-"""Per order. An order looks open for at most 15 s, so more than this means that the gateway does not pause."""
+"""Limit on the cancel requests per order. An order looks open for at most 15 s, so more imply a missing backoff."""
 
 Proposal = tuple[int, int, int, int]
-"""Proposer, step, deadline and instrument."""
+"""A proposal's key: proposer, step, deadline and instrument."""
 
 
 class BrokenPromiseError(Exception):
@@ -20,7 +20,7 @@ class BrokenPromiseError(Exception):
 
 
 class Judge:
-    """Collects violations as they happen. It raises none, because the product would catch the exception."""
+    """Checks events and records the first violation. It never raises, because the product would catch that."""
 
     def __init__(self, limit_lots: int) -> None:
         self.violation = ""
@@ -30,7 +30,7 @@ class Judge:
         """Symbol, side, lots, and index into `_limits`, by client order id."""
         self._deadlines_ms: dict[str, int] = {}
         self._overdue: list[str] = []
-        """Orders whose request was valid beyond their deadline. Reported last, because real harm says more."""
+        """Orders whose request was valid beyond their deadline. Reported last, as actual harm is more informative."""
         self._requested: set[str] = set()
         self._proposals: dict[str, Proposal] = {}
         self._vetoed: set[Proposal] = set()
@@ -48,7 +48,7 @@ class Judge:
         self._limits.append(limit_lots)
 
     def decided(self, client_id: str, instrument: int, side: int, lots: int, deadline_ms: int) -> None:
-        """Record an order that the log accepted; `deadline_ms` is 0 under rules without deadlines."""
+        """Record an order that the log accepted; `deadline_ms` is 0 in log versions without deadlines."""
         self._deadlines_ms[client_id] = deadline_ms
         self._decided[client_id] = SYMBOLS[instrument], side, lots, len(self._limits) - 1
 
@@ -57,7 +57,7 @@ class Judge:
         self._proposals[client_id] = proposal
 
     def vetoed(self, proposal: Proposal) -> None:
-        """Record that enough peers vetoed a proposal, in the first answers that reached its proposer."""
+        """Record that enough peers vetoed a proposal in the first responses that its proposer received."""
         self._vetoed.add(proposal)
         for client_id in self._requested:
             self._check_not_vetoed(client_id)
@@ -67,7 +67,7 @@ class Judge:
             self.fail(f"vetoed order sent: {client_id}")
 
     def denied(self, client_id: str) -> None:
-        """Check an order that the log closed as denied by the gateway, without a veto."""
+        """Check that an order which the log closed as denied by the gateway, without a veto, was not in fact vetoed."""
         if self._proposals.get(client_id) in self._vetoed:
             self.fail(f"veto not recorded: the log closed {client_id} without its veto")
 
@@ -110,7 +110,7 @@ class Judge:
         self._booked.add(trade_id)
 
     def close_books(self, positions: Sequence[int], cash_change: int) -> None:
-        """Check the log's books once nothing is under way any more."""
+        """Compare the log's positions and cash with the exchange's, once no order is in flight."""
         for trade in self._trades.values():
             if trade.id not in self._booked:
                 self.fail(f"fill uncounted: trade {trade.id} of {trade.order.client_id}, {trade.quantity} lots")

@@ -28,7 +28,7 @@ SIGNERS: Final = NODES[:3]
 
 
 class OrderedLog:
-    """Orders what leaders propose, and reports the effects to the judge."""
+    """A simulated consensus log that commits the leaders' proposals and reports their effects to the judge."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -37,11 +37,11 @@ class OrderedLog:
         self.epoch = first_epoch(MODE_OF[state.toggles.consensus], 0, state.membership, state.rules)
         self.leader, self.term = 0, 1
         self.delay_s = 0.0
-        """Added to the time that an entry takes to commit."""
+        """Extra delay added to each commit."""
         self.followers: list[tuple[Process, Callable[[Committed], None], Callable[[int, int], None]]] = []
         """Each node's process, and its callbacks for an entry and for a new leader with its term."""
         self.appointments: list[Candidacy] = []
-        """The offers that took effect, oldest first."""
+        """The gateway candidacies that led to an appointment, oldest first."""
         self._held: list[list[bytes]] | None = None
         self._digest = GENESIS_DIGEST
         self._commit_s = 0.0
@@ -59,7 +59,7 @@ class OrderedLog:
             world.scheduler.world.after(self._commit_s - now_s, self._commit, term, payloads)
 
     def hold(self) -> None:
-        """Let the next appointment overtake everything that is proposed before it."""
+        """Hold back all proposals until the next appointment, so that it overtakes them."""
         self._held = self._held or []
 
     def release(self) -> None:
@@ -74,7 +74,7 @@ class OrderedLog:
             self._tell(process, on_leader, leader, self.term)
 
     def upgrade(self) -> None:
-        """Begin an epoch under the rules that have gateway generations, as `tradetui members rules` does."""
+        """Start an epoch with the log version that has gateway generations, as `tradetui members rules` does."""
         members, sign = self.state.membership, Key(OPERATOR_ID).sign
         self._append(EntryKind.MEMBERSHIP, sign_change(self.epoch, members, 0, OPERATOR_ID, sign, RULES_OF_GENERATIONS))
         number, index = self.epoch.number + 1, self.state.applied_index
@@ -92,7 +92,7 @@ class OrderedLog:
         epoch, index, parent = self.epoch, self.state.applied_index + 1, self._digest
         entry = Entry(index, self.term, kind, payload)
         digest = self._digest = entry_digest(parent, entry)
-        signers = SIGNERS if epoch.mode is Mode.BFT else ()  # in Raft the leader signs when it hands an entry over
+        signers = SIGNERS if epoch.mode is Mode.BFT else ()  # in Raft the leader signs when it sends the entry on
         vote = signed_bytes(epoch.context, Phase.FINALIZE, self.term, index, digest)
         place = (epoch.mode, epoch.number, epoch.context, Phase.FINALIZE, self.term, index, parent, digest)
         certificate = Certificate(*place, signers, tuple(Key(node).sign(vote) for node in signers))

@@ -53,7 +53,7 @@ class Port:
         return peer_id in self.links
 
     def _ignore(self, setting: object) -> None:
-        """Ignore a toggle of the transport, because messages are passed as objects here."""
+        """Ignore a transport setting, because messages are passed as objects here."""
 
     set_codec = set_multiplexing = set_zero_rtt = _ignore
 
@@ -74,11 +74,11 @@ class Network:
         self.nodes: list[Port] = []
         self.gateways: list[Port] = []
         self.executes: deque[Application] = deque(maxlen=2)
-        """The latest requests of nodes to send orders."""
+        """The nodes' latest EXECUTE requests to gateways, kept so that they can be replayed."""
         self._links: dict[tuple[int, int], _Link] = {}
 
     def refresh(self) -> None:
-        """Break and make links. Call it after changing a port's `is_up` or `unreachable`."""
+        """Disconnect and connect links to match the ports. Call this after changing `is_up` or `unreachable`."""
         now_s = self._scheduler.now_s
         for link in self._links.values():
             if link.broken_s > now_s and not _can_talk(link.node, link.gateway):

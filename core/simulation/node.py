@@ -55,10 +55,10 @@ from net.transport.settings import PeerEvent, PeerEventKind
 
 @dataclass(slots=True)
 class Appetite:
-    """What the strategy does; the scenario changes it."""
+    """The parameters of the simulated strategy, which the scenario changes during a run."""
 
     steps: int = 0
-    """How many more steps to trade. Most of a run is spent waiting, and steps are what costs time."""
+    """Number of steps left to trade. Steps take most of the real time, so the rest of a run only waits."""
     is_greedy: bool = True
     """True: push against the position limit. False: trade one lot towards a flat position, which no limit denies."""
 
@@ -72,7 +72,7 @@ def _is_routine(entry: Entry) -> bool:
 
 
 class SimulatedNode:
-    """Also stands in for the `Agreement` and the `Cycle` that the real parts call."""
+    """A simulated node. It also stands in for the `Agreement` and the `Cycle` that the real components call."""
 
     def __init__(self, world: World, log: OrderedLog, node: int, appetite: Appetite, peers: Peers) -> None:
         self._world, self._log, self._node, self._appetite = world, log, node, appetite
@@ -137,7 +137,7 @@ class SimulatedNode:
     def _certify(self, committed: Committed) -> Committed:
         return with_word(committed, self._node, self._key.sign)
 
-    # As `Node` and `ConsensusObserver`
+    # Stand-ins for `Node` and `ConsensusObserver`
 
     def _on_message(self, sender: int, message: Application) -> None:
         if message.kind != OrderKind.REPORTS:
@@ -214,7 +214,7 @@ class SimulatedNode:
         for gateway in self.state.generations.keys:
             self.port.send(gateway, message)
 
-    # As `Agreement`
+    # Stand-ins for `Agreement`
 
     def leads(self) -> bool:
         return self._leader_id == self._node
@@ -226,18 +226,18 @@ class SimulatedNode:
         return (await self.agree([payload]))[0][1]
 
     def set_pipelined(self, is_on: bool) -> None:
-        """Do nothing: this log tells the nodes of each commit at once."""
+        """Do nothing, because the simulated log notifies the nodes of each commit at once."""
 
     async def agree(self, payloads: list[bytes], prepare: object = None) -> list[Decided]:
         return await self._pending.agree(payloads, lambda values: self._log.propose(self._term, values))
 
-    # As `Cycle`
+    # Stand-ins for `Cycle`
 
     forget_last: Callable[[], None] = staticmethod(lambda: None)
     begins_lap: Callable[[int], bool] = staticmethod(lambda step: False)
 
     async def run(self, step: int, toggles: Toggles) -> SimpleNamespace:
-        """Trade one step, or only book the gateway's reports if the strategy has no appetite."""
+        """Trade one step, or only book the gateway's reports if the strategy has no steps left."""
         await asyncio.sleep(0.1)
         single, batch = self._single_round, None
         payloads = single.take_unlogged()
@@ -246,7 +246,7 @@ class SimulatedNode:
         if self._appetite.steps > 0:
             self._appetite.steps -= 1
             self.process.wake()
-            # Always in one round if possible, also where the real cycle would expect vetoes and take two.
+            # Use a single round whenever possible, even if the real cycle would expect vetoes and use two.
             is_single = single.is_on(toggles) and single.is_approved(self._deadline_ms())
             batch = self._decide(step, has_opinions=not is_single)
             payloads.append(encode_decisions(batch, toggles.serialization))

@@ -31,25 +31,25 @@ LIES: Final = (
 
 
 class Peers:
-    """The links between the nodes."""
+    """The shared state of the simulated exchange of opinions: the nodes, their delay and their veto rate."""
 
     def __init__(self) -> None:
         self.nodes: list[Peer] = []
         self.veto_chance = 0.0
-        """How often a node vetoes an order. It tosses the coin again whenever it is made to judge."""
+        """Probability that a node vetoes an order, drawn again each time the node judges it."""
         self.delay_s = 0.0
         self.vetoers = list(NODES)
-        """The nodes whose vetoes reached a proposer last."""
+        """The nodes whose vetoes most recently reached a proposer."""
 
 
 class Peer(Opinions):
-    """The real exchange of opinions in one node, with a random judgement."""
+    """One node's real `Opinions` component, with simulated links and random vetoes."""
 
     def __init__(self, world: World, peers: Peers, port: Port, deadlines: Deadlines) -> None:
         super().__init__(port.id, NODES, QUORUM, self, Key(port.id).sign, self._toss, time.time_ns, deadlines)
         self._world, self._network, self._port = world, peers, port
         self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
-        """The deadline and the first answers of each of this node's proposals, by request id."""
+        """The deadline and the first responses for each of this node's proposals, by request id."""
         peers.nodes.append(self)
 
     def forget(self) -> None:

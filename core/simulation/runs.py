@@ -22,7 +22,7 @@ def run_gateway_seed(name: str, seed: int) -> tuple[Scenario, str]:
     scenario = Scenario(seed, GATEWAY_KINDS[name])
     try:
         scenario.run()
-    except Exception as error:  # a broken promise, or a bug in the product that must be shown with its seed
+    except Exception as error:  # a violated guarantee, or a product bug to report with its seed
         return scenario, f"{type(error).__name__}: {error}"
     return scenario, ""
 

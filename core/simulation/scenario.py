@@ -1,4 +1,4 @@
-"""One seed: trade under faults, heal, check that trading goes on, and compare the books with the exchange."""
+"""Runs one seed: trade under faults, heal, check that trading resumes, and compare the books with the exchange."""
 
 from __future__ import annotations
 
@@ -24,24 +24,24 @@ from core.simulation.world import NODES, World, settings_of
 from core.state.signed_changes import TradingState
 
 RECOVERY_S: Final = 150.0
-"""After the last fault, the time for all doubts to end, and again for trading to go on."""
+"""Time allowed for each stage of recovery after the last fault, such as resolving orders or resuming trading."""
 _MEMORY: Final = Path("/dev/shm")
-"""On Linux, files here never wait for a disk."""
+"""An in-memory file system on Linux, used for the journals so that they never wait for a disk."""
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayKind:
-    """The sessions that one row of `tradetui sim` simulates."""
+    """The kind of session that one row of `tradetui sim` simulates."""
 
     gateways: int
     upgrades: bool = False
-    """The session starts under the rules before generations, and is upgraded among the faults."""
+    """Whether the session starts in the log version before gateway generations, and is upgraded during the faults."""
     has_vetoes: bool = False
-    """Every cycle takes a single round, the nodes veto many orders, and many faults strike the opinions."""
+    """Whether every cycle takes a single round, with many vetoes and many faults that affect the opinions."""
 
 
 class Scenario:
-    """Everything follows from the seed and the kind."""
+    """One simulated run of gateways, nodes and exchange, fully determined by its seed and kind."""
 
     def __init__(self, seed: int, kind: GatewayKind) -> None:
         chance = random.Random(f"{seed} {kind.gateways} {kind.upgrades}")
@@ -61,7 +61,7 @@ class Scenario:
         world.note(f"toggles {toggles}, rules {rules}, order_lifetime_s {world.settings.order_lifetime_s:g}")
 
     def run(self) -> None:
-        """Raises BrokenPromiseError, or whatever the product's code raises and does not handle."""
+        """Run the scenario. Raises BrokenPromiseError, or any exception that the product's code does not handle."""
         world, scheduler = self.world, self.world.scheduler
         with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as root, sandbox(world):
             world.root = root
@@ -150,7 +150,7 @@ class Scenario:
             resume_if_halted()
             self._appetite.steps = int(not state.open_decisions)
 
-        await asyncio.sleep(0.01)  # the gateways may not have answered a kill switch yet
+        await asyncio.sleep(0.01)  # the gateways may not have responded to a kill switch yet
         await self._until(
             lambda: state.trading is TradingState.HALTED or not faults.is_halt_on_disk(),
             lambda: None,

@@ -11,9 +11,9 @@ from typing import Any, Final, cast
 START_S: Final = 1_800_000_000
 """Unix time at which every simulation starts."""
 EVENTS_MAX: Final = 500_000
-"""A run takes a few thousand events, so more than this means a busy loop."""
+"""Limit on the events of one run. A run takes a few thousand, so more than this means a busy loop."""
 POLL_S_MAX: Final = 0.5
-"""A timer of up to this length is taken for polling."""
+"""Timers of up to this length are treated as polling timers."""
 LATE_S_MAX: Final = 6.0
 
 
@@ -41,7 +41,7 @@ class Scheduler:
         self._added = 0
         self._processes: list[Process] = []
         self.running = self.world = Process(self, "world")
-        """`world` runs everything that is no simulated process; its clock is the true time."""
+        """The pseudo-process `world` runs everything outside the simulated processes; its clock is the true time."""
 
     def add(self, when_s: float, timer: Timer) -> Timer:
         self._added += 1
@@ -104,7 +104,7 @@ def _reraise(error: BaseException) -> None:
 
 
 class Process:
-    """The part of an event loop that asyncio's tasks, futures and timeouts use. It has no sockets."""
+    """A simulated process: the part of an event loop that asyncio's tasks, futures and timeouts use. No sockets."""
 
     def __init__(self, scheduler: Scheduler, name: str) -> None:
         self.name = name
@@ -134,7 +134,7 @@ class Process:
         return self._scheduler.add(self._scheduler.now_s + delay_s, Timer(self, callback, arguments))
 
     def timer_delay_s(self, delay_s: float) -> float:
-        """Return when a timer that the product set fires; a real one may be late too."""
+        """Return the actual delay of a timer that the product sets. Subclasses may lengthen it, as a real loop can."""
         return delay_s
 
     # asyncio.AbstractEventLoop
@@ -182,12 +182,12 @@ class Process:
 
 
 class PollingProcess(Process):
-    """Fires the product's polling timers late, and later still while nothing happens. That saves most events."""
+    """A process that delays the product's polling timers, the more the longer it is idle, which saves most events."""
 
     _active_s = 0.0
 
     def wake(self) -> None:
-        """Record that something has happened to the process."""
+        """Record activity, which shortens the polling delays again."""
         self._active_s = self.time()
 
     def timer_delay_s(self, delay_s: float) -> float:

@@ -1,4 +1,4 @@
-"""A gateway's connection to the simulated exchange. It loses and delays orders, even beyond its own end."""
+"""A gateway's connection to the simulated exchange. It loses orders, and may deliver them even after it has closed."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from net.identity import Roster, RosterEntry
 
 NODES: Final = (0, 1, 2, 3)
 LIMIT_LOTS: Final = 8
-"""The first position limit. Orders have at least half of it, so that one forgotten order can exceed it."""
+"""The initial position limit. Orders are at least half this size, so that one forgotten order can exceed it."""
 SPEC: Final = MarketSpec(
     name="simulated",
     title="two instruments at a constant price",
@@ -77,7 +77,7 @@ def settings_of(gateways: int, rules: int, toggles: str, order_lifetime_s: float
 
 
 class World:
-    """One seed's shared state."""
+    """The state that all parts of one simulated run share."""
 
     def __init__(self, chance: random.Random, settings: Settings) -> None:
         self.chance, self.settings, self.roster = chance, settings, roster_of(settings.gateways)
@@ -87,12 +87,12 @@ class World:
         self.root = ""
         """The temporary folder of this run, which is left out of the trace so that a seed repeats exactly."""
         self.noise = random.Random(chance.random())
-        """For latencies and nonces, so that a seed keeps its faults when the product sends one more message."""
+        """A separate generator for latencies and nonces, so that extra messages do not change a seed's faults."""
         self.network = Network(self.scheduler, self.noise)
         self.judge = Judge(LIMIT_LOTS)
         self.exchange = Exchange(self.scheduler, chance, self.counts)
         self.on_moment: Callable[[str], None] = lambda moment: None
-        """Called with "decision", "veto", "order", "trade" or "appointment": when a fault hurts most."""
+        """Called with "decision", "veto", "order", "trade" or "appointment" at the moments when a fault hurts most."""
 
     def note(self, text: str) -> None:
         """Add a line to the trace."""
